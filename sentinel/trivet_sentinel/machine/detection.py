@@ -9,7 +9,7 @@ detect the failure within milliseconds of each other.
 
 from typing import Final
 
-from trivet_sentinel.machine import election, links, record
+from trivet_sentinel.machine import election, links, record, successors
 from trivet_sentinel.machine.state import Group, Instance, Node, Peer, Sentinel
 
 ASK_PERIOD_URGENT_MS: Final = 100
@@ -23,6 +23,7 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
     """Mark `instance` as subjectively down, or as up again."""
     primary_failed = instance is group.primary and (
         _abandoned_its_role(sentinel, group, group.primary)
+        or successors.is_primary_succeeded(sentinel, group)
         or _reboots_too_long(sentinel, group, group.primary)
         or record.is_primary_replaced(sentinel, group)
     )

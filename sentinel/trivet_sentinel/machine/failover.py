@@ -16,7 +16,7 @@ The other sentinels learn the new address from our hello messages, which contain
 from collections.abc import Callable
 from typing import Final
 
-from trivet_sentinel.machine import detection, election, groups, handover, hello, orders, record
+from trivet_sentinel.machine import detection, election, groups, handover, hello, orders, record, successors
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.selection import has_only_lost_its_disk, is_outdated, select_replica, synchronizes_soon
 from trivet_sentinel.machine.state import (
@@ -334,8 +334,9 @@ def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     if failover is None or failover.state is not FailoverState.WAIT_PROMOTION or failover.promoted is not replica:
         return
     if failover.handover is not None and not group.cluster:
-        # Both have their roles already. They must still save them, and their clients must look for the primary.
         send_replicaof(sentinel, group, replica, None)
+    if not group.cluster and (failover.handover is not None or successors.is_successor(sentinel, group, replica)):
+        # After a handover both nodes must still save their roles, and their clients must look for the primary.
         send_replicaof(sentinel, group, group.primary, replica)
     failover.handover = None
     assert failover.epoch > group.config_epoch, "the configuration epoch only grows"

@@ -13,7 +13,7 @@ from trivet_sentinel.machine import election, groups, handover, links, record
 from trivet_sentinel.machine.state import Group, Instance, Peer, Sentinel
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
-from trivet_wire.pushes import HANDOVER_PREFIX, HELLO_CHANNEL
+from trivet_wire.pushes import CHANGE_PREFIX, HANDOVER_PREFIX, HELLO_CHANNEL
 
 
 @attrs.frozen
@@ -89,13 +89,16 @@ def _publish(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
 
 
 def receive(sentinel: Sentinel, payload: bytes) -> None:
-    """Handle a hello message, the external endpoint of a sentinel, or the message of a primary that shuts down."""
+    """Handle a hello message, the external endpoint of a sentinel, or the message of a primary."""
     if (endpoint := sentinel_endpoints.decode(payload)) is not None:
         address, external = endpoint
         sentinel.external_endpoints[address] = external
         return
     if payload.startswith(HANDOVER_PREFIX):
         handover.receive_request(sentinel, payload.removeprefix(HANDOVER_PREFIX).decode(errors="replace"))
+        return
+    if payload.startswith(CHANGE_PREFIX):
+        _receive_change(sentinel, payload.removeprefix(CHANGE_PREFIX).decode(errors="replace"))
         return
     message = decode(payload)
     if message is None or message.run_id == sentinel.my_id:
@@ -112,6 +115,15 @@ def receive(sentinel: Sentinel, payload: bytes) -> None:
         record.overrule(sentinel, group, message.config_epoch)
     elif message.config_epoch > group.config_epoch:
         _adopt_configuration(sentinel, group, peer, message)
+
+
+def _receive_change(sentinel: Sentinel, run_id: str) -> None:
+    """Ask the nodes for INFO now, because their primary has a new replica or has handed its role over."""
+    for group in sentinel.groups.values():
+        if group.primary.run_id == run_id:
+            for node in group.nodes():
+                node.info_sent_ms = None
+            sentinel.request_review(group)
 
 
 def _find_or_add_peer(sentinel: Sentinel, group: Group, message: Hello) -> Peer:

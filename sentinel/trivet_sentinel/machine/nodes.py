@@ -8,7 +8,8 @@ if its own configuration cannot be old. As in Redis, it waits for four periods o
 would have arrived by then. An old primary that comes back after a failover must change sooner, because clients may
 still write to it. For that one the sentinel waits only until a majority of sentinels has confirmed the configuration.
 It does so also while the new primary is silent: if that one returns, all writes to the old one are lost.
-A replica that has missed the order to follow the new primary (orders.py) also needs only that confirmation.
+A replica that has missed the order to follow the new primary (orders.py), or that has restarted as a primary, also
+needs only that confirmation.
 """
 
 from typing import Final
@@ -60,6 +61,10 @@ def _info_period_ms(sentinel: Sentinel, group: Group, node: Node) -> int:
         return INFO_PERIOD_SELECTED_MS
     if node.reconfiguration in (Reconfiguration.SENT, Reconfiguration.IN_PROGRESS):
         return INFO_PERIOD_RECONFIGURATION_MS
+    concerned = group.replicas.values() if node is group.primary else (node,)
+    if any(_has_just_returned_as_primary(sentinel, group, each) for each in concerned):
+        # Its demotion needs INFO of both nodes, and must come before it lets its clients write.
+        return INFO_PERIOD_RECONFIGURATION_MS
     in_trouble = (
         _is_primary_in_trouble(sentinel, group)
         if node is group.primary
@@ -67,6 +72,16 @@ def _info_period_ms(sentinel: Sentinel, group: Group, node: Node) -> int:
     )
     period = sentinel.timing.info_period_ms
     return min(INFO_PERIOD_TROUBLE_MS, period) if in_trouble else period
+
+
+def _has_just_returned_as_primary(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    is_recent = sentinel.now_ms - node.link.opened_ms < sentinel.timing.publish_period_ms
+    return is_recent and not group.cluster and _is_former_primary(node)
+
+
+def _is_former_primary(node: Node) -> bool:
+    """Return whether a listed replica acts as the primary that it was, or that its configuration file makes it."""
+    return node.was_demoted or (node.role == "master" and node.has_restarted and not node.was_promoted)
 
 
 def _is_primary_in_trouble(sentinel: Sentinel, group: Group) -> bool:
@@ -131,10 +146,22 @@ def _update_run_id(sentinel: Sentinel, group: Group, node: Node, run_id: str) ->
     """Return whether the server has restarted since its latest INFO."""
     has_restarted = node.run_id not in ("", run_id)
     if has_restarted:
-        sentinel.announce_instance("+reboot", group, node)
-        node.rebooted_ms = sentinel.now_ms
+        _handle_restart(sentinel, group, node)
     node.run_id = run_id
     return has_restarted
+
+
+def _handle_restart(sentinel: Sentinel, group: Group, node: Node) -> None:
+    sentinel.announce_instance("+reboot", group, node)
+    node.rebooted_ms, node.has_restarted = sentinel.now_ms, True
+    subscription = node.subscription
+    if subscription is not None and subscription.is_open and subscription.opened_ms < node.link.opened_ms:
+        # A power failure closes no connection, and this one sends nothing that would show it.
+        links.reconnect(sentinel, subscription)
+    if node is group.primary and not group.cluster:
+        # One of them may have taken over before the restart.
+        refresh_replicas(sentinel, group)
+    sentinel.request_review(group)
 
 
 def _update_role(sentinel: Sentinel, group: Group, node: Node, role: str, has_restarted: bool) -> None:
@@ -159,6 +186,7 @@ def _update_history(node: Node, fields: dict[str, str]) -> None:
     ids = (fields.get("master_replid", ""), fields.get("master_replid2", ""))
     node.history_ids = tuple(one for one in ids if one.strip("0"))
     node.offset = _number(fields.get("master_repl_offset"))
+    node.promotion_offset = _number(fields.get("second_repl_offset")) - 1
 
 
 def _knows_latest_history(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> bool:
@@ -258,7 +286,7 @@ def _is_correction_due(sentinel: Sentinel, group: Group, node: Node) -> bool:
     wrong_since = max(wrong_since, node.link.opened_ms)
     if sentinel.now_ms - wrong_since >= _correction_delay_ms(sentinel):
         return True
-    is_urgent = node.was_demoted or (node.has_missed_order and node.role == "slave")
+    is_urgent = _is_former_primary(node) or (node.has_missed_order and node.role == "slave")
     if not is_urgent or group.cluster:
         return False
     returned_ms = node.link.opened_ms

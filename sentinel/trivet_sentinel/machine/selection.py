@@ -16,7 +16,7 @@ If there is none, a node that the failed primary was adding is asked. It finds o
 
 from typing import Final
 
-from trivet_sentinel.machine import detection, record
+from trivet_sentinel.machine import detection, record, successors
 from trivet_sentinel.machine.state import Group, Node, Sentinel
 
 # A replica with an older INFO is not promoted: the limits while the primary is down, and while it is up.
@@ -80,6 +80,8 @@ def is_outdated(sentinel: Sentinel, group: Group, node: Node) -> bool:
     present = record.active(sentinel, group)
     if present is not None:
         return node.member not in present.members
+    if successors.is_successor(sentinel, group, node):
+        return False
     latest = _latest_history_ids(group)
     if node.was_demoted or (latest and latest.isdisjoint(node.history_ids)):
         return True

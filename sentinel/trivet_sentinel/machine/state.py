@@ -130,6 +130,8 @@ class Node(Instance):
     offset: int = 0
     # The replication IDs of its data (master_replid and master_replid2), without those of only zeros.
     history_ids: tuple[str, ...] = ()
+    # The last offset under the second of these IDs.
+    promotion_offset: int = 0
     is_announced: bool = True
     # Another node has replaced this primary, and its INFO does not say `slave` yet.
     was_demoted: bool = False
@@ -137,8 +139,10 @@ class Node(Instance):
     may_have_clients: bool = False
     # The time of that switch, until the clients that were on their way to the node have arrived.
     replaced_ms: int | None = None
-    # It has become a primary without a restart, so another leader has promoted it.
+    # It has become a primary without a restart, so another leader or an operator has promoted it.
     was_promoted: bool = False
+    # It has restarted since the latest change of the group's primary.
+    has_restarted: bool = False
     reattached_ms: int | None = None
     # While it loads its data, it refuses to change its role.
     is_loading: bool = False

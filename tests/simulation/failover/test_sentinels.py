@@ -10,6 +10,7 @@ from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.simulation.system import DOWN_AFTER_MS, GROUP, Shape
 from trivet_sentinel.machine.election import FIRST_DELAY_MAX_MS
 from trivet_sentinel.machine.failover import RETURN_DELAY_MS
+from trivet_sentinel.machine.nodes import INFO_PERIOD_RECONFIGURATION_MS
 
 TWO_REPLICAS = Shape(replicas=2, mode="async")
 LOGIN = (f"sentinel auth-user {GROUP} guard", f"sentinel auth-pass {GROUP} secret")
@@ -56,7 +57,8 @@ def test_the_old_primary_is_demoted_when_it_returns(simulate):
     returned_ms = system.world.now_ms
     # The sentinels try to connect every 100 ms.
     demoted_ms = run_until_logged(system, old, "role: a primary has become a replica")
-    assert demoted_ms == between(returned_ms + RETURN_DELAY_MS, returned_ms + RETURN_DELAY_MS + 100)
+    earliest_ms = returned_ms + INFO_PERIOD_RECONFIGURATION_MS
+    assert demoted_ms == between(earliest_ms, earliest_ms + 100)
     system.wait_until_whole()
 
 

@@ -85,7 +85,7 @@ class Losses:
     def _compare(self, node: SimulatedNode, key: str) -> None:
         now_ms, own = self._world.now_ms, log_of(node, key)
         for other in self._system.shard_of(node):
-            if self._is_settled(other) and not self._is_unannounced(other):
+            if self._is_settled(other) and not self._is_unannounced(other) and not self._is_unknown(other):
                 for value in entries(log_of(other, key)):
                     if value not in own:
                         self._passed_over[value] = now_ms, node, other
@@ -96,6 +96,12 @@ class Losses:
             return False
         groups = [group for each in self._system.sentinels for group in each.state.groups.values()]
         return all(group.current_primary().address.host != node.address for group in groups)
+
+    def _is_unknown(self, node: SimulatedNode) -> bool:
+        """Return whether the primary has failed before a sentinel has learned of this replica: see docs/failures.md."""
+        groups = [group for each in self._system.sentinels for group in each.state.groups.values()]
+        hosts = [{each.address.host for each in group.nodes()} for group in groups if not group.cluster]
+        return any(node.address not in known for known in hosts)
 
     def _excuse(self, node: SimulatedNode, key: str) -> None:
         """A replaced primary that has returned and is a replica now has not lost what the other node still has."""

@@ -37,6 +37,7 @@ Handovers. The old primary fences itself: it pauses writes until the successor h
 
     4. FAILOVER (failover.py)
        decides   the primary. It becomes a replica first, and then promotes the target by PSYNC FAILOVER.
+       sentinels name the target after an election as in 1 (trivet_sentinel/machine/successors.py)
        on error  it becomes the primary again. A target that has restarted with older data refuses. One that is a
                  primary already accepts if it has all writes, or has taken them by 6.
 

@@ -22,6 +22,7 @@ from trivet_node.replication.failover import IN_PROGRESS, NONE, WAITS_FOR_SYNC, 
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.failover import roles
+from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import request_acknowledgements
 from trivet_node.server.sessions import pause
 from trivet_node.server.state import Server
@@ -101,6 +102,7 @@ def target_accepted(server: Server) -> None:
     """End the failover: the target is the primary now. Do nothing without a failover."""
     if server.replication.failover.state == IN_PROGRESS:
         _end(server)
+        report_change(server)
 
 
 def target_refused(server: Server) -> None:

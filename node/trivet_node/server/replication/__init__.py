@@ -4,6 +4,7 @@
     replica.py     the replica's side: load the primary's data, follow its stream, acknowledge
     cron.py        pings, acknowledgements, timeouts
     wait.py        WAIT
+    sentinels.py   tells the sentinels of a new replica or role
 
 (Redis: "How Redis replication works", PSYNC, replication.c.)
 """

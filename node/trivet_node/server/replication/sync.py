@@ -29,6 +29,7 @@ from trivet_node.replication.replicas import (
 from trivet_node.server.failover import recovery
 from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.snapshots import must_save_history, save_if_due
+from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import unblock_satisfied_waits
 from trivet_node.server.state import CHECK_GOOD_REPLICAS, Server
 from trivet_node.server.synchronous import output_commit
@@ -57,6 +58,7 @@ def synchronize_replica(server: Server, client: Client, replication_id: bytes, n
         if replication_id != b"?":
             server.stats.partial_syncs_refused += 1
         _start_full_sync(server, replica)
+    report_change(server)
 
 
 def snapshot_started(server: Server) -> None:

@@ -1,0 +1,11 @@
+"""Tells the sentinels of a change that they would otherwise learn only from the next INFO, up to ten seconds later."""
+
+from trivet_node.server.sessions.pubsub import deliver
+from trivet_node.server.state import Server
+from trivet_wire.pushes import CHANGE_PREFIX, HELLO_CHANNEL
+
+
+def report_change(server: Server) -> None:
+    """Call this when a replica has connected or has taken over. The sentinels of a cluster poll it instead."""
+    if server.cluster is None and HELLO_CHANNEL.encode() in server.pubsub.channels.subscribers:
+        deliver(server, HELLO_CHANNEL.encode(), CHANGE_PREFIX + server.run_id.encode())

@@ -1,0 +1,125 @@
+"""Outside a cluster, an operator changes roles and replicas without the sentinels. These must follow soon."""
+
+import attrs
+import pytest
+
+from tests.simulation.operating import KEY, MESSAGES_MS, demand, logged_at, promoted_at, run_until_logged
+from trivet_deploy.simulation.system import GROUP, Shape
+
+# No failure is detected during a test.
+PATIENT = Shape(mode="async", sentinel_lines=(f"sentinel down-after-milliseconds {GROUP} 120000",))
+SNAPSHOTS = attrs.evolve(PATIENT, appendfsync="")
+NO_FILES = attrs.evolve(SNAPSHOTS, settings={"save": ""})
+# By then, the sentinels ask a primary for INFO only every ten seconds.
+QUIET_MS = 11_000
+# Longer than the sentinels need to demote a second primary.
+CORRECTION_MS = 20_000
+
+
+def named(system):
+    return {each.state.groups[GROUP].current_primary().address.host for each in system.sentinels}
+
+
+def hand_over(system):
+    old, successor, *_ = system.nodes
+    system.world.run(QUIET_MS)
+    demand(system, old, "SET", KEY, "old")
+    demand(system, old, "FAILOVER", "TO", successor.address, successor.port)
+    run_until_logged(system, old, "Successful partial resynchronization")
+    return old, successor
+
+
+def assert_whole(system, primary, value):
+    system.world.run(CORRECTION_MS)
+    system.wait_until_whole()
+    assert named(system) == {primary.address}
+    assert {system.call(node, "GET", KEY) for node in system.nodes} == {value}
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_sentinels_name_the_target_of_failover_after_a_second(simulate, replicas):
+    system = simulate(attrs.evolve(PATIENT, replicas=replicas))
+    _, successor = hand_over(system)
+    system.expect(lambda: named(system) == {successor.address}, "the new address", 1500)
+    assert_whole(system, successor, b"old")
+    assert [node for node in system.nodes if promoted_at(node)] == [successor]
+
+
+def test_after_that_both_nodes_restart_in_their_new_roles(simulate):
+    system = simulate(NO_FILES)
+    old, successor = hand_over(system)
+    system.world.run(2000)
+    old.kill()
+    old.start()
+    system.expect(lambda: old.is_ready, "the start")
+    assert not old.is_primary
+    assert_whole(system, successor, b"old")
+    successor.kill()
+    successor.start()
+    system.expect(lambda: successor.is_ready, "the start")
+    assert successor.is_primary
+
+
+def test_sentinel_failover_needs_no_second_failover(simulate):
+    system = simulate(PATIENT)
+    demand(system, system.nodes[0], "SET", KEY, "kept")
+    system.world.run(MESSAGES_MS)
+    demand(system, system.sentinels[0], "SENTINEL", "FAILOVER", GROUP)
+    assert_whole(system, system.nodes[1], b"kept")
+    assert [len(logged_at(each, "+try-failover master")) for each in system.sentinels] == [1, 0, 0]
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+@pytest.mark.parametrize("shape", [PATIENT, SNAPSHOTS], ids=["append-only file", "snapshots"])
+@pytest.mark.parametrize("end", ["kill", "lose_power", "terminate"])
+def test_the_old_primary_restarts_right_after_failover(simulate, shape, replicas, end):
+    system = simulate(attrs.evolve(shape, replicas=replicas))
+    old, successor = hand_over(system)
+    getattr(old, end)()
+    system.expect(lambda: not old.is_up, "the end of the process")
+    demand(system, successor, "SET", KEY, "new")
+    old.start()
+    # The old primary holds this write until it is a replica.
+    write = system.ask(old, "SET", KEY, "stray")
+    assert_whole(system, successor, b"new")
+    assert write.value != b"OK"
+
+
+def test_a_restarted_primary_stays_if_a_promoted_replica_lacks_its_writes(simulate):
+    system = simulate(PATIENT)
+    primary, replica = system.nodes
+    demand(system, replica, "REPLICAOF", "NO", "ONE")
+    demand(system, primary, "SET", KEY, "kept")
+    # The replica has the greater offset, but not this write.
+    demand(system, replica, "SET", KEY, "stray" * 1000)
+    primary.kill()
+    primary.start()
+    assert_whole(system, primary, b"kept")
+
+
+def test_a_replica_that_is_promoted_after_a_restart_of_the_primary_is_demoted(simulate):
+    system = simulate(PATIENT)
+    primary, replica = system.nodes
+    demand(system, primary, "SET", KEY, "kept")
+    primary.kill()
+    primary.start()
+    system.world.run(QUIET_MS)
+    demand(system, replica, "REPLICAOF", "NO", "ONE")
+    assert_whole(system, primary, b"kept")
+    assert not any(logged_at(each, "+sdown") for each in system.sentinels)
+
+
+def test_a_replica_that_has_just_joined_takes_over(simulate):
+    system = simulate(Shape(mode="async"))
+    primary, lagging = system.nodes
+    system.world.run(QUIET_MS)
+    system.world.cut([primary], [lagging])
+    demand(system, primary, "SET", KEY, "kept")
+    joined = system.add_node(system.shards[0])
+    joined.start()
+    run_until_logged(system, joined, "Finished with success")
+    system.world.run(MESSAGES_MS)
+    primary.kill()
+    system.wait_until_whole(without={primary})
+    assert joined.is_primary
+    assert system.call(joined, "GET", KEY) == b"kept"
