@@ -7,7 +7,8 @@
     RECONFIGURE_REPLICAS  make the other replicas follow it, some at a time; clients get the new address from here on
     UPDATE_CONFIG         make it the group's primary (+switch-master)
 
-If the primary works, the nodes change roles themselves in place of the promotion (handover.py).
+If the primary works, the nodes change roles themselves in place of the promotion (handover.py). If they have done so
+before, the failover only confirms that (successors.py).
 
 The other sentinels learn the new address from our hello messages, which contain the failover's epoch.
 (Redis Sentinel documentation, "Configuration propagation" and "Replica selection and priority".)
@@ -85,6 +86,8 @@ def start_if_due(sentinel: Sentinel, group: Group) -> None:
         return
     if group.primary.down_since_ms is None or not _may_return_soon(sentinel, group, replica):
         election.start(sentinel, group)
+        assert group.failover is not None
+        group.failover.is_succession = replica is successors.find(sentinel, group)
 
 
 def _explain_no_good_replica(sentinel: Sentinel, group: Group) -> str:
@@ -126,11 +129,20 @@ def force(sentinel: Sentinel, group: Group) -> None:
 
 def run(sentinel: Sentinel, group: Group) -> None:
     """Advance the group's failover as far as possible now."""
+    if group.failover is not None and _has_lost_successor(sentinel, group, group.failover):
+        _abort(sentinel, group, "-failover-abort-no-good-slave")
     while group.failover is not None:
         state = group.failover.state
         _STATES[state](sentinel, group, group.failover)
         if group.failover is None or group.failover.state is state:
             return
+
+
+def _has_lost_successor(sentinel: Sentinel, group: Group, failover: Failover) -> bool:
+    if not failover.is_succession or failover.is_promoted():
+        return False
+    successor = successors.find(sentinel, group)
+    return successor is None or failover.promoted not in (None, successor)
 
 
 def _set_state(group: Group, state: FailoverState) -> None:
@@ -173,6 +185,7 @@ def _stays_primary(group: Group, failover: Failover) -> bool:
     return (
         not failover.is_forced
         and not failover.is_invited
+        and not failover.is_succession
         and primary.down_since_ms is None
         and failover.primary_run_id in ("", primary.run_id)
         and not any(node.was_promoted for node in group.replicas.values())
@@ -212,6 +225,10 @@ def _send_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
         # This sentinel may be cut off from both nodes. Otherwise the INFO that it has asked for arrives soon.
         sentinel.wake_at(sentinel.now_ms + INFO_RECHECK_MS)
         return
+    if failover.is_succession:
+        replica.info_sent_ms = None
+        _enter(sentinel, group, FailoverState.WAIT_PROMOTION, replica)
+        return
     if failover.is_invited or (failover.is_forced and handover.is_possible(group, replica)):
         failover.handover = Handover(sentinel.now_ms, group.history_id)
     if failover.handover is not None or _promote(sentinel, group, failover, replica):
@@ -224,7 +241,7 @@ def _send_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
 
 def _wait_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> None:
     """Repeat the promotion if the replica's role does not change. nodes.py calls handle_promotion() when it does."""
-    if _promotion_failed(sentinel, group, failover):
+    if _promotion_failed(sentinel, group, failover) or failover.is_succession:
         return
     if failover.handover is not None:
         _wait_handover(sentinel, group, failover, failover.handover, failover.replica)
@@ -333,10 +350,9 @@ def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     failover = group.failover
     if failover is None or failover.state is not FailoverState.WAIT_PROMOTION or failover.promoted is not replica:
         return
-    if failover.handover is not None and not group.cluster:
+    if failover.is_succession or (failover.handover is not None and not group.cluster):
+        # Both have their roles already. They must still save them, and their clients must look for the primary.
         send_replicaof(sentinel, group, replica, None)
-    if not group.cluster and (failover.handover is not None or successors.is_successor(sentinel, group, replica)):
-        # After a handover both nodes must still save their roles, and their clients must look for the primary.
         send_replicaof(sentinel, group, group.primary, replica)
     failover.handover = None
     assert failover.epoch > group.config_epoch, "the configuration epoch only grows"

@@ -125,6 +125,7 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
         node.info_text, node.is_loading = text, fields.get("loading") == "1"
         has_restarted = _update_run_id(sentinel, group, node, fields["run_id"])
     _update_role(sentinel, group, node, fields["role"], has_restarted)
+    node.took_over = fields.get("promoted_by") == "failover"
     _update_history(node, fields)
     _update_replication(sentinel, node, fields)
     if _knows_latest_history(sentinel, group, node, fields):

@@ -32,8 +32,11 @@ def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False)
     A replica that another leader has promoted comes first, because a second promotion would make two primaries. Then
     the lowest priority wins (0 means never), then the highest replication offset, then the smallest run ID. The primary
     itself is the last choice, if it reports the role of a replica, unless it follows a replica with less data.
+    If the primary has a successor, only an operator can choose another node.
     """
-    suitable = [node for node in group.nodes() if _is_suitable(sentinel, group, node)]
+    successor = None if is_forced else successors.find(sentinel, group)
+    candidates = group.nodes() if successor is None else [successor]
+    suitable = [node for node in candidates if _is_suitable(sentinel, group, node)]
     up_to_date = [node for node in suitable if not is_outdated(sentinel, group, node)]
     if not up_to_date and record.active(sentinel, group) is None and _may_promote_outdated(sentinel, group, is_forced):
         up_to_date = suitable
@@ -80,7 +83,7 @@ def is_outdated(sentinel: Sentinel, group: Group, node: Node) -> bool:
     present = record.active(sentinel, group)
     if present is not None:
         return node.member not in present.members
-    if successors.is_successor(sentinel, group, node):
+    if node is successors.find(sentinel, group):
         return False
     latest = _latest_history_ids(group)
     if node.was_demoted or (latest and latest.isdisjoint(node.history_ids)):

@@ -141,6 +141,8 @@ class Node(Instance):
     replaced_ms: int | None = None
     # It has become a primary without a restart, so another leader or an operator has promoted it.
     was_promoted: bool = False
+    # Its INFO says that FAILOVER has made it a primary.
+    took_over: bool = False
     # It has restarted since the latest change of the group's primary.
     has_restarted: bool = False
     reattached_ms: int | None = None
@@ -253,6 +255,8 @@ class Failover:
     is_forced: bool = False
     # The primary has asked for it.
     is_invited: bool = False
+    # A replica has taken over already: see successors.py.
+    is_succession: bool = False
     handover: Handover | None = None
     promoted: Node | None = None
     # The replication offset of that node when it was selected.

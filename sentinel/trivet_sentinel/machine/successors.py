@@ -1,15 +1,17 @@
 """A replica has taken over from the primary without the sentinels, usually by an operator's FAILOVER.
 
 FAILOVER changes no configuration file, so the old primary restarts as a primary. Until the sentinels name the
-successor, they would then demote it, and its writes would be lost. So the primary counts as down in the two cases
-below. The usual election follows, and its leader selects the successor and lets both nodes save their roles.
+successor, they would then demote it, and its writes would be lost. So the primary counts as down in two cases:
 
 - The primary replicates the successor's data. The sentinel first waits a second, because the leader of a
   SENTINEL FAILOVER announces its own handover in that time.
 - The primary has restarted, and the successor has all that it has loaded. While the primary waits for its replicas, it
-  runs no writes. Once it has written more than it had lost, it stays the primary.
+  runs no writes. Once it has written more than it had lost, it stays the primary. Here the successor's INFO must say
+  that FAILOVER has promoted it: a replica that someone has detached by REPLICAOF NO ONE may have any data.
 
-A replica that has only got REPLICAOF NO ONE from someone is no successor: nodes.py makes it a replica again.
+The usual election follows. Its leader selects no other node and sends no promotion. It gives up if the successor loses
+its role, for example by a second FAILOVER. Otherwise it lets both nodes save their roles.
+
 Shards of a cluster and groups with synchronous replication follow such changes in clusters.py and record.py.
 """
 
@@ -21,9 +23,15 @@ from trivet_sentinel.machine.state import Group, Node, Sentinel
 ANNOUNCEMENT_WAIT_MS: Final = 1000
 
 
+def find(sentinel: Sentinel, group: Group) -> Node | None:
+    """Return the listed replica that has become a primary by itself, and has all data of the group's primary."""
+    successor = next((node for node in group.replicas.values() if _is_successor(group, node)), None)
+    return None if successor is None or group.cluster or record.active(sentinel, group) is not None else successor
+
+
 def is_primary_succeeded(sentinel: Sentinel, group: Group) -> bool:
     """Return whether the primary must count as down, because it has a successor."""
-    if not any(is_successor(sentinel, group, node) for node in group.replicas.values()):
+    if find(sentinel, group) is None:
         return False
     due_ms = group.primary.role_since_ms + ANNOUNCEMENT_WAIT_MS
     if group.primary.role == "slave" and sentinel.now_ms < due_ms:
@@ -32,23 +40,26 @@ def is_primary_succeeded(sentinel: Sentinel, group: Group) -> bool:
     return True
 
 
-def is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
-    """Return whether `node` has become a primary by itself, has all data of the group's primary, and can stay one."""
+def _is_successor(group: Group, node: Node) -> bool:
     primary = group.primary
-    if not node.was_promoted or node is primary or node.priority == 0 or node.down_since_ms is not None:
+    if node.role != "master" or node.was_demoted or node.priority == 0 or node.down_since_ms is not None:
         return False
-    if not node.history_ids or not primary.history_ids or group.cluster or record.active(sentinel, group) is not None:
+    if not node.history_ids or not primary.history_ids:
         return False
     if primary.role == "slave":
-        return primary.history_ids[0] == node.history_ids[0]
-    return primary.has_restarted and _has_all_loaded_data(node, primary)
+        return (node.was_promoted or node.took_over) and primary.history_ids[0] == node.history_ids[0]
+    return node.took_over and primary.has_restarted and _has_all_data(group, node)
 
 
-def _has_all_loaded_data(node: Node, primary: Node) -> bool:
+def _has_all_data(group: Group, node: Node) -> bool:
     """A restarted primary has a new replication ID. The second one is that of its files, if they have one."""
-    new_id, *loaded_ids = primary.history_ids
+    new_id, *loaded_ids = group.primary.history_ids
     if not loaded_ids or new_id in node.history_ids:
         # The offsets cannot be compared, or the node was promoted after the restart.
         return False
+    # After FAILOVER ABORT or FORCE, another replica can have writes that the node lacks.
+    others = (each for each in group.replicas.values() if each.role == "slave")
+    if any(each.offset > node.promotion_offset and node.history_ids[0] not in each.history_ids for each in others):
+        return False
     has_followed = loaded_ids[0] == node.history_ids[0]
-    return primary.offset <= (node.offset if has_followed else node.promotion_offset)
+    return group.primary.offset <= (node.offset if has_followed else node.promotion_offset)

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, demand, logged_at, promoted_at, run_until_logged
-from trivet_deploy.simulation.system import GROUP, Shape
+from trivet_deploy.simulation.system import GROUP, Shape, System
 
 # No failure is detected during a test.
 PATIENT = Shape(mode="async", sentinel_lines=(f"sentinel down-after-milliseconds {GROUP} 120000",))
@@ -14,6 +14,7 @@ NO_FILES = attrs.evolve(SNAPSHOTS, settings={"save": ""})
 QUIET_MS = 11_000
 # Longer than the sentinels need to demote a second primary.
 CORRECTION_MS = 20_000
+TOOK_OVER = "FAILOVER: the target is the primary, and has not replied"
 
 
 def named(system):
@@ -95,6 +96,73 @@ def test_a_restarted_primary_stays_if_a_promoted_replica_lacks_its_writes(simula
     primary.kill()
     primary.start()
     assert_whole(system, primary, b"kept")
+
+
+@pytest.mark.parametrize("end", ["kill", "terminate"])
+def test_a_detached_replica_does_not_replace_a_restarted_primary(simulate, end):
+    system = simulate(attrs.evolve(PATIENT, settings={"repl-ping-replica-period": 10, "repl-timeout": 60}))
+    primary, replica = system.nodes
+    demand(system, primary, "SET", KEY, "kept")
+    system.world.run(QUIET_MS)
+    demand(system, replica, "REPLICAOF", "NO", "ONE")
+    demand(system, replica, "FLUSHALL")
+    getattr(primary, end)()
+    system.expect(lambda: not primary.is_up, "the end of the process")
+    primary.start()
+    assert_whole(system, primary, b"kept")
+
+
+@pytest.mark.parametrize("absent_ms", [0, 130, 470])
+def test_the_target_of_an_aborted_failover_does_not_win_against_newer_data(simulate, absent_ms):
+    system = simulate(attrs.evolve(NO_FILES, replicas=2))
+    primary, target, _ = system.nodes
+    system.world.run(QUIET_MS)
+    demand(system, primary, "SET", KEY, "old")
+    demand(system, primary, "SAVE")
+    system.world.step_watchers.append(lambda _, step: step == TOOK_OVER and system.world.cut([primary], [target]))
+    demand(system, primary, "FAILOVER", "TO", target.address, target.port)
+    run_until_logged(system, target, TOOK_OVER)
+    demand(system, primary, "FAILOVER", "ABORT")
+    demand(system, primary, "SET", KEY, "kept")
+    system.world.run(300)
+    primary.kill()
+    system.world.run(absent_ms)
+    system.world.network.heal()
+    primary.start()
+    assert_whole(system, primary, b"kept")
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_no_other_node_is_promoted_while_the_successor_is_briefly_silent(simulate, replicas):
+    system = simulate(attrs.evolve(PATIENT, replicas=replicas))
+    _, successor = hand_over(system)
+    system.world.run(200)
+    heal = system.world.cut(system.sentinels, [successor])
+    system.world.run(9000)
+    demand(system, successor, "SET", KEY, "kept")
+    heal()
+    assert_whole(system, successor, b"kept")
+    assert [node for node in system.nodes if promoted_at(node)] == [successor]
+
+
+@pytest.mark.parametrize("lead_ms", [2, 4, 6, 8])
+def test_a_second_failover_during_the_election_loses_nothing(simulate, lead_ms):
+    with System(0, PATIENT) as rehearsal:
+        rehearsal.form()
+        hand_over(rehearsal)
+        rehearsal.world.run(2000)
+        elected_ms = min(time_ms for each in rehearsal.sentinels for time_ms in logged_at(each, "+elected-leader m"))
+    system = simulate(PATIENT)
+    old, successor = hand_over(system)
+    system.world.run(elected_ms - lead_ms - system.world.now_ms)
+    demand(system, successor, "FAILOVER", "TO", old.address, old.port)
+    count = 0
+    for _ in range(60):
+        count += isinstance(system.call(old, "INCR", "count"), int)
+        system.world.run(50)
+    system.wait_until_whole()
+    system.world.run(100)
+    assert {int(system.call(node, "GET", "count") or 0) for node in system.nodes} == {count}
 
 
 def test_a_replica_that_is_promoted_after_a_restart_of_the_primary_is_demoted(simulate):

@@ -1,9 +1,10 @@
-"""INFO replication. Sentinels read it: all fields but master_link_error are those of Redis."""
+"""INFO replication. Sentinels read it: all fields but master_link_error and promoted_by are those of Redis."""
 
 from typing import Final
 
 from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLinkState
 from trivet_node.replication.replicas import Replica
+from trivet_node.replication.role import Cause
 from trivet_node.server.checks import count_good_replicas
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.info import in_sync_fields
@@ -20,6 +21,8 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
     fields = [("role", "master" if server.role.is_primary else "slave")]
     if primary_link is not None:
         fields += _primary_link_fields(server, primary_link)
+    elif server.role.cause is Cause.FAILOVER:
+        fields.append(("promoted_by", "failover"))
     fields.append(("connected_slaves", str(len(replication.replicas.connected))))
     if server.config.min_replicas_to_write and server.config.min_replicas_max_lag:
         fields.append(("min_slaves_good_slaves", str(count_good_replicas(server))))
