@@ -218,6 +218,9 @@ def _take_role(server: Server, leads: bool, has_members: bool) -> None:
         cluster.apply_settings(server)
     elif leads and server.role.is_replica:
         roles.become_primary(server, Cause.RECORD)
+        if failover.is_under_way(server):
+            # This node has stepped down while the sentinels voted on its first configuration.
+            failover.abort(server, "Synchronous replication has begun with this node as the primary")
         _store_role(server)
     else:
         return
