@@ -42,6 +42,9 @@ SYNC_WAIT_MS: Final = 15_000
 NO_GOOD_REPLICA_RECHECK_MS: Final = 500
 RETURN_DELAY_MS: Final = 1000
 
+_SAVE_ROLE: Final = ("CONFIG", "REWRITE")
+_CLOSE_CLIENTS: Final = (("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub"))
+
 _LEADER_ELECTED: Final = declare_step("sentinel failover: the leader is elected")
 _REPLICA_SELECTED: Final = declare_step("sentinel failover: the leader has selected a replica")
 _PROMOTION_SENT: Final = declare_step("sentinel failover: the leader has sent the promotion")
@@ -325,14 +328,7 @@ def send_replicaof(sentinel: Sentinel, group: Group, node: Node, primary: Node |
     if primary is not None:
         announced = sentinel.announced_address(primary.address)
         target = (announced.host, str(announced.port))
-    requests = (
-        ("MULTI",),
-        ("SLAVEOF", *target),
-        ("CONFIG", "REWRITE"),
-        ("CLIENT", "KILL", "TYPE", "normal"),
-        ("CLIENT", "KILL", "TYPE", "pubsub"),
-        ("EXEC",),
-    )
+    requests = (("MULTI",), ("SLAVEOF", *target), _SAVE_ROLE, *_CLOSE_CLIENTS, ("EXEC",))
 
     def missed() -> None:
         if primary is not None:
@@ -350,7 +346,9 @@ def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     failover = group.failover
     if failover is None or failover.state is not FailoverState.WAIT_PROMOTION or failover.promoted is not replica:
         return
-    if failover.is_succession or (failover.handover is not None and not group.cluster):
+    if failover.is_succession:
+        _save_roles(sentinel, group, replica)
+    elif failover.handover is not None and not group.cluster:
         # Both have their roles already. They must still save them, and their clients must look for the primary.
         send_replicaof(sentinel, group, replica, None)
         send_replicaof(sentinel, group, group.primary, replica)
@@ -367,13 +365,30 @@ def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     sentinel.request_review(group)
 
 
+def _save_roles(sentinel: Sentinel, group: Group, successor: Node) -> None:
+    """Send no role that a node has already: the order could undo a second FAILOVER."""
+    is_wanted = orders.while_chosen(group, successor)
+    orders.send(sentinel, successor.link, [_SAVE_ROLE], is_wanted)
+    if group.primary.role == "slave":
+        orders.send(sentinel, group.primary.link, [_SAVE_ROLE, *_CLOSE_CLIENTS], is_wanted)
+    else:
+        send_replicaof(sentinel, group, group.primary, successor)
+
+
 def repeat_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     """Promote the promoted replica again: an earlier leader's command has made it a replica after our promotion.
 
-    Our epoch is the later one. Otherwise a hello message would have ended this failover.
+    Our epoch is the later one. Otherwise a hello message would have ended this failover. A replica that has handed
+    its role over by FAILOVER stays a replica: the next failover names its successor.
     """
-    if group.failover is not None and group.failover.is_promoted() and not group.cluster:
+    failover = group.failover
+    if failover is None or not failover.is_promoted() or group.cluster:
+        return
+    if not (failover.is_succession or replica.has_role_by_failover):
         send_replicaof(sentinel, group, replica, None)
+    elif failover.state is FailoverState.RECONFIGURE_REPLICAS:
+        _finish(sentinel, group, "+failover-end")
+        sentinel.request_review(group)
 
 
 def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) -> None:

@@ -14,7 +14,7 @@ needs only that confirmation.
 
 from typing import Final
 
-from trivet_sentinel.machine import failover, groups, links, orders, record, selection
+from trivet_sentinel.machine import failover, groups, links, orders, record, selection, successors
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import FailoverState, Group, Node, Reconfiguration, Sentinel
 from trivet_wire.addresses import Address
@@ -102,7 +102,8 @@ def _is_replica_in_trouble(sentinel: Sentinel, group: Group, node: Node) -> bool
     waiting_since = primary.link.waiting_since_ms
     is_slow = waiting_since is not None and sentinel.now_ms - waiting_since > SLOW_PING_MS
     down = not primary.link.is_open or is_slow or group.objectively_down_since_ms is not None
-    return down or group.failover is not None or not node.primary_link_up or _has_wrong_role(group, node)
+    may_take_over = down or group.failover is not None or primary.role == "slave"
+    return may_take_over or not node.primary_link_up or _has_wrong_role(group, node)
 
 
 def refresh_replicas(sentinel: Sentinel, group: Group) -> None:
@@ -125,8 +126,10 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
         node.info_text, node.is_loading = text, fields.get("loading") == "1"
         has_restarted = _update_run_id(sentinel, group, node, fields["run_id"])
     _update_role(sentinel, group, node, fields["role"], has_restarted)
-    node.took_over = fields.get("promoted_by") == "failover"
+    node.has_role_by_failover = fields.get("last_switch") == "failover"
     _update_history(node, fields)
+    if node.was_demoted and successors.has_taken_role_back(group, node):
+        node.was_demoted = False
     _update_replication(sentinel, node, fields)
     if _knows_latest_history(sentinel, group, node, fields):
         group.history_id = node.history_ids[0]

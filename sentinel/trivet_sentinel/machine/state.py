@@ -141,8 +141,8 @@ class Node(Instance):
     replaced_ms: int | None = None
     # It has become a primary without a restart, so another leader or an operator has promoted it.
     was_promoted: bool = False
-    # Its INFO says that FAILOVER has made it a primary.
-    took_over: bool = False
+    # Its INFO says that FAILOVER has given it its role.
+    has_role_by_failover: bool = False
     # It has restarted since the latest change of the group's primary.
     has_restarted: bool = False
     reattached_ms: int | None = None

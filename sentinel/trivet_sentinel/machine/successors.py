@@ -40,6 +40,12 @@ def is_primary_succeeded(sentinel: Sentinel, group: Group) -> bool:
     return True
 
 
+def has_taken_role_back(group: Group, node: Node) -> bool:
+    """Return whether the group's primary has handed over to `node`, which its own INFO may not say yet."""
+    is_continued = not set(group.primary.history_ids[:1]).isdisjoint(node.history_ids)
+    return node.role == "master" and node.has_role_by_failover and is_continued
+
+
 def _is_successor(group: Group, node: Node) -> bool:
     primary = group.primary
     if node.role != "master" or node.was_demoted or node.priority == 0 or node.down_since_ms is not None:
@@ -47,8 +53,8 @@ def _is_successor(group: Group, node: Node) -> bool:
     if not node.history_ids or not primary.history_ids:
         return False
     if primary.role == "slave":
-        return (node.was_promoted or node.took_over) and primary.history_ids[0] == node.history_ids[0]
-    return node.took_over and primary.has_restarted and _has_all_data(group, node)
+        return (node.was_promoted or node.has_role_by_failover) and primary.history_ids[0] == node.history_ids[0]
+    return node.has_role_by_failover and primary.has_restarted and _has_all_data(group, node)
 
 
 def _has_all_data(group: Group, node: Node) -> bool:

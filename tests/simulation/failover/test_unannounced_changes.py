@@ -165,6 +165,40 @@ def test_a_second_failover_during_the_election_loses_nothing(simulate, lead_ms):
     assert {int(system.call(node, "GET", "count") or 0) for node in system.nodes} == {count}
 
 
+@pytest.mark.parametrize("delay_ms", range(1100, 1700, 50))
+def test_a_second_failover_while_the_sentinels_switch_is_not_undone(simulate, delay_ms):
+    system = simulate(attrs.evolve(PATIENT, replicas=2))
+    old, successor = hand_over(system)
+    system.world.network.latency_us = 30_000
+    system.world.run(delay_ms)
+    demand(system, successor, "FAILOVER", "TO", old.address, old.port)
+    system.expect(lambda: old.is_primary, "the second failover")
+    demand(system, old, "SET", KEY, "new")
+    system.world.run(3000)
+    assert named(system) == {old.address}
+    assert (len(promoted_at(old)), len(promoted_at(successor))) == (1, 1)
+    assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"new"}
+
+
+@pytest.mark.parametrize("delay_ms", range(0, 80, 10))
+def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, delay_ms):
+    system = simulate(Shape(mode="async"))
+    primary, replica = system.nodes
+    system.world.run(QUIET_MS)
+    demand(system, replica, "CONFIG", "SET", "replication-mode", "sync")
+    demand(system, primary, "SET", KEY, "kept")
+    system.world.run(1000)
+    system.world.network.latency_us = 30_000
+    system.mode = "sync"
+    system.ask(primary, "CONFIG", "SET", "replication-mode", "sync")
+    system.world.run(delay_ms)
+    system.ask(primary, "FAILOVER")
+    system.world.run(3000)
+    system.wait_until_whole()
+    assert {system.info(node)["master_failover_state"] for node in system.nodes} == {"no-failover"}
+    assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"kept"}
+
+
 def test_a_replica_that_is_promoted_after_a_restart_of_the_primary_is_demoted(simulate):
     system = simulate(PATIENT)
     primary, replica = system.nodes

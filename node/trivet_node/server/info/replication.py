@@ -1,4 +1,4 @@
-"""INFO replication. Sentinels read it: all fields but master_link_error and promoted_by are those of Redis."""
+"""INFO replication. Sentinels read it: all fields but master_link_error and last_switch are those of Redis."""
 
 from typing import Final
 
@@ -21,8 +21,8 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
     fields = [("role", "master" if server.role.is_primary else "slave")]
     if primary_link is not None:
         fields += _primary_link_fields(server, primary_link)
-    elif server.role.cause is Cause.FAILOVER:
-        fields.append(("promoted_by", "failover"))
+    if server.role.cause is Cause.FAILOVER:
+        fields.append(("last_switch", "failover"))
     fields.append(("connected_slaves", str(len(replication.replicas.connected))))
     if server.config.min_replicas_to_write and server.config.min_replicas_max_lag:
         fields.append(("min_slaves_good_slaves", str(count_good_replicas(server))))
