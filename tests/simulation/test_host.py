@@ -11,6 +11,9 @@ import trio
 from tests.support.processes import free_port
 from trivet_deploy.simulation.clients import ClientMachine
 from trivet_deploy.simulation.host.machine import BrokenRule, World
+from trivet_deploy.simulation.system import Shape
+from trivet_node.shell import snapshot_process
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.host.sockets import READABLE, WRITABLE, ListenError
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
@@ -323,3 +326,19 @@ def test_a_logged_exception_ends_the_run(near):
 
     with pytest.raises(BrokenRule, match=r"near: A burst failed: ValueError\('planted'\)"):
         near.complete(swallow())
+
+
+def test_the_process_that_writes_a_snapshot_runs_no_code_of_a_node(simulate, monkeypatch):
+    """In the simulation both share the one object that takes reports of progress."""
+    listeners = []
+
+    def complete_chunks(*arguments):
+        listeners.append(PROGRESS.listener)
+        return original(*arguments)
+
+    original = snapshot_process.complete_chunks
+    monkeypatch.setattr(snapshot_process, "complete_chunks", complete_chunks)
+    system = simulate(Shape(mode="async", sentinels=0, appendfsync=""))
+    assert system.call(system.nodes[0], "BGSAVE") == b"Background saving started"
+    system.world.run(1000)
+    assert set(listeners) == {None}

@@ -142,6 +142,10 @@ class SimulatedNode(SimulatedServer):
     def entered(self) -> None:
         PROGRESS.attach(None if self._node is None else self._node.server.stay_alive)
 
+    def job_entered(self) -> None:
+        # The node that has run last must not take the progress of the job for its own.
+        PROGRESS.attach(None)
+
     def working_ms(self) -> float:
         return self.script_ms if self.script_ms and self._node and self._node.server.scripts.is_running() else 0
 

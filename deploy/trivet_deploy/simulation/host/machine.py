@@ -218,6 +218,9 @@ class Machine:
     def entered(self) -> None:
         pass
 
+    def job_entered(self) -> None:
+        pass
+
     def rested(self) -> None:
         pass
 

@@ -55,6 +55,9 @@ class Owner(Protocol):
     def entered(self) -> None:
         """The process runs from now on, in place of another."""
 
+    def job_entered(self) -> None:
+        """A child of the process runs from now on."""
+
     def rested(self) -> None:
         """All tasks of the process wait."""
 
@@ -197,6 +200,7 @@ class SimulatedHost(Host):
 
     def start_job(self, program: Program, arguments: list[str], output: BinaryIO | None) -> SimulatedJob:
         def work(data: BinaryIO, result: BinaryIO) -> None:
+            self._owner.job_entered()
             with self._beside():
                 program(self.disk, arguments, data, result)
 

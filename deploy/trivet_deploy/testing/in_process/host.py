@@ -17,7 +17,6 @@ from trivet_deploy.simulation.host.tasks import Killed
 from trivet_node.server.memory import eviction
 from trivet_node.server.state import Server
 from trivet_node.shell.process import NodeProcess
-from trivet_node.values.progress import PROGRESS
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.jobs import Program
 from trivet_wire.host.sockets import ListenError
@@ -60,8 +59,6 @@ class GroupHost(SimulatedHost):
 
     def start_job(self, program: Program, arguments: list[str], output: BinaryIO | None) -> SimulatedJob:
         def run(disk: Disk, arguments: list[str], data: BinaryIO, result: BinaryIO) -> None:
-            # The node that has run last must not take the progress of the job for its own.
-            PROGRESS.attach(None)
             try:
                 program(disk, arguments, cast(BinaryIO, _Input(data, before_read)), result)
             except Killed:
@@ -70,7 +67,7 @@ class GroupHost(SimulatedHost):
         def before_read() -> None:
             if self.is_job_late():
                 self._scheduler.suspend(continue_soon)
-                PROGRESS.attach(None)
+                self._owner.job_entered()
                 if job.has_ended or not self.is_alive:
                     raise EOFError
 
