@@ -1,6 +1,6 @@
 """A primary of a cluster restarts with an old snapshot. The replica with the newest data takes over."""
 
-from tests.simulation.operating import KEY, demand, pipeline
+from tests.simulation.operating import KEY, configure, demand, pipeline
 from trivet_deploy.simulation.system import Shape
 
 
@@ -84,3 +84,20 @@ def test_a_voter_that_the_candidate_reaches_late_is_asked_too(simulate):
     voter.start()
     system.expect(lambda: not primary.is_primary, "the manual failover")
     assert replica.state.myself.config_epoch == epoch
+
+
+def test_synchronous_replication_does_not_begin_before_the_replica_has_answered(simulate):
+    system = simulate(Shape(2, mode="async", appendfsync="no"))
+    primary, replica = shard = system.shards[0]
+    write(system, primary, "new")
+    system.world.run(100)
+    replica.pause()
+    primary.lose_power(loses_all_unsynced=True)
+    primary.start()
+    system.expect(lambda: primary.is_ready, "the start")
+    system.expect(lambda: system.call(primary, "CONFIG", "SET", "replication-mode", "sync") == b"OK", "the sentinels")
+    system.world.run(500)
+    replica.resume()
+    configure(system, system.nodes, "replication-mode", "sync")
+    system.mode = "sync"
+    assert value_in(system, shard) == b"new"

@@ -46,7 +46,14 @@ def _obstacle(server: Server) -> str:
         return "the append-only file is not complete yet"
     if server.cluster is not None and (missing := missing_agreements(server.cluster.state)):
         return f"node {missing[0].id} has not confirmed the slots of this primary"
-    return "a replica may have newer data" if recovery.is_under_way(server) else ""
+    return "a replica may have newer data" if _awaits_replicas(server) else ""
+
+
+def _awaits_replicas(server: Server) -> bool:
+    """Return whether this primary has restarted, and does not know yet whether it has the newest data."""
+    if server.cluster is None:
+        return recovery.is_under_way(server)
+    return server.cluster.state.loaded_history_id != "" and server.cluster.state.must_keep_replicas()
 
 
 def _peer(server: Server, name: str, progress: Progress) -> Peer:
