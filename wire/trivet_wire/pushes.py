@@ -12,7 +12,7 @@ from trivet_wire.replies import RESP2, ReplyBuffer, encode_command
 HELLO_CHANNEL: Final = "__sentinel__:hello"
 # A primary that shuts down sends this and its run ID on that channel. Redis' sentinels ignore it.
 HANDOVER_PREFIX: Final = b"handover "
-# So does a primary with this, when a replica has connected or has taken over. Its sentinels then ask for INFO.
+# A node sends this and its run ID when a replica has connected or has taken over. Sentinels then ask for INFO.
 CHANGE_PREFIX: Final = b"changed "
 
 

@@ -229,6 +229,8 @@ def _send_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> Non
         sentinel.wake_at(sentinel.now_ms + INFO_RECHECK_MS)
         return
     if failover.is_succession:
+        # The INFO that confirms the role comes after this on one connection, so no unsaved role is announced.
+        orders.send(sentinel, replica.link, [_SAVE_ROLE], orders.while_chosen(group, replica))
         replica.info_sent_ms = None
         _enter(sentinel, group, FailoverState.WAIT_PROMOTION, replica)
         return
@@ -347,7 +349,7 @@ def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     if failover is None or failover.state is not FailoverState.WAIT_PROMOTION or failover.promoted is not replica:
         return
     if failover.is_succession:
-        _save_roles(sentinel, group, replica)
+        _settle_former_primary(sentinel, group, replica)
     elif failover.handover is not None and not group.cluster:
         # Both have their roles already. They must still save them, and their clients must look for the primary.
         send_replicaof(sentinel, group, replica, None)
@@ -365,14 +367,14 @@ def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:
     sentinel.request_review(group)
 
 
-def _save_roles(sentinel: Sentinel, group: Group, successor: Node) -> None:
-    """Send no role that a node has already: the order could undo a second FAILOVER."""
-    is_wanted = orders.while_chosen(group, successor)
-    orders.send(sentinel, successor.link, [_SAVE_ROLE], is_wanted)
-    if group.primary.role == "slave":
-        orders.send(sentinel, group.primary.link, [_SAVE_ROLE, *_CLOSE_CLIENTS], is_wanted)
+def _settle_former_primary(sentinel: Sentinel, group: Group, successor: Node) -> None:
+    """Send no role to a node that has it already: the order could undo a second FAILOVER."""
+    primary = group.primary
+    # A restarted primary is a replica only while it takes newer data.
+    if primary.role == "slave" and not primary.has_just_restarted(sentinel.now_ms):
+        orders.send(sentinel, primary.link, [_SAVE_ROLE, *_CLOSE_CLIENTS], orders.while_chosen(group, successor))
     else:
-        send_replicaof(sentinel, group, group.primary, successor)
+        send_replicaof(sentinel, group, primary, successor)
 
 
 def repeat_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:

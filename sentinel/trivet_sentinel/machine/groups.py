@@ -161,7 +161,7 @@ def _reset_judgement(sentinel: Sentinel, node: Node) -> None:
     node.down_since_ms = None
     node.info_sent_ms = None
     node.reattached_ms = None
-    node.has_restarted = False
+    node.restarted_ms = None
     node.reconfiguration = type(node.reconfiguration).NOT_SENT
     node.primary_address_since_ms = sentinel.now_ms
     node.role_since_ms = sentinel.now_ms

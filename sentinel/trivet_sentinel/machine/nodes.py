@@ -76,12 +76,13 @@ def _info_period_ms(sentinel: Sentinel, group: Group, node: Node) -> int:
 
 def _has_just_returned_as_primary(sentinel: Sentinel, group: Group, node: Node) -> bool:
     is_recent = sentinel.now_ms - node.link.opened_ms < sentinel.timing.publish_period_ms
-    return is_recent and not group.cluster and _is_former_primary(node)
+    return is_recent and not group.cluster and _is_former_primary(sentinel, node)
 
 
-def _is_former_primary(node: Node) -> bool:
+def _is_former_primary(sentinel: Sentinel, node: Node) -> bool:
     """Return whether a listed replica acts as the primary that it was, or that its configuration file makes it."""
-    return node.was_demoted or (node.role == "master" and node.has_restarted and not node.was_promoted)
+    has_started_as_primary = node.role == "master" and node.has_just_restarted(sentinel.now_ms)
+    return node.was_demoted or (has_started_as_primary and not node.was_promoted)
 
 
 def _is_primary_in_trouble(sentinel: Sentinel, group: Group) -> bool:
@@ -157,7 +158,7 @@ def _update_run_id(sentinel: Sentinel, group: Group, node: Node, run_id: str) ->
 
 def _handle_restart(sentinel: Sentinel, group: Group, node: Node) -> None:
     sentinel.announce_instance("+reboot", group, node)
-    node.rebooted_ms, node.has_restarted = sentinel.now_ms, True
+    node.rebooted_ms = node.restarted_ms = sentinel.now_ms
     subscription = node.subscription
     if subscription is not None and subscription.is_open and subscription.opened_ms < node.link.opened_ms:
         # A power failure closes no connection, and this one sends nothing that would show it.
@@ -290,7 +291,7 @@ def _is_correction_due(sentinel: Sentinel, group: Group, node: Node) -> bool:
     wrong_since = max(wrong_since, node.link.opened_ms)
     if sentinel.now_ms - wrong_since >= _correction_delay_ms(sentinel):
         return True
-    is_urgent = _is_former_primary(node) or (node.has_missed_order and node.role == "slave")
+    is_urgent = _is_former_primary(sentinel, node) or (node.has_missed_order and node.role == "slave")
     if not is_urgent or group.cluster:
         return False
     returned_ms = node.link.opened_ms

@@ -29,6 +29,7 @@ NEVER_DUE_MS = 2**62
 WAITING_SCRIPTS_MAX = 256
 FEW_GROUPS_MAX = 6
 DISCOVERY_SAVE_DELAY_MS = 500
+RECENT_RESTART_MS = 10_000
 
 OnReply = Callable[[Reply], None]
 
@@ -143,8 +144,8 @@ class Node(Instance):
     was_promoted: bool = False
     # Its INFO says that FAILOVER has given it its role.
     has_role_by_failover: bool = False
-    # It has restarted since the latest change of the group's primary.
-    has_restarted: bool = False
+    # When its INFO has shown a restart, if that was after the latest change of the group's primary.
+    restarted_ms: int | None = None
     reattached_ms: int | None = None
     # While it loads its data, it refuses to change its role.
     is_loading: bool = False
@@ -177,6 +178,9 @@ class Node(Instance):
     def is_connected(self) -> bool:
         """Return whether both links work. A node that refuses our credentials counts as not connected."""
         return self.link.is_open and self.subscription is not None and self.subscription.is_subscribed
+
+    def has_just_restarted(self, now_ms: int) -> bool:
+        return self.restarted_ms is not None and now_ms - self.restarted_ms < RECENT_RESTART_MS
 
 
 @attrs.define(eq=False)

@@ -5,9 +5,9 @@ successor, they would then demote it, and its writes would be lost. So the prima
 
 - The primary replicates the successor's data. The sentinel first waits a second, because the leader of a
   SENTINEL FAILOVER announces its own handover in that time.
-- The primary has restarted, and the successor has all that it has loaded. While the primary waits for its replicas, it
-  runs no writes. Once it has written more than it had lost, it stays the primary. Here the successor's INFO must say
-  that FAILOVER has promoted it: a replica that someone has detached by REPLICAOF NO ONE may have any data.
+- The primary has just restarted, and the successor has all that it has loaded. While the primary waits for its
+  replicas, it runs no writes. Once it has written more than it had lost, it stays the primary. Here the successor's
+  INFO must say that FAILOVER has promoted it: a replica that someone has detached may have any data.
 
 The usual election follows. Its leader selects no other node and sends no promotion. It gives up if the successor loses
 its role, for example by a second FAILOVER. Otherwise it lets both nodes save their roles.
@@ -25,7 +25,7 @@ ANNOUNCEMENT_WAIT_MS: Final = 1000
 
 def find(sentinel: Sentinel, group: Group) -> Node | None:
     """Return the listed replica that has become a primary by itself, and has all data of the group's primary."""
-    successor = next((node for node in group.replicas.values() if _is_successor(group, node)), None)
+    successor = next((node for node in group.replicas.values() if _is_successor(sentinel, group, node)), None)
     return None if successor is None or group.cluster or record.active(sentinel, group) is not None else successor
 
 
@@ -42,11 +42,14 @@ def is_primary_succeeded(sentinel: Sentinel, group: Group) -> bool:
 
 def has_taken_role_back(group: Group, node: Node) -> bool:
     """Return whether the group's primary has handed over to `node`, which its own INFO may not say yet."""
-    is_continued = not set(group.primary.history_ids[:1]).isdisjoint(node.history_ids)
+    primary = group.primary
+    # INFO from before the primary's promotion has the ID of the node that it has replaced.
+    is_current = primary.role == "master" or (primary.info_received_ms or 0) >= primary.role_since_ms
+    is_continued = is_current and not set(primary.history_ids[:1]).isdisjoint(node.history_ids)
     return node.role == "master" and node.has_role_by_failover and is_continued
 
 
-def _is_successor(group: Group, node: Node) -> bool:
+def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
     primary = group.primary
     if node.role != "master" or node.was_demoted or node.priority == 0 or node.down_since_ms is not None:
         return False
@@ -54,7 +57,8 @@ def _is_successor(group: Group, node: Node) -> bool:
         return False
     if primary.role == "slave":
         return (node.was_promoted or node.has_role_by_failover) and primary.history_ids[0] == node.history_ids[0]
-    return node.has_role_by_failover and primary.has_restarted and _has_all_data(group, node)
+    is_from_files = primary.has_just_restarted(sentinel.now_ms) and not primary.has_role_by_failover
+    return node.has_role_by_failover and is_from_files and _has_all_data(group, node)
 
 
 def _has_all_data(group: Group, node: Node) -> bool:

@@ -176,3 +176,22 @@ def test_a_forced_failover_can_be_aborted(lagging):
     assert str(system.call(primary, "SET", KEY, "new")).startswith("READONLY")
     demand(system, primary, "FAILOVER", "ABORT")
     check_replica_goes_on(*lagging)
+
+
+@pytest.mark.parametrize("delay_ms", range(0, 80, 10))
+def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, delay_ms):
+    system = simulate(Shape(mode="async"))
+    primary, replica = system.nodes
+    system.world.run(11_000)
+    demand(system, replica, "CONFIG", "SET", "replication-mode", "sync")
+    demand(system, primary, "SET", KEY, "kept")
+    system.world.run(1000)
+    system.world.network.latency_us = 30_000
+    system.mode = "sync"
+    system.ask(primary, "CONFIG", "SET", "replication-mode", "sync")
+    system.world.run(delay_ms)
+    system.ask(primary, "FAILOVER")
+    system.world.run(3000)
+    system.wait_until_whole()
+    assert {system.info(node)["master_failover_state"] for node in system.nodes} == {"no-failover"}
+    assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"kept"}

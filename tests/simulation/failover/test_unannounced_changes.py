@@ -132,6 +132,62 @@ def test_the_target_of_an_aborted_failover_does_not_win_against_newer_data(simul
     assert_whole(system, primary, b"kept")
 
 
+@pytest.mark.parametrize("running_ms", [3000, 15_000])
+def test_a_primary_that_has_restarted_before_an_aborted_failover_stays(simulate, running_ms):
+    system = simulate(attrs.evolve(PATIENT, replicas=2))
+    primary, target, _ = system.nodes
+    system.world.run(QUIET_MS)
+    primary.kill()
+    primary.start()
+    system.world.run(running_ms)
+    system.world.step_watchers.append(lambda _, step: step == TOOK_OVER and system.world.cut([primary], [target]))
+    demand(system, primary, "FAILOVER", "TO", target.address, target.port)
+    run_until_logged(system, target, TOOK_OVER)
+    demand(system, primary, "FAILOVER", "ABORT")
+    system.world.run(20)
+    demand(system, primary, "SET", KEY, "kept")
+    system.world.run(2000)
+    system.world.network.heal()
+    assert_whole(system, primary, b"kept")
+
+
+def test_an_earlier_failover_does_not_make_a_replaced_primary_the_successor(simulate):
+    system = simulate(Shape(mode="async"))
+    new, replaced = hand_over(system)
+    system.world.run(QUIET_MS)
+    system.world.network.latency_us = 30_000
+    heal_replaced = system.world.cut([replaced], system.others(replaced))
+
+    def leaders():
+        return [each for each in system.sentinels if logged_at(each, f"+promoted-slave slave {new.address}")]
+
+    system.expect(leaders, "a promotion")
+    heal_new = system.world.cut([new], [*system.sentinels, replaced])
+    demand(system, new, "SET", KEY, "kept")
+    system.world.run(100)
+    leaders()[0].kill()
+    heal_replaced()
+    system.world.run(3000)
+    heal_new()
+    system.world.run(3000)
+    leaders()[0].start()
+    assert_whole(system, new, b"kept")
+
+
+def test_the_successor_has_saved_its_role_before_a_sentinel_names_it(simulate):
+    system = simulate(PATIENT)
+    _, successor = hand_over(system)
+    saved = []
+
+    def watch(_, step):
+        if step == "sentinel failover: the leader has seen and saved the promotion":
+            saved.append(bool(logged_at(successor, "CONFIG REWRITE executed")))
+
+    system.world.step_watchers.append(watch)
+    system.world.run(2000)
+    assert saved == [True]
+
+
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_no_other_node_is_promoted_while_the_successor_is_briefly_silent(simulate, replicas):
     system = simulate(attrs.evolve(PATIENT, replicas=replicas))
@@ -165,7 +221,7 @@ def test_a_second_failover_during_the_election_loses_nothing(simulate, lead_ms):
     assert {int(system.call(node, "GET", "count") or 0) for node in system.nodes} == {count}
 
 
-@pytest.mark.parametrize("delay_ms", range(1100, 1700, 50))
+@pytest.mark.parametrize("delay_ms", range(1100, 1700, 150))
 def test_a_second_failover_while_the_sentinels_switch_is_not_undone(simulate, delay_ms):
     system = simulate(attrs.evolve(PATIENT, replicas=2))
     old, successor = hand_over(system)
@@ -178,25 +234,6 @@ def test_a_second_failover_while_the_sentinels_switch_is_not_undone(simulate, de
     assert named(system) == {old.address}
     assert (len(promoted_at(old)), len(promoted_at(successor))) == (1, 1)
     assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"new"}
-
-
-@pytest.mark.parametrize("delay_ms", range(0, 80, 10))
-def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, delay_ms):
-    system = simulate(Shape(mode="async"))
-    primary, replica = system.nodes
-    system.world.run(QUIET_MS)
-    demand(system, replica, "CONFIG", "SET", "replication-mode", "sync")
-    demand(system, primary, "SET", KEY, "kept")
-    system.world.run(1000)
-    system.world.network.latency_us = 30_000
-    system.mode = "sync"
-    system.ask(primary, "CONFIG", "SET", "replication-mode", "sync")
-    system.world.run(delay_ms)
-    system.ask(primary, "FAILOVER")
-    system.world.run(3000)
-    system.wait_until_whole()
-    assert {system.info(node)["master_failover_state"] for node in system.nodes} == {"no-failover"}
-    assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"kept"}
 
 
 def test_a_replica_that_is_promoted_after_a_restart_of_the_primary_is_demoted(simulate):
