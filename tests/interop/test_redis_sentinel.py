@@ -120,6 +120,18 @@ def test_the_old_primary_is_demoted_when_it_comes_back(tmp_path: Path) -> None:
         assert {primary_port(sentinel) for sentinel in sentinels} == {new.port}
 
 
+@pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
+def test_the_target_of_failover_is_named_without_the_wait_for_down_after(tmp_path, start):
+    with replicated(tmp_path, start) as servers, watched(tmp_path, servers[0], "ttt") as sentinels:
+        old, new, other = servers
+        keep_primary(sentinels)
+        assert old.call("SET", "key", "kept") == b"OK"
+        assert old.call("FAILOVER", "TO", HOST, new.port) == b"OK"
+        wait_until(lambda: {primary_port(each) for each in sentinels} == {new.port}, 40, "the sentinels name it")
+        wait_until(lambda: replica_of(old) == replica_of(other) == new.port, 40, "both others follow it")
+        assert new.call("GET", "key") == b"kept"
+
+
 def test_a_former_primary_is_promoted_if_all_newer_nodes_are_lost(tmp_path: Path) -> None:
     with replicated(tmp_path) as servers, watched(tmp_path, servers[0], "ttt") as sentinels:
         fail_over(servers, sentinels)
