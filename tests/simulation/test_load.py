@@ -96,6 +96,29 @@ def test_the_promotion_of_the_older_replica_is_noticed(simulate):
         load.check(frozenset([primary]))
 
 
+def test_a_loss_that_could_not_be_avoided_is_not_blamed_on_a_later_pause(simulate):
+    system = simulate(Shape(replicas=2, sentinels=0, mode="async"))
+    load = loaded(system, "log")
+    primary, newer, older = system.nodes
+    system.world.cut([primary], [older])
+    system.world.run(1500)
+    primary.kill()
+    newer.pause()
+    system.world.run(100)
+    system.call(older, "REPLICAOF", "NO", "ONE")
+    system.world.run(100)
+    newer.resume()
+    system.world.network.heal()
+    older.pause()
+    system.world.run(3000)
+    older.resume()
+    system.world.run(100)
+    system.call(newer, "REPLICAOF", older.address, older.port)
+    load.stop()
+    system.wait_until_whole(without={primary})
+    load.check(frozenset([primary]))
+
+
 @pytest.mark.parametrize("mode", ["sync", "async"])
 def test_a_key_outside_its_shard_is_noticed(simulate, mode):
     system = simulate(Shape(shards=2, mode=mode))

@@ -6,10 +6,13 @@ such a primary stays disturbed if a sentinel fails meanwhile. A write to the pla
 
 - No node has been disturbed since the write began.
 - A node began to serve the slot without the write, although an undisturbed node of its shard had had it for some time.
-  An operator who names the new primary may cause that, and so may a move of the slot.
+  An operator who names the new primary may cause that, and so may a move of the slot. A node that only goes on after a
+  pause is not judged again for older writes.
 """
 
 from typing import Final
+
+import attrs
 
 from trivet_deploy.histories.operations import Kind
 from trivet_deploy.simulation.host.machine import BrokenRule
@@ -26,6 +29,17 @@ _SETTLED_MS: Final = 2000
 _REPLICATION_LAG_MS: Final = 500
 
 
+@attrs.frozen
+class _PassedOver:
+    """At `time_ms`, `primary` began to serve without a value that `holder` had. `earlier_ms` is its previous start."""
+
+    value: str
+    primary: SimulatedNode
+    holder: SimulatedNode
+    time_ms: float
+    earlier_ms: float
+
+
 class Losses:
     """`logs` has the slot of each plain log that is written without the promise."""
 
@@ -36,8 +50,9 @@ class Losses:
         self._disturbed_ms: dict[SimulatedNode, float] = {}
         self._lives = {node: (node.host, node.is_primary) for node in system.nodes}
         self._servers: dict[tuple[SimulatedNode, str], bool] = {}
-        # The values that a new primary has lacked, each with the time, that primary, and a node that had the value.
-        self._passed_over: dict[str, tuple[float, SimulatedNode, SimulatedNode]] = {}
+        # When each process has last begun to serve each log.
+        self._began_ms: dict[tuple[object, str], float] = {}
+        self._passed_over: list[_PassedOver] = []
         # The replaced primaries that a sentinel may have been unable to correct.
         self._uncorrected: set[SimulatedNode] = set()
         self._sample()
@@ -84,11 +99,12 @@ class Losses:
 
     def _compare(self, node: SimulatedNode, key: str) -> None:
         now_ms, own = self._world.now_ms, log_of(node, key)
+        earlier_ms, self._began_ms[node.host, key] = self._began_ms.get((node.host, key), 0), now_ms
         for other in self._system.shard_of(node):
             if self._is_settled(other) and not self._is_unannounced(other) and not self._is_unknown(other):
                 for value in entries(log_of(other, key)):
                     if value not in own:
-                        self._passed_over[value] = now_ms, node, other
+                        self._passed_over.append(_PassedOver(value, node, other, now_ms, earlier_ms))
 
     def _is_unannounced(self, node: SimulatedNode) -> bool:
         """Return whether a sentinel's promotion has arrived after its failover had ended: see docs/failures.md."""
@@ -105,9 +121,9 @@ class Losses:
 
     def _excuse(self, node: SimulatedNode, key: str) -> None:
         """A replaced primary that has returned and is a replica now has not lost what the other node still has."""
-        for value, (_, primary, other) in list(self._passed_over.items()):
-            if primary is node and other.is_primary and value in entries(log_of(other, key)):
-                del self._passed_over[value]
+        for each in list(self._passed_over):
+            if each.primary is node and each.holder.is_primary and each.value in entries(log_of(each.holder, key)):
+                self._passed_over.remove(each)
 
     def check(self, histories: list[History], nodes: list[SimulatedNode]) -> None:
         """Raises BrokenRule."""
@@ -120,7 +136,9 @@ class Losses:
                     continue
                 if write.started_s * MS_PER_S > calm_ms:
                     raise BrokenRule(f"needless loss: no node was disturbed after {describe(write)}")
-                time_ms, node, other = self._passed_over.get(str(write.argument), (0, None, None))
-                if write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS and not has_excuse:
-                    text = f"{node} began to serve without it, and {other} had it"
-                    raise BrokenRule(f"needless loss: {describe(write)}; {text}")
+                written_ms = write.acknowledged_s * MS_PER_S
+                for each in () if has_excuse else self._passed_over:
+                    is_judged = each.earlier_ms <= written_ms < each.time_ms - _REPLICATION_LAG_MS
+                    if each.value == str(write.argument) and is_judged:
+                        text = f"{each.primary} began to serve without it, and {each.holder} had it"
+                        raise BrokenRule(f"needless loss: {describe(write)}; {text}")
