@@ -82,13 +82,19 @@ def test_a_loss_without_a_fault_is_noticed_without_the_promise(simulate):
         finish(load)
 
 
-def test_the_promotion_of_the_older_replica_is_noticed(simulate):
+def with_a_dead_primary_and_uneven_replicas(simulate):
     system = simulate(Shape(replicas=2, sentinels=0, mode="async"))
     load = loaded(system, "log")
-    primary, newer, older = system.nodes
+    primary, _, older = system.nodes
     system.world.cut([primary], [older])
     system.world.run(1500)
     primary.kill()
+    return system, load
+
+
+def test_the_promotion_of_the_older_replica_is_noticed(simulate):
+    system, load = with_a_dead_primary_and_uneven_replicas(simulate)
+    primary, newer, older = system.nodes
     system.call(older, "REPLICAOF", "NO", "ONE")
     system.world.run(100)
     system.call(newer, "REPLICAOF", older.address, older.port)
@@ -97,12 +103,8 @@ def test_the_promotion_of_the_older_replica_is_noticed(simulate):
 
 
 def test_a_loss_that_could_not_be_avoided_is_not_blamed_on_a_later_pause(simulate):
-    system = simulate(Shape(replicas=2, sentinels=0, mode="async"))
-    load = loaded(system, "log")
+    system, load = with_a_dead_primary_and_uneven_replicas(simulate)
     primary, newer, older = system.nodes
-    system.world.cut([primary], [older])
-    system.world.run(1500)
-    primary.kill()
     newer.pause()
     system.world.run(100)
     system.call(older, "REPLICAOF", "NO", "ONE")

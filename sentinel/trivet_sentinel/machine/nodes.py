@@ -164,7 +164,7 @@ def _handle_restart(sentinel: Sentinel, group: Group, node: Node) -> None:
         # A power failure closes no connection, and this one sends nothing that would show it.
         links.reconnect(sentinel, subscription)
     if node is group.primary and not group.cluster:
-        # One of them may have taken over before the restart.
+        # A replica may have taken over before the restart.
         refresh_replicas(sentinel, group)
     sentinel.request_review(group)
 

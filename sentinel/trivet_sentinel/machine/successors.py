@@ -25,8 +25,9 @@ ANNOUNCEMENT_WAIT_MS: Final = 1000
 
 def find(sentinel: Sentinel, group: Group) -> Node | None:
     """Return the listed replica that has become a primary by itself, and has all data of the group's primary."""
-    successor = next((node for node in group.replicas.values() if _is_successor(sentinel, group, node)), None)
-    return None if successor is None or group.cluster or record.active(sentinel, group) is not None else successor
+    if group.cluster or record.active(sentinel, group) is not None:
+        return None
+    return next((node for node in group.replicas.values() if _is_successor(sentinel, group, node)), None)
 
 
 def is_primary_succeeded(sentinel: Sentinel, group: Group) -> bool:
