@@ -1,6 +1,7 @@
 """The load of the simulation passes on a sound system, and each of its checks can fail."""
 
 import contextlib
+from random import Random
 
 import pytest
 
@@ -10,7 +11,11 @@ from trivet_deploy.simulation.load import Load
 from trivet_deploy.simulation.load.copies import check_copies
 from trivet_deploy.simulation.load.history import History, check_expiry, check_log, check_queue, check_register
 from trivet_deploy.simulation.load.workloads import WORKLOADS
+from trivet_deploy.simulation.operator import Operator
 from trivet_deploy.simulation.rules import watch_rules
+from trivet_deploy.simulation.seeds import faults
+from trivet_deploy.simulation.seeds.promise import Promise
+from trivet_deploy.simulation.seeds.strike import Scene, Strike
 from trivet_deploy.simulation.system import Shape
 from trivet_wire.slots import key_slot
 
@@ -80,6 +85,16 @@ def test_a_loss_without_a_fault_is_noticed_without_the_promise(simulate):
     system.call(system.nodes[0], "FLUSHALL")
     with pytest.raises(BrokenRule, match=r"^needless loss: no node was disturbed"):
         finish(load)
+
+
+def test_no_primary_stays_away_if_its_only_replica_is_about_to_restart(simulate):
+    system = simulate(VOTING)
+    primary, replica = system.shards[0]
+    scene = Scene(system, loaded(system, "log"), Operator(system), Promise(system), {})
+    replica.pause()
+    assert scene.promise.may_lose(primary)
+    faults.terminate(Strike(scene, Random(0), replica, replica, is_permanent=False))
+    assert not scene.promise.may_lose(primary)
 
 
 def with_a_dead_primary_and_uneven_replicas(simulate):

@@ -29,6 +29,7 @@ def kill(strike: Strike) -> bool:
 
 def terminate(strike: Strike) -> bool:
     victim = strike.victim
+    strike.scene.promise.terminated.add(victim.host)
     victim.terminate()
     return victim.is_up and strike.lasts("gets SIGTERM", victim.start)
 

@@ -15,6 +15,8 @@ class Promise:
         self.has_switched = False
         self.has_lost_sentinel = False
         self.gone: set[Machine] = set()
+        # The processes that have got SIGTERM. One that is paused ends only later.
+        self.terminated: set[object] = set()
         # The data IDs whose files may lack acknowledged writes.
         self._damaged: set[str] = set()
 
@@ -50,6 +52,8 @@ class Promise:
             # A primary with an older claim becomes a replica that has never synchronized. That one does not stand.
             epoch = machine.state.myself.config_epoch
             others = [node for node in others if not (node.is_primary and node.state.myself.config_epoch <= epoch)]
+            # Nor does a replica that is about to restart.
+            others = [node for node in others if node.host not in self.terminated]
         return is_first and any(node.is_ready and _has_data(node) for node in others)
 
     def _possible_members(self, node: SimulatedNode) -> list[set[str]]:
