@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.operating import KEY, demand, logged_at
+from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at
 from trivet_deploy.simulation.system import Shape
 
 UNSYNCED = Shape(mode="async", sentinels=0, appendfsync="no", settings={"repl-ping-replica-period": 60})
@@ -64,6 +64,25 @@ def test_a_replica_whose_last_write_is_torn_gives_its_data_back(simulate):
     for node in system.nodes:
         node.start()
     check_all_have(system, b"new")
+
+
+def test_a_primary_whose_file_ends_torn_before_its_promotion_holds_its_clients(simulate):
+    """It may have been replaced, so the sentinels need this time. The offset of its data is unknown."""
+    system = simulate(UNSYNCED)
+    former, promoted = system.nodes
+    write(system, former, "old")
+    path, data = last_file(promoted)
+    demand(system, former, "FAILOVER")
+    system.expect(lambda: promoted.is_primary, "the failover")
+    demand(system, promoted, "CONFIG", "REWRITE")
+    promoted.kill()
+    promoted.storage.put(path, data[:-5])
+    promoted.start()
+    started_ms = system.world.now_ms
+    assert system.call(promoted, "GET", KEY, limit_ms=5000) == b"old"
+    assert system.world.now_ms == between(started_ms + 1500, started_ms + 1500 + TICK_MS)
+    assert logged_at(promoted, "Taking the newer data") == []
+    check_all_have(system, b"old")
 
 
 @pytest.mark.parametrize("replicas", [1, 2])

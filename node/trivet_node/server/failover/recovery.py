@@ -17,6 +17,7 @@ from typing import Final
 
 from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
 from trivet_node.metrics.clock import is_wait_over
+from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLinkState
 from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, Offer, Recovery
 from trivet_node.replication.replicas import Replica
@@ -81,7 +82,8 @@ def _is_newer(server: Server, offer: Offer) -> bool:
     history = server.replication.history
     if offer.name() in server.replication.recovery.refused or offer.next_offset <= history.previous_end:
         return False
-    return not history.can_continue(offer.replication_id, offer.next_offset)
+    # Without an earlier ID, no replica can tell that its data descend from those of this node.
+    return history.previous_id != NO_ID and not history.can_continue(offer.replication_id, offer.next_offset)
 
 
 def _take_best_offer(server: Server, recovery: Recovery) -> bool:
