@@ -117,23 +117,42 @@ def test_the_promotion_of_the_older_replica_is_noticed(simulate):
         load.check(frozenset([primary]))
 
 
-def test_a_loss_that_could_not_be_avoided_is_not_blamed_on_a_later_pause(simulate):
+@pytest.mark.parametrize(("stop", "go_on"), [("pause", "resume"), ("kill", "start")])
+def test_a_loss_that_could_not_be_avoided_is_not_blamed_on_a_later_stop(simulate, stop, go_on):
     system, load = with_a_dead_primary_and_uneven_replicas(simulate)
     primary, newer, older = system.nodes
     newer.pause()
     system.world.run(100)
     system.call(older, "REPLICAOF", "NO", "ONE")
+    system.call(older, "CONFIG", "REWRITE")
     system.world.run(100)
     newer.resume()
     system.world.network.heal()
-    older.pause()
+    getattr(older, stop)()
     system.world.run(3000)
-    older.resume()
-    system.world.run(100)
+    getattr(older, go_on)()
+    system.world.run(2000)
     system.call(newer, "REPLICAOF", older.address, older.port)
     load.stop()
     system.wait_until_whole(without={primary})
     load.check(frozenset([primary]))
+
+
+def test_a_promoted_node_that_restarts_without_what_it_had_is_noticed(simulate):
+    system = simulate(Shape(sentinels=0, mode="async", appendfsync="no", settings={"replica-recovery-wait": 0}))
+    load = loaded(system, "log")
+    former, promoted = system.nodes
+    load.stop()
+    system.world.run(1000)
+    system.call(former, "FAILOVER")
+    system.expect(lambda: promoted.is_primary, "the failover")
+    system.call(promoted, "CONFIG", "REWRITE")
+    system.world.run(3000)
+    promoted.lose_power(loses_all_unsynced=True)
+    system.world.run(100)
+    promoted.start()
+    with pytest.raises(BrokenRule, match=r"^needless loss: .* and a1 had it"):
+        finish(load)
 
 
 @pytest.mark.parametrize("mode", ["sync", "async"])

@@ -7,21 +7,22 @@ such a primary stays disturbed if a sentinel fails meanwhile. A write to the pla
 - No node has been disturbed since the write began.
 - A node began to serve the slot without the write, although an undisturbed node of its shard had had it for some time.
   An operator who names the new primary may cause that, and so may a move of the slot. A node that only goes on after a
-  pause is not judged again for older writes.
+  pause is not judged again for older writes, nor one that restarts for those that it lacked at its promotion.
 """
 
 from typing import Final
 
 import attrs
 
-from trivet_deploy.histories.operations import Kind
-from trivet_deploy.simulation.host.machine import BrokenRule
+from trivet_deploy.histories.operations import Kind, Operation
+from trivet_deploy.simulation.host.machine import BrokenRule, Machine
 from trivet_deploy.simulation.load.copies import log_of
 from trivet_deploy.simulation.load.history import History, describe, entries
 from trivet_deploy.simulation.rules import has_noted, served
 from trivet_deploy.simulation.servers import SimulatedNode
 from trivet_deploy.simulation.system import System
 from trivet_node.replication.role import Cause
+from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.units import MS_PER_S
 
 _SAMPLE_MS: Final = 50
@@ -31,13 +32,22 @@ _REPLICATION_LAG_MS: Final = 500
 
 @attrs.frozen
 class _PassedOver:
-    """At `time_ms`, `primary` began to serve without a value that `holder` had. `earlier_ms` is its previous start."""
+    """At `time_ms`, `primary` began to serve without a value that `holder` had. `earlier_ms` is its previous start.
+
+    `never_had` says that the primary has restarted since its promotion, at which it did not have the value.
+    """
 
     value: str
     primary: SimulatedNode
     holder: SimulatedNode
     time_ms: float
     earlier_ms: float
+    never_had: bool
+
+    def was_needless(self, write: Operation) -> bool:
+        if self.value != str(write.argument) or (self.never_had and write.worker != self.primary.name):
+            return False
+        return self.earlier_ms <= write.acknowledged_s * MS_PER_S < self.time_ms - _REPLICATION_LAG_MS
 
 
 class Losses:
@@ -52,10 +62,19 @@ class Losses:
         self._servers: dict[tuple[SimulatedNode, str], bool] = {}
         # When each process has last begun to serve each log.
         self._began_ms: dict[tuple[object, str], float] = {}
+        # For the node of each shard that was promoted last: its process and its logs at that time.
+        self._promotions: dict[SimulatedNode, tuple[object, dict[str, str]]] = {}
         self._passed_over: list[_PassedOver] = []
         # The replaced primaries that a sentinel may have been unable to correct.
         self._uncorrected: set[SimulatedNode] = set()
+        self._world.step_watchers.append(self._note_promotion)
         self._sample()
+
+    def _note_promotion(self, node: Machine, step: str) -> None:
+        if step == PROMOTED and isinstance(node, SimulatedNode) and node.server.role.cause is not Cause.RECOVERY:
+            for other in self._system.shard_of(node):
+                self._promotions.pop(other, None)
+            self._promotions[node] = node.host, {key: log_of(node, key) for key in self.logs}
 
     def _sample(self) -> None:
         self._world.after(_SAMPLE_MS, self._sample)
@@ -100,11 +119,13 @@ class Losses:
     def _compare(self, node: SimulatedNode, key: str) -> None:
         now_ms, own = self._world.now_ms, log_of(node, key)
         earlier_ms, self._began_ms[node.host, key] = self._began_ms.get((node.host, key), 0), now_ms
+        process, logs = self._promotions.get(node, (node.host, {}))
         for other in self._system.shard_of(node):
             if self._is_settled(other) and not self._is_unannounced(other) and not self._is_unknown(other):
                 for value in entries(log_of(other, key)):
                     if value not in own:
-                        self._passed_over.append(_PassedOver(value, node, other, now_ms, earlier_ms))
+                        never_had = process is not node.host and key in logs and value not in logs[key]
+                        self._passed_over.append(_PassedOver(value, node, other, now_ms, earlier_ms, never_had))
 
     def _is_unannounced(self, node: SimulatedNode) -> bool:
         """Return whether a sentinel's promotion has arrived after its failover had ended: see docs/failures.md."""
@@ -136,9 +157,7 @@ class Losses:
                     continue
                 if write.started_s * MS_PER_S > calm_ms:
                     raise BrokenRule(f"needless loss: no node was disturbed after {describe(write)}")
-                written_ms = write.acknowledged_s * MS_PER_S
                 for each in () if has_excuse else self._passed_over:
-                    is_judged = each.earlier_ms <= written_ms < each.time_ms - _REPLICATION_LAG_MS
-                    if each.value == str(write.argument) and is_judged:
+                    if each.was_needless(write):
                         text = f"{each.primary} began to serve without it, and {each.holder} had it"
                         raise BrokenRule(f"needless loss: {describe(write)}; {text}")

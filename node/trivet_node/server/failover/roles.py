@@ -29,7 +29,7 @@ _UNBLOCKED: Final = b"UNBLOCKED force unblock from blocking operation, instance 
 
 _DEMOTED: Final = declare_step("role: a primary has become a replica")
 _MOVED: Final = declare_step("role: a replica has another primary")
-_PROMOTED: Final = declare_step("role: a replica has become a primary")
+PROMOTED: Final = declare_step("role: a replica has become a primary")
 
 
 def take_configured_role(server: Server) -> None:
@@ -88,7 +88,7 @@ def become_primary(server: Server, cause: Cause) -> None:
     if server.synchronous.in_sync.state is not State.OFF:
         # server/synchronous/driver.py decides when this node serves.
         output_commit.suspend(server, "")
-    _finish_change(server, _PROMOTED)
+    _finish_change(server, PROMOTED)
 
 
 def accept_divergence(server: Server) -> None:
