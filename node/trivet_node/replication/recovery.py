@@ -30,6 +30,9 @@ class Recovery:
 
     def __init__(self) -> None:
         self.state: int = INACTIVE
+        # If the loaded data has writes beyond its last known point: the ID and the offset of that point.
+        self.torn_id: bytes = b""
+        self.torn_offset: int = 0
         # The end of the wait for replicas.
         self.until_ms: int = 0
         self.ticked_ms: int = 0

@@ -68,10 +68,7 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
 
 def _resume(server: Server, point: HistoryPoint | None, has_files: bool) -> bool:
     """Take up replication with the loaded data. Return False if that fails."""
-    may_have_replicas = point is not None and not point.is_final
-    if point is not None and point.has_more and not recovery.may_ask_this_node(server):
-        point = None
-    if point is not None:
+    if point is not None and (not point.has_more or recovery.may_keep_torn_point(server)):
         roles.resume_history(server, point)
     try:
         has_record = synchronous.start(server, has_files)
@@ -83,8 +80,8 @@ def _resume(server: Server, point: HistoryPoint | None, has_files: bool) -> bool
             "keeps its data, but is no member of the in-sync set."
         )
         return False
-    if may_have_replicas and not has_record:
-        recovery.begin(server)
+    if point is not None and not point.is_final and not has_record:
+        recovery.begin(server, point if point.has_more else None)
     return True
 
 

@@ -1,11 +1,13 @@
 """All nodes lose power, and the primary loads the oldest data. It must take the newest before it serves."""
 
+import attrs
 import pytest
 
-from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at
+from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at, pipeline
 from trivet_deploy.simulation.system import Shape
 
 UNSYNCED = Shape(mode="async", sentinels=0, appendfsync="no", settings={"repl-ping-replica-period": 60})
+COUNT = f"{{{KEY}}}count"
 
 
 def write(system, node, value):
@@ -66,23 +68,46 @@ def test_a_replica_whose_last_write_is_torn_gives_its_data_back(simulate):
     check_all_have(system, b"new")
 
 
-def test_a_primary_whose_file_ends_torn_before_its_promotion_holds_its_clients(simulate):
-    """It may have been replaced, so the sentinels need this time. The offset of its data is unknown."""
+def crash_just_after_a_promotion(system, shard):
+    """The file of the new primary ends in the last write that it got as a replica. Its replica has a further one."""
+    former, promoted = shard
+    write(system, former, "old")
+    assert system.call(former, "INCR", COUNT) == 1
+    system.world.run(50)
+    path, data = last_file(promoted)
+    if system.shape.shards:
+        demand(system, promoted, "CLUSTER", "FAILOVER")
+    else:
+        demand(system, former, "FAILOVER")
+    system.expect(lambda: promoted.is_primary, "the failover")
+    system.wait_until_whole()
+    demand(system, promoted, "CONFIG", "REWRITE")
+    write(system, promoted, "new")
+    promoted.kill()
+    promoted.storage.put(path, data[: data.index(b"#", data.rindex(COUNT.encode())) + 5])
+    promoted.start()
+
+
+@pytest.mark.parametrize("shards", [0, 2])
+def test_a_primary_whose_file_ends_torn_before_its_promotion_loses_nothing(simulate, shards):
+    system = simulate(attrs.evolve(UNSYNCED, shards=shards))
+    shard = system.shards[0]
+    crash_just_after_a_promotion(system, shard)
+    system.world.run(2000)
+    system.wait_until_whole()
+    system.world.run(100)
+    assert [pipeline(system, node, ("READONLY",), ("MGET", KEY, COUNT))[1] for node in shard] == [[b"new", b"1"]] * 2
+
+
+def test_without_a_replica_it_holds_its_clients_and_then_serves_its_own_data(simulate):
+    """It may have been replaced, so the sentinels need this time."""
     system = simulate(UNSYNCED)
     former, promoted = system.nodes
-    write(system, former, "old")
-    path, data = last_file(promoted)
-    demand(system, former, "FAILOVER")
-    system.expect(lambda: promoted.is_primary, "the failover")
-    demand(system, promoted, "CONFIG", "REWRITE")
-    promoted.kill()
-    promoted.storage.put(path, data[:-5])
-    promoted.start()
+    crash_just_after_a_promotion(system, system.nodes)
+    former.kill()
     started_ms = system.world.now_ms
-    assert system.call(promoted, "GET", KEY, limit_ms=5000) == b"old"
+    assert system.call(promoted, "MGET", KEY, COUNT, limit_ms=5000) == [b"old", b"1"]
     assert system.world.now_ms == between(started_ms + 1500, started_ms + 1500 + TICK_MS)
-    assert logged_at(promoted, "Taking the newer data") == []
-    check_all_have(system, b"old")
 
 
 @pytest.mark.parametrize("replicas", [1, 2])

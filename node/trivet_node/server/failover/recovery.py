@@ -17,7 +17,7 @@ from typing import Final
 
 from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
 from trivet_node.metrics.clock import is_wait_over
-from trivet_node.replication.history import NO_ID
+from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLinkState
 from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, Offer, Recovery
 from trivet_node.replication.replicas import Replica
@@ -32,8 +32,11 @@ _PATIENCE_MS: Final = 5000
 _TICK_MAX_MS: Final = 300
 
 
-def begin(server: Server) -> None:
-    """Let clients wait until the replicas have connected again. Do nothing on a replica and in a cluster."""
+def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
+    """Let clients wait until the replicas have connected again. Do nothing on a replica and in a cluster.
+
+    `torn_point` is the last known point of data that has further writes. This node was still a replica at that point.
+    """
     wait_ms = server.config.replica_recovery_wait
     if wait_ms == 0 or server.cluster is not None or server.role.is_replica:
         return
@@ -42,6 +45,8 @@ def begin(server: Server) -> None:
         return
     recovery = Recovery()
     recovery.state = WAITS_FOR_REPLICAS
+    if torn_point is not None:
+        recovery.torn_id, recovery.torn_offset = torn_point.replication_id, torn_point.offset
     recovery.ticked_ms = int(server.keyspace.now_ms)
     recovery.until_ms = recovery.ticked_ms + wait_ms
     server.replication.recovery = recovery
@@ -49,9 +54,18 @@ def begin(server: Server) -> None:
     pause.pause(server, BY_RECOVERY, DATA, NO_END_MS)
 
 
-def may_ask_this_node(server: Server) -> bool:
-    """Return whether this node is a replica whose primary would take newer data from it, or let it take over."""
-    return server.role.is_replica and server.config.replication_mode == "async"
+def may_keep_torn_point(server: Server) -> bool:
+    """Return whether other nodes need the offset of torn data, to decide who has the newest.
+
+    A primary outside a cluster decides that itself, and starts a new history.
+    """
+    return (server.role.is_replica or server.cluster is not None) and server.config.replication_mode == "async"
+
+
+def resume_point(server: Server) -> tuple[bytes, int]:
+    """Return the ID and the offset for PSYNC. Torn data needs a full synchronization: no backlog has offset 0."""
+    torn_id = server.replication.recovery.torn_id
+    return (torn_id, 0) if torn_id else server.replication.resume_point()
 
 
 def is_under_way(server: Server) -> bool:
@@ -79,11 +93,11 @@ def take_newer_data(server: Server, replica: Replica, replication_id: bytes, nex
 
 def _is_newer(server: Server, offer: Offer) -> bool:
     """The replica alone knows whether its data descend from those of this node. If not, it refuses."""
-    history = server.replication.history
-    if offer.name() in server.replication.recovery.refused or offer.next_offset <= history.previous_end:
+    history, recovery = server.replication.history, server.replication.recovery
+    end = recovery.torn_offset + 1 if recovery.torn_id else history.previous_end
+    if offer.name() in recovery.refused or offer.next_offset <= end:
         return False
-    # Without an earlier ID, no replica can tell that its data descend from those of this node.
-    return history.previous_id != NO_ID and not history.can_continue(offer.replication_id, offer.next_offset)
+    return not history.can_continue(offer.replication_id, offer.next_offset)
 
 
 def _take_best_offer(server: Server, recovery: Recovery) -> bool:
@@ -108,8 +122,9 @@ def _take(server: Server, recovery: Recovery, offer: Offer) -> None:
         f"Replica {name} is at offset {recovery.offset}, but this primary has loaded data of offset {history.offset}. "
         "Taking the newer data before clients are served"
     )
-    # Nothing was written since the start, so the data is still at this point of the old history.
-    history.undo_branch(offer.replication_id)
+    if not recovery.torn_id:
+        # Nothing was written since the start, so the data is still at this point of the old history.
+        history.undo_branch(offer.replication_id)
     roles.become_replica(server, recovery.host, recovery.port, Cause.RECOVERY)
 
 
@@ -152,6 +167,7 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState, now_ms:
     """Return whether this node has the newer data, or gives up."""
     if link.state == CONNECTED and server.replication.applied_offset() >= recovery.offset:
         server.log.warning(f"Taken the newer data of replica {recovery.name()}, up to offset {recovery.offset}")
+        recovery.torn_id = b""
         return True
     if link.state >= TRANSFER:
         recovery.give_up_at_ms = now_ms + _PATIENCE_MS

@@ -110,15 +110,14 @@ def resume_history(server: Server, point: HistoryPoint) -> None:
     history.is_loaded = True
     if point.has_more:
         # No other node has exactly this data. The backlog begins after the gap, so no node continues across it.
-        assert server.role.is_replica
         history.branch_after_torn_write(own_id)
     replication.stream_database = min(point.database, server.config.database_count() - 1)
     replication.create_backlog(server.config.repl_backlog_size)
     replication.no_replicas_since_ms = int(server.keyspace.now_ms)
-    if server.role.is_primary:
-        history.branch(own_id)
-    else:
+    if server.role.is_replica:
         replication.can_resume = True
+    elif not point.has_more:
+        history.branch(own_id)
     aof.record_point(server)
 
 

@@ -28,7 +28,7 @@ _SOURCE_CHOSEN: Final = declare_step("sync: a replica has accepted its primary, 
 def new_handshake(server: Server) -> Handshake:
     """Return the handshake for a new link to this node's primary."""
     config = server.config
-    replication_id, next_offset = server.replication.resume_point()
+    replication_id, next_offset = recovery.resume_point(server)
     identity = ReplicaIdentity(
         config.masteruser,
         config.masterauth,
