@@ -260,16 +260,19 @@ def knows_better(sentinel: Sentinel, group: Group, other: Address, config_epoch:
     """Return whether a sentinel that names the primary `other` is wrong.
 
     follow() raises no epoch. So after the mode has ended, a sentinel with our epoch may still have missed a switch.
+    Without a record, two failovers can share an epoch, because SENTINEL FAILOVER asks for no votes.
     """
-    record = decided(sentinel, group)
-    if record is None or record.members:
+    record, node = decided(sentinel, group), sentinel.find_node(group, other)
+    if record is not None and record.members:
         return has_working_primary(sentinel, group)
-    is_only_one = _works_as_primary(group.primary) and not _works_as_primary(sentinel.find_node(group, other))
-    return is_only_one and config_epoch == group.config_epoch
+    if record is None and (group.cluster or config_epoch == 0 or node is None or node.role != "slave"):
+        # An unknown address may be another one of our primary.
+        return False
+    return _works_as_primary(group.primary) and not _works_as_primary(node) and config_epoch == group.config_epoch
 
 
 def overrule(sentinel: Sentinel, group: Group, config_epoch: int) -> None:
-    """Announce the record's primary in a later epoch than that of a sentinel that names another primary.
+    """Announce our primary in a later epoch than that of a sentinel that is wrong about it.
 
     That sentinel may be one of Redis, or may not reach the nodes.
     """

@@ -244,3 +244,27 @@ def test_a_primary_that_cannot_save_is_not_replaced_by_a_replica_that_cannot_cop
     # An operator can accept the loss.
     demand(system, system.sentinels[0], "SENTINEL", "FAILOVER", GROUP)
     run_until_logged(system, replica, "role: a replica has become a primary")
+
+
+def test_sentinels_agree_again_after_two_failovers_in_one_epoch(simulate):
+    """SENTINEL FAILOVER asks for no votes, so the others can use its epoch again."""
+    system = settled(simulate, Shape(mode="async"))
+    old, new = system.nodes
+    lonely, *others = system.sentinels
+    system.world.cut([lonely], others)
+    heal = system.world.cut(others, system.nodes)
+    demand(system, lonely, "SENTINEL", "FAILOVER", GROUP)
+    run_until_logged(system, lonely, "+switch-master")
+    system.world.run(100)
+    system.world.cut([lonely], system.nodes)
+    new.kill()
+    for connection in old.interface.connections():
+        connection.reset()
+    heal()
+    system.wait_until_whole(without={lonely, new})
+    new.start()
+    system.wait_until_whole(without={lonely})
+    assert {each.state.groups[GROUP].config_epoch for each in system.sentinels} == {1}
+    system.world.network.heal()
+    system.wait_until_whole()
+    assert named(system, lonely) == {GROUP: old.address}
