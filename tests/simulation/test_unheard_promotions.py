@@ -3,8 +3,10 @@
 import pytest
 
 from tests.simulation.failover_rules import NODE_TIMEOUT_MS, Witness, voting_cluster
+from tests.simulation.operating import KEY, demand
 from trivet_deploy.simulation.rules import served
 from trivet_node.cluster.epochs import greatest_epoch
+from trivet_node.cluster.nodes import NEVER
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -37,3 +39,27 @@ def test_the_returned_primary_keeps_its_slots_and_writes(simulate, promotion, re
     system.heal()
     witness.settle(may_lose=lambda write: write.node is replica)
     assert served(primary)
+
+
+def test_a_returned_primary_that_holds_writes_for_the_replica_does_not_outdate_it(simulate):
+    system = simulate(voting_cluster())
+    primary, replica = system.shards[0]
+
+    def silence_once_promoted():
+        if replica.is_primary:
+            system.world.cut([replica], system.nodes)
+            replica.watchers.remove(silence_once_promoted)
+
+    replica.watchers.append(silence_once_promoted)
+    primary.pause()
+    demand(system, replica, "CLUSTER", "FAILOVER")
+    system.expect(lambda: replica.is_primary, "the election", 5 * NODE_TIMEOUT_MS)
+    demand(system, replica, "SET", KEY, "unheard")
+    system.world.run(NODE_TIMEOUT_MS)
+    primary.resume()
+    system.expect(lambda: primary.state.manual_failover.has_paused, "the late request")
+    system.expect(lambda: primary.state.unconfirmed_since_ms == NEVER, "the confirmation")
+    system.world.run(100)
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(replica, "GET", KEY) == b"unheard"

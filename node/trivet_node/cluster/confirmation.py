@@ -53,10 +53,15 @@ def tick(state: ClusterState) -> None:
     """Ask again if it is time. End the wait if the claim is confirmed or this node has no slots any more."""
     if is_under_way(state):
         _check_answers(state)
-    if state.renews_claim and state.unconfirmed_since_ms == NEVER and not state.is_handing_over:
+    if state.renews_claim and state.unconfirmed_since_ms == NEVER and not _lets_another_claim(state):
         state.renews_claim = False
         if state.myself.is_voter() and state.may_renew_claim:
             use_epoch(state, greatest_epoch(state) + _RENEWAL_STEP)
+
+
+def _lets_another_claim(state: ClusterState) -> bool:
+    """Return whether this node hands slots over. It runs no writes on them, so a newer claim of another may win."""
+    return state.is_handing_over or state.manual_failover.replica_id != ""
 
 
 def _check_answers(state: ClusterState) -> None:
