@@ -24,6 +24,13 @@ def failover(strike: Strike) -> bool:
     return True
 
 
+def handover(strike: Strike) -> bool:
+    """FAILOVER outside a cluster, with no other command that could overtake it."""
+    primaries = [node for node in strike.system.shard_of(strike.node) if node.is_primary]
+    strike.system.ask((primaries or [strike.node])[0], "FAILOVER", "TIMEOUT", DOWN_AFTER_MS)
+    return True
+
+
 def sentinel_failover(strike: Strike) -> bool:
     """Some sentinels start a failover without an election."""
     system, random = strike.system, strike.random

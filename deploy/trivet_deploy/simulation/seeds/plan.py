@@ -83,7 +83,7 @@ THEMES: Final = (
     Theme(3, ("sentinel ",), (_ONE_ASYNC, _SHARDS_ASYNC, _ONE_SYNC), [*_FAILURES, actions.sentinel_failover]),
     Theme(2, ("role:", "partial synchronization:"), _ALL, [*_FAILURES, actions.failover]),
     Theme(2, ("election:", "manual failover:"), (_VOTING,), [*_FAILURES, actions.failover, actions.failover]),
-    Theme(1, ("FAILOVER:",), (_ONE_ASYNC,), [actions.failover]),
+    Theme(1, ("FAILOVER:", "sync: the primary asks a member"), (_ONE_ASYNC, _ONE_SYNC), [actions.handover]),
     Theme(2, ("full synchronization:",), _ALL, [actions.new_replica, actions.new_replica, faults.power_failure]),
     Theme(1, ("rewrite:",), _ALL, [actions.rewrite]),
 )
