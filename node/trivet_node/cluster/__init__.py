@@ -14,6 +14,7 @@
     ownership.py       claims on slots, and the change of role that follows from them
     slot_migration.py  slots that move atomically; slot_export.py chooses the requests of the old owner
     open_slots.py      slots that move key by key: CLUSTER SETSLOT
+    reopened_imports.py    such a slot, if its source takes it back with a newer epoch
     failure.py         PFAIL, failure reports and FAIL
     health.py          cluster_state: ok or fail
     election.py        votes for a replica of a failed primary

@@ -10,6 +10,7 @@ from typing import Final
 from trivet_node.cluster.epochs import bump_epoch
 from trivet_node.cluster.nodes import ClusterNode, is_id
 from trivet_node.cluster.ownership import become_replica
+from trivet_node.cluster.reopened_imports import note_import
 from trivet_node.cluster.slots import parse_range, slots_by_node, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, ClusterState
 from trivet_node.command import CommandError
@@ -68,7 +69,8 @@ def assign_slot(state: ClusterState, slot: int, node_id: str, has_keys: bool) ->
     if was_mine and node is not myself:
         state.table.lost |= 1 << slot
     state.todo |= SAVE
-    if node is myself and state.table.importing.pop(slot, None) is not None:
+    if node is myself and slot in state.table.importing:
+        note_import(state, slot, state.table.importing.pop(slot))
         state.todo |= ANNOUNCE
         # With a new epoch, all nodes accept the claim, even if the old owner still claims the slot.
         if bump_epoch(state):

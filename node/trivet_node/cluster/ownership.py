@@ -5,7 +5,7 @@
 
 from typing import Final
 
-from trivet_node.cluster import messages, sending, slot_ledger, timeline
+from trivet_node.cluster import messages, reopened_imports, sending, slot_ledger, timeline
 from trivet_node.cluster.effects import DeleteSlotKeys
 from trivet_node.cluster.epochs import use_epoch
 from trivet_node.cluster.messages import NodeRecord
@@ -59,8 +59,11 @@ def _assign_claimed(state: ClusterState, claimant: ClusterNode, epoch: int, clai
         # After a restart, this node must not confirm the claim of the former owner.
         state.todo |= SAVE
     state.save_change_of(claimant)
+    exported = sum([1 << slot for slot in table.migrating])
     table.assign(won, claimant)
     _update_open_slots(state, claimant, won)
+    if primary is state.myself:
+        lost &= ~reopened_imports.reopen(state, claimant, lost & ~exported)
     if primary is not None and lost:
         _handle_lost_slots(state, primary, claimant, lost, claimed == lost)
 

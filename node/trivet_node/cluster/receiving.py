@@ -12,6 +12,7 @@ from trivet_node.cluster import (
     election,
     manual_failover,
     messages,
+    reopened_imports,
     sending,
     versions,
 )
@@ -35,7 +36,7 @@ from trivet_node.cluster.membership import (
 from trivet_node.cluster.messages import Message, MessageError, NodeRecord, decode_message
 from trivet_node.cluster.nodes import FAIL, MEET, NEVER, NO_ADDRESS, PFAIL, PRIMARY, REPLICA, ClusterNode
 from trivet_node.cluster.open_slots import copy_from_primary
-from trivet_node.cluster.ownership import accept_claim, anticipate_claim, newer_owners
+from trivet_node.cluster.ownership import accept_claim, anticipate_claim, give_up, newer_owners
 from trivet_node.cluster.state import ANNOUNCE_SOON, SAVE, ClusterState, Link
 
 _REPLICA_REQUESTS: Final = (messages.AUTH_REQUEST, messages.MANUAL_START)
@@ -186,6 +187,8 @@ def _handle_heartbeat(
     _update_role(state, sender, record)
     update_details(state, sender, record)
     _update_slots(state, link, sender, record)
+    if closed := reopened_imports.review(state, sender, record):
+        give_up(state, sender, closed)
     if state.myself.primary_id == sender.id:
         copy_from_primary(state, record.migrating, record.importing)
     resolve_collision(state, sender, record)
