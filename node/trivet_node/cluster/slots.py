@@ -108,6 +108,8 @@ class SlotTable:
         # Slots that others have taken over from this node. It has deleted their keys, but older files have them still.
         # On a replica: slots that its shard has lost. It has their keys until its primary tells it to delete them.
         self.lost: int = 0
+        # Slots that have had no owner since a primary of this node's shard became a replica.
+        self.released: int = 0
         # The open slots of this node (open_slots.py): those that it exports, each with the node that gets it,
         # and those that it imports, each with the node that has had it.
         self.migrating: dict[int, ClusterNode] = {}
@@ -135,6 +137,7 @@ class SlotTable:
         self.release(slots & self.assigned & ~node.slots)
         node.slots |= slots
         self.unclaimed &= ~slots
+        self.released &= ~slots
         self.assigned |= slots
         for first, last in slot_ranges(slots):
             self.owners[first : last + 1] = [node] * (last + 1 - first)

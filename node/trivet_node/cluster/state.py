@@ -273,6 +273,8 @@ class ClusterState:
     def make_replica(self, node: ClusterNode, primary_id: str) -> None:
         """Mark a node as a replica. Its slots lose their owner."""
         if node.slots:
+            if node.shard_id == self.myself.shard_id:
+                self.table.released |= node.slots
             self.table.release(node.slots)
         if node is self.myself:
             self.table.close_slots()

@@ -109,3 +109,26 @@ def test_a_former_primary_that_takes_over_again_deletes_the_keys_of_a_slot_that_
     demand(system, source, "CLUSTER", "FAILOVER", "TAKEOVER")
     system.wait_until_whole(without={successor})
     assert system.call(source, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def test_a_replica_that_has_missed_a_move_and_a_failover_deletes_the_keys_when_it_takes_over(simulate):
+    system = simulate(Shape(shards=2, replicas=2, mode="async"))
+    (source, successor, replica), targets = system.shards
+    demand(system, source, "SET", KEY, "old")
+    system.world.run(100)
+    system.world.cut([replica], [*targets, successor])
+    heal_source = system.world.cut([replica], [source])
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", targets[0].state.myself.id)
+    system.expect(lambda: not source.claims(SLOT), "the move")
+    source.kill()
+    demand(system, successor, "CLUSTER", "FAILOVER", "TAKEOVER")
+    source.start()
+    system.expect(lambda: source.is_ready and not source.is_primary, "the demotion")
+    heal_source()
+    system.expect(lambda: replica.state.myself.primary_id == successor.state.myself.id, "the news of the failover")
+    successor.kill()
+    source.kill()
+    system.heal(without={source, successor})
+    system.expect(lambda: replica.state.table.assigned >> SLOT & 1, "the claim of the target")
+    demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER")
+    assert system.call(replica, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
