@@ -23,6 +23,7 @@ from trivet_node.replication.failover import is_synced
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.failover import handover
 from trivet_node.server.persistence import aof, snapshots
+from trivet_node.server.replication.sentinels import report_handover
 from trivet_node.server.replication.wait import request_acknowledgements
 from trivet_node.server.sessions import pause
 from trivet_node.server.shutdown_state import (
@@ -84,7 +85,7 @@ def tick(server: Server) -> None:
     elif is_wait_over(shutdown.timeout_at_ms, _REDIRECT_MS, server.keyspace.now_ms):
         _wait_or_finish(server)
     elif server.cluster is not None:
-        handover.notify_sentinels(server)
+        report_handover(server)
 
 
 def _continue_handover(server: Server) -> None:

@@ -43,7 +43,6 @@ NO_GOOD_REPLICA_RECHECK_MS: Final = 500
 RETURN_DELAY_MS: Final = 1000
 
 _SAVE_ROLE: Final = ("CONFIG", "REWRITE")
-_CLOSE_CLIENTS: Final = (("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub"))
 
 _LEADER_ELECTED: Final = declare_step("sentinel failover: the leader is elected")
 _REPLICA_SELECTED: Final = declare_step("sentinel failover: the leader has selected a replica")
@@ -330,7 +329,7 @@ def send_replicaof(sentinel: Sentinel, group: Group, node: Node, primary: Node |
     if primary is not None:
         announced = sentinel.announced_address(primary.address)
         target = (announced.host, str(announced.port))
-    requests = (("MULTI",), ("SLAVEOF", *target), _SAVE_ROLE, *_CLOSE_CLIENTS, ("EXEC",))
+    requests = (("MULTI",), ("SLAVEOF", *target), _SAVE_ROLE, *orders.CLOSE_CLIENTS, ("EXEC",))
 
     def missed() -> None:
         if primary is not None:
@@ -372,7 +371,7 @@ def _settle_former_primary(sentinel: Sentinel, group: Group, successor: Node) ->
     primary = group.primary
     # A restarted primary is a replica only while it takes newer data.
     if primary.role == "slave" and not primary.has_just_restarted(sentinel.now_ms):
-        orders.send(sentinel, primary.link, [_SAVE_ROLE, *_CLOSE_CLIENTS], orders.while_chosen(group, successor))
+        orders.send(sentinel, primary.link, [_SAVE_ROLE, *orders.CLOSE_CLIENTS], orders.while_chosen(group, successor))
     else:
         send_replicaof(sentinel, group, primary, successor)
 

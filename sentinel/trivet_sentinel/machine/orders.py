@@ -13,10 +13,13 @@ FAILOVER is no such order: FAILOVER ABORT follows it on the same connection, and
 """
 
 from collections.abc import Callable, Sequence
+from typing import Final
 
 from trivet_sentinel.machine import links
 from trivet_sentinel.machine.events import Reply, ResetOnClose
 from trivet_sentinel.machine.state import Group, Link, Node, OnReply, Order, Sentinel
+
+CLOSE_CLIENTS: Final = (("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub"))
 
 
 def send(

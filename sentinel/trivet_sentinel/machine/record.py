@@ -227,8 +227,9 @@ def close_stray_clients(sentinel: Sentinel, group: Group, former_primary: Node) 
     again, and a client that only reads would never learn that. In a cluster, MOVED tells them.
     """
     if former_primary.role == "slave" and not group.cluster and active(sentinel, group) is not None:
-        requests = [("CLIENT", "KILL", "TYPE", kind) for kind in ("normal", "pubsub")]
-        orders.send(sentinel, former_primary.link, requests, lambda: former_primary is not group.current_primary())
+        orders.send(
+            sentinel, former_primary.link, orders.CLOSE_CLIENTS, lambda: former_primary is not group.current_primary()
+        )
 
 
 def expect_late_clients(sentinel: Sentinel, group: Group, node: Node) -> None:

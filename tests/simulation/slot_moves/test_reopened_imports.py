@@ -1,4 +1,4 @@
-"""The target has ended a move key by key, and the source's shard claims the slot in a newer epoch without knowing it."""
+"""The target has ended a move key by key. The source has missed that, and claims the slot in a newer epoch."""
 
 import pytest
 

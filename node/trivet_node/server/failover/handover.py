@@ -11,9 +11,9 @@ from trivet_node.cluster import manual_failover
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server import cluster
 from trivet_node.server.failover import failover
-from trivet_node.server.sessions.pubsub import deliver
+from trivet_node.server.replication.sentinels import report_handover
 from trivet_node.server.state import Server
-from trivet_wire.pushes import HANDOVER_PREFIX, HELLO_CHANNEL
+from trivet_wire.pushes import HELLO_CHANNEL
 
 # After this many requests without an effect, the next replica is invited.
 _REQUESTS_PER_REPLICA: Final = 5
@@ -40,12 +40,7 @@ def request(server: Server, earlier_requests: int) -> None:
     """Ask for the failover. The caller repeats this about ten times a second while there is no obstacle."""
     machine = server.cluster
     if machine is None:
-        notify_sentinels(server)
+        report_handover(server)
     else:
         manual_failover.invite(machine.state, earlier_requests // _REQUESTS_PER_REPLICA)
         cluster.commit(server)
-
-
-def notify_sentinels(server: Server) -> None:
-    """Tell the sentinels that this node gives up its role. Those of a cluster then look for the new primary."""
-    deliver(server, HELLO_CHANNEL.encode(), HANDOVER_PREFIX + server.run_id.encode())
