@@ -5,6 +5,7 @@ import pytest
 from tests.simulation.failover_rules import NODE_TIMEOUT_MS, Witness, voting_cluster
 from tests.simulation.operating import KEY, demand
 from trivet_deploy.simulation.rules import served
+from trivet_deploy.simulation.system import Shape
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.nodes import NEVER
 
@@ -63,3 +64,26 @@ def test_a_returned_primary_that_holds_writes_for_the_replica_does_not_outdate_i
     system.heal()
     system.wait_until_whole()
     assert system.call(replica, "GET", KEY) == b"unheard"
+
+
+@pytest.mark.parametrize("are_votes_late", [False, True])
+def test_a_handover_to_another_replica_outdates_the_unheard_one(simulate, are_votes_late):
+    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    primary, unheard, heir = system.shards[0]
+    system.world.cut([unheard], system.nodes)
+    primary.pause()
+    demand(system, unheard, "CLUSTER", "FAILOVER", "TAKEOVER", 100)
+    system.world.run(600)
+    primary.resume()
+    system.world.run(50)
+    heal = system.world.cut([heir], [*system.shards[1], *system.shards[2]] if are_votes_late else [])
+    demand(system, heir, "CLUSTER", "FAILOVER")
+    system.expect(lambda: primary.state.unconfirmed_since_ms == NEVER, "the confirmation")
+    system.world.run(20)
+    heal()
+    system.expect(lambda: heir.is_primary, "the handover")
+    demand(system, heir, "SET", KEY, "acknowledged")
+    system.world.run(1000)
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(heir, "GET", KEY) == b"acknowledged"

@@ -17,6 +17,7 @@ then the voters must confirm once more, because by now they know if that replica
 
 This node stops waiting for a replica that does not answer. That replica may have taken over without being heard, and
 would win the slots when it returns. So the confirmed claim gets a new epoch, which outdates the replica's.
+That epoch waits while a replica takes over by manual failover, so only the last silent replica may begin one.
 
 A primary that restarts may have loaded older data than a replica has, for example after a power failure. It still asks
 for confirmation. But then it hands its slots over to that replica (manual_failover.py) instead of serving them.
@@ -106,6 +107,11 @@ def _newest_replica(state: ClusterState) -> ClusterNode | None:
         if has_answered and can_take_over and (newest is None or replica.has_more_data(newest)):
             newest = replica
     return newest
+
+
+def awaits_other_replica(state: ClusterState, replica: ClusterNode) -> bool:
+    """Return whether a replica other than this one may have taken over, and is not outdated yet."""
+    return state.unconfirmed_since_ms != NEVER and any(other is not replica for other in _silent_replicas(state))
 
 
 def due_ms(state: ClusterState) -> int:

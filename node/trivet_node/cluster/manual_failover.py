@@ -162,6 +162,9 @@ def _handle_request(state: ClusterState, link: Link, sender: ClusterNode, reques
         return
     manual = state.manual_failover
     if manual.replica_id != sender.id or manual.request != request:
+        if confirmation.awaits_other_replica(state, sender):
+            # The sender repeats its request.
+            return
         state.log("warning", f"Manual failover requested by replica {sender.id}.")
         _pause_for(state, link.number, sender, request)
         return
