@@ -253,7 +253,7 @@ def _defect_of_cluster(nodes: list[SimulatedNode], primaries: list[SimulatedNode
         known = node.state.nodes
         if not node.state.healthy:
             return f"{node.name} regards the cluster as down"
-        if node.server.slot_exports or 1 in node.server.pauses.held_slots:
+        if node.server.slot_exports or node.state.table.spared or 1 in node.server.pauses.held_slots:
             return f"{node.name} still moves slots"
         if any(
             each not in known or known[each].is_failing() or known[each].primary_id != roles[each] for each in roles

@@ -8,7 +8,7 @@ The source has given such a slot up. The target's successor does not know that t
                     primary for a heartbeat, because an operator may have given the slots to a third shard.
 
 A primary that has begun an import itself has missed no claim. If that slot loses its owner, the operator decides: the
-source may still have keys.
+source may still have keys. An import that it has opened again is taken like a successor's (reopened_imports.py).
 
 If the target returns before, it still claims these slots, and would stay a second primary of its shard. So the
 successor also takes the slots of a predecessor that answers.
@@ -109,4 +109,4 @@ def claim(state: ClusterState, slots: int) -> None:
     for slot in slots_in(slots):
         table.importing.pop(slot, None)
     use_epoch(state, greatest_epoch(state) + 1)
-    state.log("warning", f"Slots {format_slots(slots)} were moving to this shard before its failover: taking them")
+    state.log("warning", f"Slots {format_slots(slots)} were moving to this shard, and have no owner: taking them")

@@ -30,7 +30,7 @@ def start_migrating(state: ClusterState, slot: int, node_id: str) -> None:
     if state.table.owners[slot] is not state.myself:
         raise CommandError(b"ERR I'm not the owner of hash slot %d" % slot)
     state.table.migrating[slot] = _other_primary(state, node_id)
-    _changed(state)
+    state.announce_open_slots()
 
 
 def start_importing(state: ClusterState, slot: int, node_id: str) -> None:
@@ -41,14 +41,14 @@ def start_importing(state: ClusterState, slot: int, node_id: str) -> None:
     if slot not in state.table.importing:
         state.table.own_imports |= 1 << slot
     state.table.importing[slot] = source
-    _changed(state)
+    state.announce_open_slots()
 
 
 def close_slot(state: ClusterState, slot: int) -> None:
     """CLUSTER SETSLOT STABLE: end the move of a slot. Its owner stays the same."""
     state.table.migrating.pop(slot, None)
     state.table.importing.pop(slot, None)
-    _changed(state)
+    state.announce_open_slots()
 
 
 def assign_slot(state: ClusterState, slot: int, node_id: str, has_keys: bool) -> None:
@@ -83,11 +83,13 @@ def assign_slot(state: ClusterState, slot: int, node_id: str, has_keys: bool) ->
 def copy_from_primary(state: ClusterState, migrating: dict[str, int], importing: dict[str, int]) -> None:
     """Remember the open slots of this replica's primary. After a failover, this node continues to move them.
 
-    Redis 7.0 forgets them, so clients would miss the keys that have already moved.
+    Redis 7.0 forgets them, so clients would miss the keys that have already moved. The mark of a slot that the primary
+    has given up stays until the target's claim arrives: before that, a promotion would take the slot back.
     """
     table = state.table
     if migrating != slots_by_node(table.migrating) or importing != slots_by_node(table.importing):
-        table.migrating = _slots_with_nodes(state, migrating)
+        given_up = {slot: node for slot, node in table.migrating.items() if table.unclaimed >> slot & 1}
+        table.migrating = given_up | _slots_with_nodes(state, migrating)
         table.importing = _slots_with_nodes(state, importing)
         table.version += 1
 
@@ -99,12 +101,6 @@ def _slots_with_nodes(state: ClusterState, moves: dict[str, int]) -> dict[int, C
         if node_id in state.nodes
         for slot in slots_in(slots)
     }
-
-
-def _changed(state: ClusterState) -> None:
-    state.table.version += 1
-    # The replicas must know the open slots before keys move.
-    state.todo |= SAVE | ANNOUNCE
 
 
 def _other_primary(state: ClusterState, node_id: str) -> ClusterNode:

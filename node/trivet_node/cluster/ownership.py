@@ -56,25 +56,24 @@ def _assign_claimed(state: ClusterState, claimant: ClusterNode, epoch: int, clai
     if not claimant.slots and any(node.is_replica() for node in state.nodes.values()):
         claimant.expects_replicas = True
     if state.myself.is_replica() and claimant.shard_id != state.myself.shard_id:
-        table.lost |= won & _slots_of_former_primaries(state)
+        table.lost |= won & _slots_from_before_failovers(state)
     if won & table.assigned or table.migrating or table.importing or table.lost:
         # After a restart, this node must not confirm the claim of the former owner.
         state.todo |= SAVE
     state.save_change_of(claimant)
-    exported = sum([1 << slot for slot in table.migrating])
+    if primary is state.myself:
+        lost &= ~reopened_imports.spare(state, claimant, lost)
     table.assign(won, claimant)
     _update_open_slots(state, claimant, won)
-    if primary is state.myself:
-        lost &= ~reopened_imports.reopen(state, claimant, lost & ~exported)
     if primary is not None and lost:
         _handle_lost_slots(state, primary, claimant, lost, claimed == lost)
 
 
-def _slots_of_former_primaries(state: ClusterState) -> int:
+def _slots_from_before_failovers(state: ClusterState) -> int:
     """Return the slots that this replica's shard has had before a failover. It may have missed that they have moved."""
     myself = state.myself
     former = [node for node in state.voters() if node.shard_id == myself.shard_id and node.id != myself.primary_id]
-    return state.table.released | sum([node.slots for node in former])
+    return state.table.vacated | sum([node.slots for node in former])
 
 
 def anticipate_claim(state: ClusterState, former: ClusterNode, record: NodeRecord) -> None:

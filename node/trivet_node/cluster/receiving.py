@@ -187,8 +187,8 @@ def _handle_heartbeat(
     _update_role(state, sender, record)
     update_details(state, sender, record)
     _update_slots(state, link, sender, record)
-    if closed := reopened_imports.review(state, sender, record):
-        give_up(state, sender, closed)
+    if lost := reopened_imports.decide(state, sender, record):
+        give_up(state, sender, lost)
     if state.myself.primary_id == sender.id:
         copy_from_primary(state, record.migrating, record.importing)
     resolve_collision(state, sender, record)

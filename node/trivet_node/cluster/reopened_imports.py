@@ -1,19 +1,21 @@
 """A slot that has moved key by key, and that the source's shard claims with a newer epoch before it has heard of that.
 
 The source takes a new epoch when it returns from a partition, when epochs collide, or when its replica is promoted. Its
-claim then wins against that of the target, which has all keys. Redis deletes them. Here the target keeps them, and
-marks the slot as importing again. The next heartbeat of the source says how the move goes on:
+claim then wins against that of the target, which has all keys. Redis deletes them. Here the target spares them until
+the next heartbeat of the new owner:
 
-    the source                        the target
-    no longer claims the slot         takes the slot (abandoned_slots.py)
-    still marks it as migrating       keeps the import open, so clients reach the keys by ASK
-    claims it without that mark       closes the import and deletes the keys: the source knows nothing of the move
+    the owner                            the target
+    still marks the slot as migrating    opens the import again, so clients reach the keys by ASK
+    no longer claims the slot            opens the import again, and then takes the slot (abandoned_slots.py)
+    claims it without that mark          deletes the keys: the owner knows nothing of the move
+
+A target that restarts or is replaced before that heartbeat deletes the keys, as it does for any lost slot.
 """
 
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import PRIMARY, ClusterNode
-from trivet_node.cluster.slots import format_slots, slots_in
-from trivet_node.cluster.state import ANNOUNCE, SAVE, ClusterState
+from trivet_node.cluster.slots import format_slots, slots_by_node, slots_in
+from trivet_node.cluster.state import ClusterState
 
 
 def note_import(state: ClusterState, slot: int, source: ClusterNode) -> None:
@@ -23,36 +25,39 @@ def note_import(state: ClusterState, slot: int, source: ClusterNode) -> None:
             node.exported_slots |= 1 << slot
 
 
-def reopen(state: ClusterState, claimant: ClusterNode, lost: int) -> int:
-    """Import again those of the slots `lost` that `claimant` has taken back, and return them."""
-    slots = lost & claimant.exported_slots
-    if slots:
-        for slot in slots_in(slots):
-            state.table.importing[slot] = claimant
-        state.table.own_imports &= ~slots
-        _changed(state)
-        state.log("warning", f"Node {claimant.id} has missed the end of a move: importing {format_slots(slots)} again")
+def spare(state: ClusterState, claimant: ClusterNode, lost: int) -> int:
+    """Return those of the slots that this primary is about to lose whose keys it keeps for now."""
+    table = state.table
+    slots = lost & claimant.exported_slots if claimant.shard_id != state.myself.shard_id else 0
+    slots &= ~sum(slots_by_node(table.migrating).values())
+    table.spared |= slots
+    table.lost |= slots
     return slots
 
 
-def review(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> int:
-    """Follow a heartbeat whose claim has been handled. Return the slots whose keys this node must delete."""
-    if not sender.exported_slots:
-        return 0
+def decide(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> int:
+    """Follow a heartbeat whose claim has been handled. Return the spared slots whose keys this node must delete."""
+    table = state.table
     sender.exported_slots &= record.slots
-    if record.flags & PRIMARY == 0 or record.config_epoch < sender.config_epoch:
+    if not table.spared or record.flags & PRIMARY == 0 or record.config_epoch < sender.config_epoch:
         return 0
-    taken_back = sender.exported_slots & sender.slots
-    sender.exported_slots &= ~taken_back
-    closed = 0
-    for slot in slots_in(taken_back & ~sum(record.migrating.values())):
-        if state.myself.is_primary() and slot in state.table.importing and not state.table.own_imports >> slot & 1:
-            del state.table.importing[slot]
-            closed |= 1 << slot
-            _changed(state)
-    return closed
-
-
-def _changed(state: ClusterState) -> None:
-    state.table.version += 1
-    state.todo |= SAVE | ANNOUNCE
+    assert state.myself.is_primary(), "a change of the role forgets the spared slots"
+    table.spared &= ~state.myself.slots & ~sum(slots_by_node(table.importing).values())
+    slots = table.spared & sender.slots
+    table.spared &= ~slots
+    sender.exported_slots &= ~slots
+    shard = [state.myself, *state.shard_of(state.myself)]
+    moving = slots & (~record.slots | sum([record.migrating.get(node.id, 0) for node in shard]))
+    if moving:
+        for slot in slots_in(moving):
+            table.importing[slot] = sender
+        table.own_imports &= ~moving
+        state.announce_open_slots()
+        state.log(
+            "warning",
+            f"Node {sender.id} has missed the end of a move: importing {format_slots(moving)} again."
+            " If the move stays open, run `trivet cluster rebalance`",
+        )
+    if slots & ~moving:
+        state.log("notice", f"Slots {format_slots(slots & ~moving)} are back on {sender.id}: deleting their keys")
+    return slots & ~moving

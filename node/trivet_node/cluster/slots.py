@@ -109,13 +109,15 @@ class SlotTable:
         # On a replica: slots that its shard has lost. It has their keys until its primary tells it to delete them.
         self.lost: int = 0
         # Slots that have had no owner since a primary of this node's shard became a replica.
-        self.released: int = 0
+        self.vacated: int = 0
         # The open slots of this node (open_slots.py): those that it exports, each with the node that gets it,
         # and those that it imports, each with the node that has had it.
         self.migrating: dict[int, ClusterNode] = {}
         self.importing: dict[int, ClusterNode] = {}
-        # The slots whose last import has begun on this primary, and not before its promotion or restart.
+        # The slots whose last import has begun by a command to this primary, and not before its promotion or restart.
         self.own_imports: int = 0
+        # Lost slots whose keys this primary keeps until it hears from their owner (reopened_imports.py).
+        self.spared: int = 0
         # Incremented by every change, so that callers notice when their derived data is out of date.
         self.version: int = 0
         # See slot_ledger.py: the saved text, and the version of this table that it describes.
@@ -137,7 +139,7 @@ class SlotTable:
         self.release(slots & self.assigned & ~node.slots)
         node.slots |= slots
         self.unclaimed &= ~slots
-        self.released &= ~slots
+        self.vacated &= ~slots
         self.assigned |= slots
         for first, last in slot_ranges(slots):
             self.owners[first : last + 1] = [node] * (last + 1 - first)
@@ -147,7 +149,7 @@ class SlotTable:
         """Forget that slots were moving."""
         self.migrating.clear()
         self.importing.clear()
-        self.own_imports = 0
+        self.own_imports = self.spared = 0
         self.version += 1
 
     def forget_node(self, node: ClusterNode, heir: ClusterNode | None) -> None:

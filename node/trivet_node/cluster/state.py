@@ -198,6 +198,11 @@ class ClusterState:
         is_related = node.id == myself.primary_id or node.primary_id == myself.id
         self.todo |= SAVE if is_related or node.shard_id == myself.shard_id else SAVE_SOON
 
+    def announce_open_slots(self) -> None:
+        """Call this after a change of the open slots. The replicas must know them before keys move."""
+        self.table.version += 1
+        self.todo |= SAVE | ANNOUNCE
+
     def other_nodes(self) -> list[ClusterNode]:
         """Return all nodes but this one and those still in a handshake."""
         return [node for node in self.nodes.values() if node is not self.myself and not node.is_handshaking()]
@@ -274,7 +279,7 @@ class ClusterState:
         """Mark a node as a replica. Its slots lose their owner."""
         if node.slots:
             if node.shard_id == self.myself.shard_id:
-                self.table.released |= node.slots
+                self.table.vacated |= node.slots
             self.table.release(node.slots)
         if node is self.myself:
             self.table.close_slots()

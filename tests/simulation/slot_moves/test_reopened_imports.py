@@ -2,51 +2,73 @@
 
 import pytest
 
-from tests.simulation.operating import KEY, demand, pipeline
+from tests.simulation.operating import KEY, configure, demand, logged_at, pipeline
 from trivet_deploy.simulation.servers import NODE_PORT
 from trivet_deploy.simulation.system import Shape
-from trivet_wire.slots import key_slot
+from trivet_wire.slots import SLOT_COUNT, key_slot
 
 pytestmark = pytest.mark.long
 
 SLOT = key_slot(KEY.encode())
 SET_SLOT = ("CLUSTER", "SETSLOT", SLOT)
+TAKEOVER = ("CLUSTER", "FAILOVER", "TAKEOVER", 100)
+REOPENED = "has missed the end of a move"
 
 
-def take_back(simulate, cause, messenger="source"):
-    """Return the system, the primary that has taken the slot back, and the target."""
+@pytest.fixture
+def system(simulate):
     system = simulate(Shape(shards=3, sentinels=0, mode="async"))
-    (source, replica), thirds, targets = system.shards
-    target = targets[0]
-    demand(system, source, "SET", KEY, "moved", "EX", 1000)
+    demand(system, system.shards[0][0], "SET", KEY, "moved", "EX", 1000)
     system.world.run(50)
-    if cause == "a replica that has missed the move":
-        system.world.cut([replica], system.nodes)
+    return system
+
+
+def move_keys(system, source, target):
     demand(system, target, *SET_SLOT, "IMPORTING", source.state.myself.id)
     demand(system, source, *SET_SLOT, "MIGRATING", target.state.myself.id)
-    demand(system, source, "MIGRATE", target.address, NODE_PORT, KEY, 0, 1000)
+    assert system.call(source, "MIGRATE", target.address, NODE_PORT, KEY, 0, 1000) in (b"OK", b"NOKEY")
     system.world.run(50)
+
+
+def end_move(system, target, *others):
+    for node in (target, *others):
+        demand(system, node, *SET_SLOT, "NODE", target.state.myself.id)
+
+
+def give_away(system, node, heir, *ranges):
+    before = node.state.myself.slots
+    demand(system, node, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *ranges, "NODE", heir.state.myself.id)
+    system.expect(lambda: node.state.myself.slots != before, "the atomic move")
+    system.world.run(1000)
+
+
+def take_back(system, cause, messenger="source"):
+    """Return the primary that has taken the slot back, and the target, once that one imports the slot again."""
+    (source, replica), thirds, targets = system.shards
+    target = targets[0]
+    move_keys(system, source, target)
     heal_thirds = system.world.cut([source, replica], thirds)
     heal_targets = system.world.cut([source, replica], targets)
-    demand(system, target, *SET_SLOT, "NODE", target.state.myself.id)
+    end_move(system, target)
     owner = source if cause == "a new epoch" else replica
     if owner is source:
         source.state.current_epoch += 10
         assert system.call(source, "CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")
     else:
-        demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER", 100)
-    {"source": heal_targets, "third shard": heal_thirds, "all": system.heal}[messenger]()
+        demand(system, replica, *TAKEOVER)
+    (heal_targets if messenger == "source" else heal_thirds)()
     system.expect(lambda: not target.claims(SLOT), "the newer claim")
     system.heal()
+    system.expect(lambda: SLOT in target.state.table.importing, "a heartbeat of the owner")
     system.wait_until_whole()
     assert owner.claims(SLOT)
-    return system, owner, target
+    return owner, target
 
 
 @pytest.mark.parametrize("messenger", ["source", "third shard"])
 @pytest.mark.parametrize("cause", ["a new epoch", "a promotion"])
-def test_the_keys_stay_within_reach_and_the_last_command_ends_the_move(simulate, cause, messenger):
-    system, owner, target = take_back(simulate, cause, messenger)
+def test_the_keys_stay_within_reach_and_the_last_command_ends_the_move(system, cause, messenger):
+    owner, target = take_back(system, cause, messenger)
     assert str(system.call(owner, "GET", KEY)) == f"ASK {SLOT} {target.address}:{NODE_PORT}"
     assert pipeline(system, target, ["ASKING"], ["GET", KEY]) == [b"OK", b"moved"]
     demand(system, owner, *SET_SLOT, "NODE", target.state.myself.id)
@@ -57,17 +79,81 @@ def test_the_keys_stay_within_reach_and_the_last_command_ends_the_move(simulate,
     assert b"[" not in system.call(target, "CLUSTER", "NODES")
 
 
-def test_the_keys_survive_a_restart_of_the_target(simulate):
-    system, _, target = take_back(simulate, "a new epoch")
+def test_the_keys_survive_a_restart_of_the_target(system):
+    _, target = take_back(system, "a new epoch")
     target.kill()
     target.start()
     system.wait_until_whole()
     assert pipeline(system, target, ["ASKING"], ["GET", KEY]) == [b"OK", b"moved"]
 
 
-def test_no_second_copy_stays_if_the_new_owner_knows_nothing_of_the_move(simulate):
-    system, owner, target = take_back(simulate, "a replica that has missed the move", "all")
-    system.world.run(2000)
-    assert system.call(owner, "GET", KEY) == b"moved"
+def test_the_keys_survive_if_only_the_replaced_source_has_given_the_slot_up(system):
+    (source, replica), thirds, targets = system.shards
+    move_keys(system, source, targets[0])
+    system.world.cut([source, replica], [*targets, *thirds])
+    end_move(system, targets[0], source)
+    system.expect(lambda: replica.state.table.unclaimed >> SLOT & 1, "a heartbeat without the slot")
+    source.kill()
+    demand(system, replica, *TAKEOVER)
+    system.heal()
+    system.wait_until_whole()
+    system.world.run(1000)
+    assert pipeline(system, targets[0], ["ASKING"], ["GET", KEY]) == [b"OK", b"moved"]
+
+
+@pytest.mark.parametrize("event", ["nothing", "a restart", "a failover"])
+def test_no_deleted_key_returns_if_the_new_owner_knows_nothing_of_the_move(system, event):
+    (source, owner), _, targets = system.shards
+    target = targets[0]
+    heal = system.world.cut([owner], system.nodes)
+    move_keys(system, source, target)
+    end_move(system, target)
+    demand(system, owner, *TAKEOVER)
+    system.world.cut([source, owner], targets)
+    heal()
+    system.expect(lambda: not target.claims(SLOT), "an UPDATE from the third shard")
+    system.world.run(100)
+    if event == "a restart":
+        target.kill()
+        target.start()
+    elif event == "a failover":
+        target = targets[1]
+        demand(system, target, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.heal()
+    system.wait_until_whole()
+    system.world.run(3000)
+    assert system.call(owner, "DEL", KEY) == 1
+    move_keys(system, owner, target)
+    end_move(system, target, owner)
+    assert system.call(target, "GET", KEY) is None
+
+
+@pytest.mark.parametrize("is_atomic", [False, True])
+def test_a_slot_can_move_back_at_once(system, is_atomic):
+    (source, _), _, (target, _) = system.shards
+    move_keys(system, source, target)
+    end_move(system, target, source)
+    if is_atomic:
+        give_away(system, target, source, SLOT, SLOT)
+    else:
+        move_keys(system, target, source)
+        end_move(system, source)
+    system.wait_until_whole()
+    assert system.call(source, "GET", KEY) == b"moved"
     assert system.call(target, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
-    assert b"[" not in system.call(target, "CLUSTER", "NODES")
+    assert not logged_at(target, REOPENED)
+
+
+def test_a_source_that_has_become_a_replica_of_the_target_can_replace_it(system):
+    (source, _), (third, _), (target, _) = system.shards
+    give_away(system, source, third, 0, SLOT - 1, SLOT + 1, SLOT_COUNT // 3 - 1)
+    give_away(system, target, third, 2 * SLOT_COUNT // 3, SLOT_COUNT - 1)
+    configure(system, [source], "cluster-allow-replica-migration", "yes")
+    move_keys(system, source, target)
+    end_move(system, target)
+    system.world.run(8000)
+    assert source.state.myself.primary_id == target.state.myself.id
+    system.world.cut([source], [target])
+    demand(system, source, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.expect(lambda: not target.is_primary, "the demotion")
+    assert system.call(source, "GET", KEY) == b"moved"
