@@ -19,6 +19,7 @@ from tests.simulation.operating import (
 )
 from trivet_deploy.simulation.host.disk import SimulatedDisk
 from trivet_deploy.simulation.system import Shape
+from trivet_wire.connection import encode_request
 
 TIMEOUT_MS = 5000
 # Nodes check their links once in this time.
@@ -259,3 +260,29 @@ def test_a_restarted_replica_leaves_the_expiry_of_loaded_keys_to_its_primary(sim
     system.wait_until_whole()
     system.world.run(100)
     assert system.call(replica, "GET", "k") == b"v"
+
+
+def test_a_replica_that_continues_gets_the_writes_of_that_moment_before_their_replies_leave(nodes):
+    system, primary, replica = nodes()
+    history = primary.server.replication.history
+    replica.kill()
+    system.world.run(100)
+    operator, sent_to, followers = system.operator, [], []
+
+    async def exchange():
+        async with operator.connection(primary) as writer, operator.connection(primary) as follower:
+            assert (await writer.call("PING"), await follower.call("PING")) == (b"PONG", b"PONG")
+            for socket in primary.interface.connections():
+                socket.send_watcher = lambda fd=socket.fd: sent_to.append(fd)
+            primary.pause()
+            await writer.send(encode_request(["SET", "k", "v"]))
+            await operator.sleep(MESSAGES_MS)
+            await follower.send(encode_request(["PSYNC", history.id, history.offset + 1]))
+            await operator.sleep(MESSAGES_MS)
+            primary.resume()
+            assert await writer.receive() == b"OK"
+            followers.extend(each.client.fd for each in primary.server.replication.replicas.connected)
+
+    operator.begin(exchange())
+    system.expect(lambda: followers, "the reply")
+    assert sent_to[:1] == followers

@@ -211,6 +211,8 @@ def _send_backlog(server: Server, replica: Replica, next_offset: int) -> None:
     replication.replicas.add(replica, ONLINE)
     client.reply.raw(b"+CONTINUE %s\r\n" % replication.history.id if replica.supports_psync2 else b"+CONTINUE\r\n")
     client.reply.raw(missing)
+    # The backlog can have writes of this burst. Like the stream, it must leave before their replies.
+    server.mark_pending(client)
     server.stats.partial_syncs_accepted += 1
     server.log.notice(
         f"Partial resynchronization request from {replica.name()} accepted. Sending {len(missing)} bytes of backlog "
