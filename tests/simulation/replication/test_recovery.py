@@ -157,3 +157,28 @@ def test_the_newer_replica_wins_although_the_other_connects_first(simulate, torn
     newer.start()
     check_all_have(system, b"new")
     assert logged_at(primary, "Continuing without") == []
+
+
+@pytest.mark.parametrize("name, value", [("sentinel-0123abcd-cmd", b"new"), ("operator", b"old")])
+def test_only_an_operator_can_promote_a_primary_before_it_has_taken_the_newer_data(simulate, name, value):
+    """A sentinel repeats its promotion if the promoted node restarts, and reports the role of a replica."""
+    system = simulate(UNSYNCED)
+    primary, _ = system.nodes
+    write(system, primary, "old")
+    primary.storage.sync_all()
+    write(system, primary, "new")
+    primary.lose_power(loses_all_unsynced=True)
+    heals = []
+
+    def delay_the_data(machine, step):
+        if step == "role: a primary has become a replica" and not heals:
+            heals.append(system.world.cut([primary], system.nodes))
+
+    system.world.step_watchers.append(delay_the_data)
+    primary.start()
+    system.expect(lambda: heals, "the recovery")
+    requests = (["CLIENT", "SETNAME", name], ["SLAVEOF", "NO", "ONE"], ["CONFIG", "REWRITE"])
+    assert pipeline(system, primary, *requests) == [b"OK"] * 3
+    assert not any(b"replicaof" in data for data in primary.storage.files().values())
+    heals[0]()
+    check_all_have(system, value)

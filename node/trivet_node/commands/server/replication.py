@@ -57,9 +57,11 @@ def replicaof(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _become_primary(server: Server, client: Client) -> None:
-    if client.is_sentinel() and server.role.is_replica:
+    # A primary that takes newer data only looks like a replica. It has its role back as soon as it has them.
+    goes_on_recovering = client.is_sentinel() and server.role.is_recovering()
+    if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
         divergence.refuse_promotion(server)
-    if not synchronous.promote(server) and server.role.is_replica:
+    if not synchronous.promote(server) and server.role.is_replica and not goes_on_recovering:
         server.log.notice(f"MASTER MODE enabled (user request from '{_describe(client)}')")
         roles.become_primary(server, Cause.REPLICAOF)
         failover.give_way(server)
