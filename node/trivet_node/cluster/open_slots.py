@@ -68,6 +68,8 @@ def assign_slot(state: ClusterState, slot: int, node_id: str, has_keys: bool) ->
     state.table.assign(1 << slot, node)
     if was_mine and node is not myself:
         state.table.lost |= 1 << slot
+        # A target that has opened its import again waits for this (reopened_imports.py).
+        state.todo |= ANNOUNCE
     state.todo |= SAVE
     if node is myself and slot in state.table.importing:
         note_import(state, slot, state.table.importing.pop(slot))

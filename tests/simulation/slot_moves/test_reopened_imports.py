@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.operating import KEY, configure, demand, logged_at, pipeline
+from tests.simulation.operating import KEY, TICK_MS, configure, demand, logged_at, pipeline
 from trivet_deploy.simulation.servers import NODE_PORT
 from trivet_deploy.simulation.system import Shape
 from trivet_wire.slots import SLOT_COUNT, key_slot
@@ -72,7 +72,7 @@ def test_the_keys_stay_within_reach_and_the_last_command_ends_the_move(system, c
     assert str(system.call(owner, "GET", KEY)) == f"ASK {SLOT} {target.address}:{NODE_PORT}"
     assert pipeline(system, target, ["ASKING"], ["GET", KEY]) == [b"OK", b"moved"]
     demand(system, owner, *SET_SLOT, "NODE", target.state.myself.id)
-    system.expect(lambda: target.claims(SLOT), "the end of the move")
+    system.expect(lambda: target.claims(SLOT), "the end of the move", 2 * TICK_MS)
     system.wait_until_whole()
     assert system.call(target, "GET", KEY) == b"moved"
     assert 900 < system.call(target, "TTL", KEY) <= 1000
