@@ -210,7 +210,7 @@ def _print_failures(console: Console, failed: list[Outcome], *, is_whole: bool) 
 
 def _print_timeline(console: Console, outcome: Outcome, *, is_whole: bool) -> None:
     """Without `is_whole`, print the faults and the operator's requests, and of the other lines only the last ones."""
-    _print(console, f"Timeline, in seconds: {outcome.plan.shape}", "bold")
+    _print(console, f"Timeline, in seconds, with ! at each fault: {outcome.plan.shape}", "bold")
     first_shown = 0 if is_whole else len(outcome.timeline) - _SHOWN_LINES
     for number, line in enumerate(outcome.timeline):
         if number >= first_shown or line.level == "fault" or line.source == "operator":
