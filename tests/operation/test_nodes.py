@@ -1,11 +1,13 @@
 """Nodes are added, replaced and removed."""
 
 import pytest
+from click.testing import CliRunner
 
 from tests.operation.site import TIMEOUT_S, used_site
 from tests.support.manual import examples
 from tests.support.processes import HOST, wait_until
 from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.cli.cluster_nodes import remove_node
 from trivet_wire.addresses import Address
 
 LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
@@ -89,6 +91,19 @@ def test_a_shard_is_added_and_removed(site):
     assert sorted(map(len, shards(site).values())) == [2, 3]
     change(site, "remove-node", replica)
     assert sorted(map(len, shards(site).values())) == [2, 2]
+
+
+def test_the_removal_of_a_shard_stops_if_a_replica_has_taken_over(site, monkeypatch):
+    site.wait_until_settled()
+    slots, (primary, replica) = max(shards(site).items())
+    # The failover comes between the plan and its execution.
+    monkeypatch.setattr("trivet_deploy.cli.cluster_operation._confirm", lambda _: site.fail_over(replica))
+    arguments = [str(primary), str(site.address), "--password", site.password]
+    result = CliRunner().invoke(remove_node, arguments)
+    assert result.exit_code == 1
+    assert f"{replica} has taken over from {primary}" in result.output
+    assert shards(site)[slots] == [replica, primary]
+    site.fail_over(primary)
 
 
 def test_a_replica_and_a_failed_primary_are_replaced(site):

@@ -131,9 +131,16 @@ def remove_node(*, node: str, existing: str, **common: Any) -> None:
     options = options_of(**common)
     # Whether the plan that the user has seen removes a shard.
     drains = False
+    # The IDs of that shard's other nodes, if it has slots.
+    heirs: list[str] = []
 
     def plan(node_id: str, view: ClusterView, costs: Sequence[int]) -> list[Move]:
-        # If a replica has taken over meanwhile, the slots can stay there.
+        for heir in heirs:
+            if heir in view.owners:
+                raise ClusterProblem(
+                    f"{view.name(heir)} has taken over from {node}, and has {view.owners.count(heir)} slots. "
+                    f"Remove {view.name(heir)} first to remove the shard, or run this command again to keep it"
+                )
         is_due = drains and node_id in view.owners
         return plan_drain(view.owners, costs, weights_of(view, {node_id: 0})) if is_due else []
 
@@ -151,6 +158,7 @@ def remove_node(*, node: str, existing: str, **common: Any) -> None:
         primary_id = view.primary_of(leaver.id)
         shard = [each for each in view.nodes.values() if each.is_usable and view.primary_of(each.id) == primary_id]
         if proposal.moves:
+            heirs.extend(each.id for each in view.nodes.values() if each.primary_id == leaver.id)
             steps.append(f"the shard of {leaver.address} is removed. `trivet cluster replace-node` would keep it")
         elif len(rest := [each for each in shard if each.id != leaver.id]) == 1:
             cluster.warn(f"{rest[0].address} will have no replica")
