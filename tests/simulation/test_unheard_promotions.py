@@ -87,3 +87,22 @@ def test_a_handover_to_another_replica_outdates_the_unheard_one(simulate, are_vo
     system.heal()
     system.wait_until_whole()
     assert system.call(heir, "GET", KEY) == b"acknowledged"
+
+
+def test_a_second_handover_does_not_begin_while_the_target_of_the_first_is_silent(simulate):
+    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    primary, unheard, heir = system.shards[0]
+    system.world.cut([unheard], [*system.shards[1], *system.shards[2], heir])
+    demand(system, unheard, "CLUSTER", "FAILOVER")
+    system.expect(lambda: primary.state.manual_failover.has_paused, "the request")
+    system.world.cut([unheard], system.nodes)
+    demand(system, unheard, "CLUSTER", "FAILOVER", "TAKEOVER", 100)
+    primary.pause()
+    system.world.run(700)
+    primary.resume()
+    system.world.run(50)
+    system.expect(lambda: primary.state.unconfirmed_since_ms == NEVER, "the confirmation")
+    system.world.run(200)
+    demand(system, heir, "CLUSTER", "FAILOVER")
+    system.expect(lambda: heir.is_primary, "the handover")
+    assert heir.state.myself.config_epoch > unheard.state.myself.config_epoch

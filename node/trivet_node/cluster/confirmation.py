@@ -17,7 +17,7 @@ then the voters must confirm once more, because by now they know if that replica
 
 This node stops waiting for a replica that does not answer. That replica may have taken over without being heard, and
 would win the slots when it returns. So the confirmed claim gets a new epoch, which outdates the replica's.
-That epoch waits while a replica takes over by manual failover, so only the last silent replica may begin one.
+That epoch waits until a manual failover has ended. So a replica may not begin one while another replica is silent.
 
 A primary that restarts may have loaded older data than a replica has, for example after a power failure. It still asks
 for confirmation. But then it hands its slots over to that replica (manual_failover.py) instead of serving them.
@@ -111,6 +111,8 @@ def _newest_replica(state: ClusterState) -> ClusterNode | None:
 
 def awaits_other_replica(state: ClusterState, replica: ClusterNode) -> bool:
     """Return whether a replica other than this one may have taken over, and is not outdated yet."""
+    if state.renews_claim and state.manual_failover.replica_id not in ("", replica.id):
+        return True
     return state.unconfirmed_since_ms != NEVER and any(other is not replica for other in _silent_replicas(state))
 
 

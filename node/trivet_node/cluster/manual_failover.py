@@ -164,6 +164,7 @@ def _handle_request(state: ClusterState, link: Link, sender: ClusterNode, reques
     if manual.replica_id != sender.id or manual.request != request:
         if confirmation.awaits_other_replica(state, sender):
             # The sender repeats its request.
+            state.log("verbose", f"Manual failover to {sender.id} must wait: another replica may have taken over")
             return
         state.log("warning", f"Manual failover requested by replica {sender.id}.")
         _pause_for(state, link.number, sender, request)
