@@ -108,13 +108,19 @@ class Operator:
                 return False
         return True
 
-    def close_half_open_slots(self) -> None:
-        """Start to close each slot that a primary marks as migrating, and that no primary imports."""
+    def end_open_moves(self) -> None:
+        """Start to end the move of each slot that a primary marks as migrating. If no primary imports it, it stays."""
         primaries = [node for shard in self.system.shards if (node := primary_of(self._reachable(shard)))]
         for node in primaries:
             for slot in node.state.table.migrating:
-                if not any(slot in each.state.table.importing for each in primaries):
+                targets = [each for each in primaries if slot in each.state.table.importing]
+                if targets:
+                    self.start(self._finish_move(slot, node, targets[0]))
+                else:
                     self.start(self._close_slot(node, slot))
+
+    async def _finish_move(self, slot: int, source: SimulatedNode, target: SimulatedNode) -> None:
+        await self._try_move(slot, source, target)
 
     async def _close_slot(self, node: SimulatedNode, slot: int) -> None:
         await self._succeeds(node, "CLUSTER", "SETSLOT", slot, "STABLE")

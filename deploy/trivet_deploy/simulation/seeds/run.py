@@ -142,7 +142,7 @@ class _Run:
                 return False
             if system.shape.shards and (system.mode == "async" or scene.promise.has_switched):
                 # A replica that has missed the end of a move takes the slot back with its mark: see docs/failures.md.
-                scene.operator.close_half_open_slots()
+                scene.operator.end_open_moves()
             return not scene.operator.running
 
         if not self._world.run_until(has_settled, HEALED_LIMIT_MS, 100):
