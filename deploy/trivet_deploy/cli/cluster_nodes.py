@@ -139,7 +139,8 @@ def remove_node(*, node: str, existing: str, **common: Any) -> None:
             if heir in view.owners:
                 raise ClusterProblem(
                     f"{view.name(heir)} has taken over from {node}, and has {view.owners.count(heir)} slots. "
-                    f"Remove {view.name(heir)} first to remove the shard, or run this command again to keep it"
+                    f"Remove {view.name(heir)} first to remove the shard. "
+                    f"If you run this command again, it removes only {node}"
                 )
         is_due = drains and node_id in view.owners
         return plan_drain(view.owners, costs, weights_of(view, {node_id: 0})) if is_due else []

@@ -8,7 +8,8 @@ The source has given such a slot up. The target's successor does not know that t
                     primary for a heartbeat, because an operator may have given the slots to a third shard.
 
 A primary that has begun an import itself has missed no claim. If that slot loses its owner, the operator decides: the
-source may still have keys. An import that it has opened again is taken like a successor's (reopened_imports.py).
+source may still have keys. But it takes a slot whose move had ended, and that the source had won back
+(reopened_imports.py).
 
 If the target returns before, it still claims these slots, and would stay a second primary of its shard. So the
 successor also takes the slots of a predecessor that answers.
@@ -54,7 +55,7 @@ def abandoned(state: ClusterState, staged: int) -> int:
         primary = state.shard_primary(source)
         if primary is not None and primary.is_primary():
             expected |= 1 << slot
-    expected = (expected & (left | ~table.own_imports)) | staged
+    expected = (expected & (left | ~table.own_imports)) | staged | table.spared
     for owner in state.voters() if expected else ():
         # It cannot be asked, and its shard may still have the keys.
         if owner.flags & FAIL != 0 and slot_ledger.present_primary(state, owner.id) is owner:

@@ -13,6 +13,8 @@ def check_invariants(state: ClusterState) -> None:
     assert state.current_epoch >= myself.config_epoch, "a new epoch must be greater than this node's own"
     assert myself.is_replica() or state.candidacy.request_at_ms == NEVER, "only a replica is a candidate"
     assert myself.is_primary() or not state.manual_failover.replica_id, "only a primary hands over"
+    assert myself.is_primary() or not state.table.spared, "only a primary spares keys"
+    assert not state.table.spared & myself.slots, "a spared slot is lost"
     assert not (state.healthy and state.in_minority), "a node in the minority serves nothing"
     assert state.healthy or 1 not in state.served_slots
 

@@ -67,7 +67,7 @@ class ClusterNode:
         self.is_loading: bool = False
         self.slots: int = 0
         # Slots that have moved here key by key from its shard, and that it may still claim (reopened_imports.py).
-        self.exported_slots: int = 0
+        self.former_slots: int = 0
         # Whether a replica may migrate to this primary if it has none, and since when it has none; NEVER if it has one.
         self.expects_replicas: bool = False
         self.orphaned_since_ms: int = NEVER

@@ -38,6 +38,9 @@ def start_importing(state: ClusterState, slot: int, node_id: str) -> None:
     if state.table.owners[slot] is state.myself:
         raise CommandError(b"ERR I'm already the owner of hash slot %d" % slot)
     source = _other_primary(state, node_id)
+    if state.table.spared >> slot & 1:
+        # The new move would inherit keys that may be out of date.
+        raise CommandError(b"TRYAGAIN An earlier move of hash slot %d waits for a message of its owner" % slot)
     if slot not in state.table.importing:
         state.table.own_imports |= 1 << slot
     state.table.importing[slot] = source
@@ -89,9 +92,10 @@ def copy_from_primary(state: ClusterState, migrating: dict[str, int], importing:
     has given up stays until the target's claim arrives: before that, a promotion would take the slot back.
     """
     table = state.table
-    if migrating != slots_by_node(table.migrating) or importing != slots_by_node(table.importing):
-        given_up = {slot: node for slot, node in table.migrating.items() if table.unclaimed >> slot & 1}
-        table.migrating = given_up | _slots_with_nodes(state, migrating)
+    given_up = {slot: node for slot, node in table.migrating.items() if table.unclaimed >> slot & 1}
+    marked = given_up | _slots_with_nodes(state, migrating)
+    if marked != table.migrating or importing != slots_by_node(table.importing):
+        table.migrating = marked
         table.importing = _slots_with_nodes(state, importing)
         table.version += 1
 

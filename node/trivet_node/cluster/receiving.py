@@ -187,7 +187,7 @@ def _handle_heartbeat(
     _update_role(state, sender, record)
     update_details(state, sender, record)
     _update_slots(state, link, sender, record)
-    if lost := reopened_imports.decide(state, sender, record):
+    if lost := reopened_imports.follow_heartbeat(state, sender, record):
         give_up(state, sender, lost)
     if state.myself.primary_id == sender.id:
         copy_from_primary(state, record.migrating, record.importing)

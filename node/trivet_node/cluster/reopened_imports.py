@@ -2,14 +2,14 @@
 
 The source takes a new epoch when it returns from a partition, when epochs collide, or when its replica is promoted. Its
 claim then wins against that of the target, which has all keys. Redis deletes them. Here the target spares them until
-the next heartbeat of the new owner:
+a heartbeat of the slot's owner shows what has become of the move:
 
     the owner                            the target
     still marks the slot as migrating    opens the import again, so clients reach the keys by ASK
-    no longer claims the slot            opens the import again, and then takes the slot (abandoned_slots.py)
     claims it without that mark          deletes the keys: the owner knows nothing of the move
+    no longer claims the slot            takes it, unless another primary claims it (abandoned_slots.py)
 
-A target that restarts or is replaced before that heartbeat deletes the keys, as it does for any lost slot.
+A target that restarts or is replaced before that deletes the keys, as it does for any lost slot.
 """
 
 from trivet_node.cluster.messages import NodeRecord
@@ -22,42 +22,44 @@ def note_import(state: ClusterState, slot: int, source: ClusterNode) -> None:
     """Remember that each node of the source's shard may claim a slot that this primary has just taken."""
     for node in state.other_nodes():
         if node is source or node.shard_id == source.shard_id != "":
-            node.exported_slots |= 1 << slot
+            node.former_slots |= 1 << slot
 
 
 def spare(state: ClusterState, claimant: ClusterNode, lost: int) -> int:
     """Return those of the slots that this primary is about to lose whose keys it keeps for now."""
     table = state.table
-    slots = lost & claimant.exported_slots if claimant.shard_id != state.myself.shard_id else 0
+    slots = lost & claimant.former_slots if claimant.shard_id != state.myself.shard_id else 0
     slots &= ~sum(slots_by_node(table.migrating).values())
     table.spared |= slots
     table.lost |= slots
     return slots
 
 
-def decide(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> int:
-    """Follow a heartbeat whose claim has been handled. Return the spared slots whose keys this node must delete."""
+def follow_heartbeat(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> int:
+    """Call this when the heartbeat's claim has been handled. Return the slots whose keys this node must delete."""
     table = state.table
-    sender.exported_slots &= record.slots
+    sender.former_slots &= record.slots
     if not table.spared or record.flags & PRIMARY == 0 or record.config_epoch < sender.config_epoch:
         return 0
-    assert state.myself.is_primary(), "a change of the role forgets the spared slots"
-    table.spared &= ~state.myself.slots & ~sum(slots_by_node(table.importing).values())
-    slots = table.spared & sender.slots
-    table.spared &= ~slots
-    sender.exported_slots &= ~slots
+    claimed = table.spared & sender.slots & record.slots
+    table.spared &= ~claimed
+    sender.former_slots &= ~claimed
     shard = [state.myself, *state.shard_of(state.myself)]
-    moving = slots & (~record.slots | sum([record.migrating.get(node.id, 0) for node in shard]))
+    moving = claimed & sum([record.migrating.get(node.id, 0) for node in shard])
     if moving:
-        for slot in slots_in(moving):
-            table.importing[slot] = sender
-        table.own_imports &= ~moving
-        state.announce_open_slots()
-        state.log(
-            "warning",
-            f"Node {sender.id} has missed the end of a move: importing {format_slots(moving)} again."
-            " If the move stays open, run `trivet cluster rebalance`",
-        )
-    if slots & ~moving:
-        state.log("notice", f"Slots {format_slots(slots & ~moving)} are back on {sender.id}: deleting their keys")
-    return slots & ~moving
+        _reopen(state, sender, moving)
+    if claimed & ~moving:
+        state.log("notice", f"Slots {format_slots(claimed & ~moving)} belong to {sender.id}: deleting their keys")
+    return claimed & ~moving
+
+
+def _reopen(state: ClusterState, source: ClusterNode, slots: int) -> None:
+    for slot in slots_in(slots):
+        state.table.importing[slot] = source
+    state.table.own_imports &= ~slots
+    state.announce_open_slots()
+    state.log(
+        "warning",
+        f"Node {source.id} has missed the end of a move: importing {format_slots(slots)} again."
+        " If the move stays open, run `trivet cluster rebalance`",
+    )

@@ -7,7 +7,7 @@ on 2 KB, without a loop over 16384 slots. As text a set is its ranges: `0-5460,5
 from functools import lru_cache
 from typing import Final, final
 
-from trivet_node.cluster.nodes import ClusterNode
+from trivet_node.cluster.nodes import MYSELF, ClusterNode
 from trivet_wire.slots import SLOT_COUNT
 
 # Every heartbeat contains the slots of its sender, and they seldom change.
@@ -140,6 +140,8 @@ class SlotTable:
         node.slots |= slots
         self.unclaimed &= ~slots
         self.vacated &= ~slots
+        if node.flags & MYSELF != 0:
+            self.spared &= ~slots
         self.assigned |= slots
         for first, last in slot_ranges(slots):
             self.owners[first : last + 1] = [node] * (last + 1 - first)

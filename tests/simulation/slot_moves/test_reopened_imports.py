@@ -101,18 +101,69 @@ def test_the_keys_survive_if_only_the_replaced_source_has_given_the_slot_up(syst
     assert pipeline(system, targets[0], ["ASKING"], ["GET", KEY]) == [b"OK", b"moved"]
 
 
+def promote_an_unaware_replica(system):
+    """The target hears of the claim only from the third shard. Return what lets it hear the source's shard again."""
+    (source, owner), _, targets = system.shards
+    heal = system.world.cut([owner], system.nodes)
+    move_keys(system, source, targets[0])
+    end_move(system, targets[0])
+    demand(system, owner, *TAKEOVER)
+    heal_owner = system.world.cut([source, owner], targets)
+    heal()
+    system.expect(lambda: not targets[0].claims(SLOT), "an UPDATE from the third shard")
+    system.world.run(100)
+    return heal_owner
+
+
+def test_no_deleted_key_returns_if_the_slot_moves_on_to_a_third_shard(system):
+    (_, owner), thirds, targets = system.shards
+    heal_owner = promote_an_unaware_replica(system)
+    assert system.call(owner, "DEL", KEY) == 1
+    system.world.cut(thirds, targets)
+    move_keys(system, owner, thirds[0])
+    end_move(system, thirds[0], owner)
+    # The restart discards the heartbeats that are on their way.
+    owner.kill()
+    owner.start()
+    system.world.run(6000)
+    heal_owner()
+    system.world.run(3000)
+    system.heal()
+    system.wait_until_whole()
+    assert thirds[0].claims(SLOT)
+    assert system.call(targets[0], "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def test_a_new_move_does_not_inherit_the_spared_keys(system):
+    (_, owner), _, (target, _) = system.shards
+    promote_an_unaware_replica(system)
+    assert str(system.call(target, *SET_SLOT, "IMPORTING", owner.state.myself.id)).startswith("TRYAGAIN")
+
+
+def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system):
+    (source, replica), thirds, targets = system.shards
+    move_keys(system, source, targets[0])
+    heal_thirds = system.world.cut([source, replica], thirds)
+    system.world.cut([source, replica], targets)
+    end_move(system, targets[0])
+    source.state.current_epoch += 10
+    assert system.call(source, "CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")
+    heal_thirds()
+    system.expect(lambda: not targets[0].claims(SLOT), "an UPDATE from the third shard")
+    demand(system, source, *SET_SLOT, "NODE", targets[0].state.myself.id)
+    for connection in targets[0].interface.connections():
+        connection.reset()
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(targets[0], "GET", KEY) == b"moved"
+    assert not logged_at(targets[0], REOPENED)
+
+
 @pytest.mark.parametrize("event", ["nothing", "a restart", "a failover"])
 def test_no_deleted_key_returns_if_the_new_owner_knows_nothing_of_the_move(system, event):
-    (source, owner), _, targets = system.shards
+    (_, owner), _, targets = system.shards
     target = targets[0]
-    heal = system.world.cut([owner], system.nodes)
-    move_keys(system, source, target)
-    end_move(system, target)
-    demand(system, owner, *TAKEOVER)
-    system.world.cut([source, owner], targets)
-    heal()
-    system.expect(lambda: not target.claims(SLOT), "an UPDATE from the third shard")
-    system.world.run(100)
+    promote_an_unaware_replica(system)
     if event == "a restart":
         target.kill()
         target.start()

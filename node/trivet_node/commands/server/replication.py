@@ -57,7 +57,7 @@ def replicaof(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _become_primary(server: Server, client: Client) -> None:
-    # A primary that takes newer data only looks like a replica. It has its role back as soon as it has them.
+    # A primary that takes newer data only looks like a replica. It becomes the primary again by itself.
     goes_on_recovering = client.is_sentinel() and server.role.is_recovering()
     if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
         divergence.refuse_promotion(server)
