@@ -113,3 +113,26 @@ def test_sentinels_prefer_the_former_primary_to_a_successor_that_has_restarted_a
     system.world.run(10)
     system.wait_until_whole()
     assert [system.call(node, "GET", "k") for node in system.nodes] == [b"v", b"v"]
+
+
+def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
+    system = simulate(Shape(shards=1))
+    primary, successor = system.nodes
+    successor.pause()
+    system.expect(primary.state.nodes[successor.state.myself.id].is_failing, "the suspicion")
+    new = system.add_node(system.shards[0])
+    new.start()
+    system.expect(lambda: new.is_ready, "the start")
+    assert system.call(new, "CLUSTER", "MEET", primary.address, primary.port) == b"OK"
+    system.world.run(100)
+    assert system.call(new, "CLUSTER", "REPLICATE", primary.state.myself.id) == b"OK"
+    system.world.run(100)
+    system.world.cut([primary], [new])
+    successor.resume()
+    system.expect(lambda: new.state.myself.id in successor.state.nodes, "the gossip")
+    system.expect(lambda: system.info(successor).get("sync_is_member") == "1", "the member")
+    system.world.run(500)
+    primary.kill()
+    assert successor.state.myself.id not in new.state.nodes
+    system.wait_until_whole(without={primary})
+    assert new.state.myself.primary_id == successor.state.myself.id
