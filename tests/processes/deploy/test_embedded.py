@@ -12,6 +12,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 import freezegun
 import psutil
@@ -25,6 +26,7 @@ from redis.retry import Retry
 from tests.support.processes import call, start_server, wait_until
 from trivet_deploy import LocalCluster, LocalServer, LocalServerError, embedded
 from trivet_deploy.testing.in_process.embedded.clock import RealClock
+from trivet_deploy.testing.in_process.embedded.runner import EmbeddedRunner
 from trivet_node.server.state import Server
 from trivet_wire.process import linux
 
@@ -394,6 +396,32 @@ def test_a_clock_stands_still_while_the_machine_stalls_before_a_command(monkeypa
         stalls_s = iter([0.12] * 4)
         monkeypatch.setattr(RealClock, "begin_turn", begin_and_stall)
         assert (client.pttl("k"), client.time()) == (1000, (start.timestamp(), 0))
+
+
+@pytest.mark.parametrize(
+    ("travel", "function"),
+    [(by_freezegun, "get_current_time"), (partial(by_time_machine, tick=True), "time_ns")],
+    ids=["freezegun", "time-machine"],
+)
+def test_a_travel_ends_while_a_node_reads_the_clock(travel, function):
+    reading, has_ended = threading.Event(), threading.Event()
+
+    def hold_the_reader(frame, event, _):
+        if event == "call" and frame.f_code.co_name == function:
+            sys.setprofile(None)
+            reading.set()
+            has_ended.wait(60)
+
+    with opened() as client:
+        client.set("k", 1)
+        EmbeddedRunner._current.call(partial(sys.setprofile, hold_the_reader))
+        try:
+            with travel(datetime(2001, 1, 1, tzinfo=UTC)):
+                assert reading.wait(60)
+        finally:
+            has_ended.set()
+        assert client.get("k") == b"1"
+        assert abs(client.time()[0] - time.time()) < 600
 
 
 def test_a_slow_script_does_not_move_a_clock_that_stands_still():

@@ -27,6 +27,8 @@ _PROBE_US: Final = 20
 _STEP_US: Final = 10_000
 # After so much long work, a clock that stands still runs for that command. Otherwise no script would count as slow.
 _LONG_WORK_US: Final = 100_000
+# If time.time() raises errors for so long, it is broken.
+_FREEZING_US: Final = 10 * US_PER_S
 
 
 def monotonic_us() -> int:
@@ -34,6 +36,13 @@ def monotonic_us() -> int:
 
 
 def _time_of_day_us() -> int:
+    """While another thread begins or ends to freeze time, time.time() of both libraries can raise an error."""
+    deadline_us = monotonic_us() + _FREEZING_US
+    while monotonic_us() < deadline_us:
+        try:
+            return round(time.time() * US_PER_S)
+        except (IndexError, ValueError):
+            time.sleep(_EARLY_US / US_PER_S)
     return round(time.time() * US_PER_S)
 
 
