@@ -7,6 +7,7 @@ import pytest
 import redis
 from click.testing import CliRunner
 
+from tests.support.processes import wait_until
 from tests.support.pytest_project import PytestProject
 from trivet_client.sync import Client
 from trivet_client.sync.recipes import Lock, WorkQueue
@@ -68,6 +69,8 @@ def test_recipes_send_wait_only_without_the_mode():
         sends_wait()
         assert not sends_wait()
         assert "can lose" in CliRunner().invoke(replication, ["async", str(local.primary)]).output
+        # The replica connects again after the switch, and recipes wait only for replicas that are up.
+        wait_until(lambda: observer.info("replication").get("slave0", {}).get("offset"), 60, "the replica is back")
         assert sends_wait()
 
 
