@@ -4,6 +4,7 @@ import errno
 
 import pytest
 
+from tests.simulation.operating import KEY, demand
 from trivet_deploy.simulation.system import GROUP, Shape
 
 
@@ -136,3 +137,25 @@ def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
     assert successor.state.myself.id not in new.state.nodes
     system.wait_until_whole(without={primary})
     assert new.state.myself.primary_id == successor.state.myself.id
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("shards", "replica_is"), [(1, "old"), (1, "restarted"), (3, "old")])
+def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shards, replica_is):
+    system = simulate(Shape(shards=shards, replicas=2, sentinels=0, mode="async"))
+    primary, forgotten, replica = system.shards[0]
+    for node in system.others(forgotten):
+        demand(system, node, "CLUSTER", "FORGET", forgotten.state.myself.id)
+    demand(system, forgotten, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.world.run(62_000 if replica_is == "old" else 100)
+    if replica_is == "restarted":
+        replica.kill()
+        replica.start()
+    system.world.run(2000)
+    demand(system, primary, "SET", KEY, "new")
+    system.world.cut([primary], [replica])
+    system.world.run(3 * primary.state.options.node_timeout_ms)
+    system.heal()
+    system.world.run(5000)
+    assert not any(forgotten.state.myself.id in node.state.nodes for node in system.nodes if node is not forgotten)
+    assert system.call(primary, "GET", KEY) == b"new"

@@ -28,6 +28,8 @@ from trivet_wire.units import MS_PER_S
 
 HANDSHAKE_TIMEOUT_MIN_MS: Final = 1000
 FORGET_MS: Final = 60_000
+# For so long after a meeting, gossip may not have introduced all other nodes.
+_NEW_NODE_MS: Final = 60_000
 _RECONNECT_FIRST_MS: Final = 50
 _RECONNECT_LAST_MS: Final = 1000
 _CLAIMED_FLAGS: Final = PRIMARY | REPLICA | NO_FAILOVER
@@ -47,13 +49,13 @@ def start_handshake(state: ClusterState, host: str, port: int, bus_port: int, gr
     connect(state, node)
 
 
-def add_gossiped_node(state: ClusterState, record: NodeRecord) -> None:
+def add_gossiped_node(state: ClusterState, record: NodeRecord, host: str = "") -> None:
     """Add a node that another node knows. Its ID is known, so this node cannot join another cluster by mistake.
 
     This node sends it no MEET: gossip also tells it of this node.
     """
     node = ClusterNode(record.id, record.flags & _CLAIMED_FLAGS)
-    node.host = record.host
+    node.host = record.host or host
     node.port = record.port
     node.bus_port = record.bus_port
     node.shard_id = record.shard_id
@@ -63,6 +65,22 @@ def add_gossiped_node(state: ClusterState, record: NodeRecord) -> None:
     state.nodes[node.id] = node
     _save_nodes(state, node)
     connect(state, node)
+
+
+def is_unintroduced_successor(state: ClusterState, record: NodeRecord) -> bool:
+    """Return whether an unknown node has replaced a primary that fell silent just after this replica had met it.
+
+    That primary may have been the only node that could introduce the two. In any other case, an unknown node of this
+    shard is one that the cluster has forgotten, and its data is out of date.
+    """
+    primary = state.primary_of(state.myself)
+    if primary is None or not primary.is_failing() or record.id in state.nodes or record.id in state.forgotten:
+        return False
+    is_new = primary.created_ms != NEVER and primary.last_received_ms() - primary.created_ms < _NEW_NODE_MS
+    if not is_new or any(node.is_voter() and not node.is_failing() for node in state.other_nodes()):
+        return False
+    is_newer = record.flags & PRIMARY != 0 and record.slots != 0 and record.config_epoch > primary.config_epoch
+    return is_newer and record.shard_id == state.myself.shard_id != ""
 
 
 def handshake_timeout_ms(state: ClusterState) -> int:
@@ -214,12 +232,7 @@ def forget_failed_nodes(state: ClusterState) -> None:
 def is_forgotten(state: ClusterState, node_id: str) -> bool:
     """Return whether gossip about a node must be ignored."""
     until_ms = state.forgotten.get(node_id)
-    if until_ms is None:
-        return False
-    if state.now_ms < until_ms:
-        return True
-    del state.forgotten[node_id]
-    return False
+    return until_ms is not None and state.now_ms < until_ms
 
 
 def replace_failing_address(state: ClusterState, node: ClusterNode, record: NodeRecord) -> None:

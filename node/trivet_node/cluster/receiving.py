@@ -26,6 +26,7 @@ from trivet_node.cluster.membership import (
     complete_handshake,
     connect,
     is_forgotten,
+    is_unintroduced_successor,
     mark_link_closed,
     replace_failing_address,
     start_handshake,
@@ -204,25 +205,14 @@ def _send_pong(state: ClusterState, link: Link, sender: ClusterNode | None, mess
     if message.kind == messages.MEET or not state.myself.host:
         update_own_host(state, event.local_host)
     about = sending.sample_nodes(state)
-    is_introduction = message.kind == messages.MEET or (sender is None and _has_replaced_primary(state, message.sender))
-    if is_introduction and sender is None and message.sender.id != state.myself.id:
-        host = message.sender.host or event.peer_host
+    host = message.sender.host or event.peer_host
+    if message.kind == messages.MEET and sender is None and message.sender.id != state.myself.id:
         start_handshake(state, host, message.sender.port, message.sender.bus_port, 0)
         for record in message.records:
             _meet_gossiped_node(state, record)
+    elif sender is None and is_unintroduced_successor(state, message.sender):
+        add_gossiped_node(state, message.sender, host)
     sending.send(state, link.number, messages.PONG, sending.encode_heartbeat(state, messages.PONG, about))
-
-
-def _has_replaced_primary(state: ClusterState, record: NodeRecord) -> bool:
-    """Return whether an unknown node is the successor of this replica's failed primary.
-
-    That primary may have been the only node that could introduce the two. Other unknown nodes must send MEET.
-    """
-    primary = state.primary_of(state.myself)
-    if primary is None or not primary.is_failing() or record.id in state.nodes or is_forgotten(state, record.id):
-        return False
-    is_newer = record.flags & PRIMARY != 0 and record.slots != 0 and record.config_epoch > primary.config_epoch
-    return is_newer and record.shard_id == state.myself.shard_id != ""
 
 
 def _verify_peer(state: ClusterState, link: Link, message: Message) -> bool:

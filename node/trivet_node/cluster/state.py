@@ -158,7 +158,7 @@ class ClusterState:
         self.may_renew_claim: bool = True
         # When this process last took over from a primary.
         self.promoted_ms: int = NEVER
-        # Ids of nodes that gossip must not add again, each with the time when that ends.
+        # Ids of forgotten nodes, each with the time from which gossip may add it again.
         self.forgotten: dict[str, int] = {}
         # Nodes whose changed records the next heartbeats must contain.
         self.unannounced_nodes: dict[str, ClusterNode] = {}
