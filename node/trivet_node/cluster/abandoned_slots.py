@@ -55,12 +55,26 @@ def abandoned(state: ClusterState, staged: int) -> int:
         primary = state.shard_primary(source)
         if primary is not None and primary.is_primary():
             expected |= 1 << slot
-    expected = (expected & (left | ~table.own_imports)) | staged | table.spared
+    expected = (expected & (left | ~table.own_imports)) | staged
+    if table.spared and _can_ask_all_shards(state):
+        expected |= table.spared
     for owner in state.voters() if expected else ():
         # It cannot be asked, and its shard may still have the keys.
         if owner.flags & FAIL != 0 and slot_ledger.present_primary(state, owner.id) is owner:
             expected &= ~owner.slots
     return (expected & (table.unclaimed | ~table.assigned)) | _left_to_predecessor(state)
+
+
+def _can_ask_all_shards(state: ClusterState) -> bool:
+    """Return whether each shard has a working primary. A spared slot can have gone to any shard, and changed there."""
+    for node in state.other_nodes():
+        if node.flags & FAIL == 0:
+            primary = state.shard_primary(node)
+            if primary is None or not primary.is_primary() or primary.flags & FAIL != 0:
+                return False
+        elif node.is_voter() and slot_ledger.present_primary(state, node.id) is node:
+            return False
+    return True
 
 
 def _left_to_predecessor(state: ClusterState) -> int:

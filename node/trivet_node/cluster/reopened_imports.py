@@ -7,7 +7,7 @@ a heartbeat of the slot's owner shows what has become of the move:
     the owner                            the target
     still marks the slot as migrating    opens the import again, so clients reach the keys by ASK
     claims it without that mark          deletes the keys: the owner knows nothing of the move
-    no longer claims the slot            takes it, unless another primary claims it (abandoned_slots.py)
+    no longer claims the slot            takes it if all shards answer, and none claims it (abandoned_slots.py)
 
 A target that restarts or is replaced before that deletes the keys, as it does for any lost slot.
 """

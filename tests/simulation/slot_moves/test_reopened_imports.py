@@ -115,23 +115,59 @@ def promote_an_unaware_replica(system):
     return heal_owner
 
 
-def test_no_deleted_key_returns_if_the_slot_moves_on_to_a_third_shard(system):
+def drop_heartbeats(node):
+    for connection in node.interface.connections():
+        connection.reset()
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_no_deleted_key_returns_if_the_slot_moves_on_to_a_third_shard(system, fails):
     (_, owner), thirds, targets = system.shards
     heal_owner = promote_an_unaware_replica(system)
     assert system.call(owner, "DEL", KEY) == 1
-    system.world.cut(thirds, targets)
+    heal_thirds = system.world.cut(thirds, targets)
     move_keys(system, owner, thirds[0])
     end_move(system, thirds[0], owner)
-    # The restart discards the heartbeats that are on their way.
     owner.kill()
     owner.start()
     system.world.run(6000)
+    drop_heartbeats(targets[0])
     heal_owner()
     system.world.run(3000)
+    assert targets[0].state.table.spared >> SLOT & 1
+    if fails:
+        thirds[0].kill()
+    heal_thirds()
+    system.wait_until_whole(without={thirds[0]} if fails else set())
+    assert any(node.claims(SLOT) for node in thirds[fails:])
+    assert system.call(targets[0], "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def test_the_target_takes_no_spared_slot_from_a_successor_that_it_cannot_ask(simulate):
+    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    (source, owner, heir), _, targets = system.shards
+    demand(system, source, "SET", KEY, "moved")
+    system.world.run(50)
+    heal = system.world.cut([owner], system.nodes)
+    move_keys(system, source, targets[0])
+    end_move(system, targets[0])
+    demand(system, owner, *TAKEOVER)
+    heal_owner = system.world.cut([source, owner], targets)
+    system.world.cut([heir], targets)
+    heal()
+    system.expect(lambda: not targets[0].claims(SLOT), "an UPDATE from the third shard")
+    system.world.run(3000)
+    demand(system, owner, "SET", KEY, "new")
+    system.world.run(200)
+    demand(system, heir, "CLUSTER", "FAILOVER")
+    system.expect(lambda: heir.is_primary, "the handover")
+    system.world.run(500)
+    drop_heartbeats(targets[0])
+    heal_owner()
+    system.world.run(4000)
     system.heal()
     system.wait_until_whole()
-    assert thirds[0].claims(SLOT)
-    assert system.call(targets[0], "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+    assert system.call(heir, "GET", KEY) == b"new"
 
 
 def test_a_new_move_does_not_inherit_the_spared_keys(system):
@@ -151,8 +187,7 @@ def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system):
     heal_thirds()
     system.expect(lambda: not targets[0].claims(SLOT), "an UPDATE from the third shard")
     demand(system, source, *SET_SLOT, "NODE", targets[0].state.myself.id)
-    for connection in targets[0].interface.connections():
-        connection.reset()
+    drop_heartbeats(targets[0])
     system.heal()
     system.wait_until_whole()
     assert system.call(targets[0], "GET", KEY) == b"moved"
