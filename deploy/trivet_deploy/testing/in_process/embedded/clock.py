@@ -36,7 +36,7 @@ def monotonic_us() -> int:
 
 
 def _time_of_day_us() -> int:
-    """While another thread begins or ends to freeze time, time.time() of both libraries can raise an error."""
+    """Return time.time(). Under freezegun and time-machine it can fail while another thread freezes or thaws time."""
     deadline_us = monotonic_us() + _FREEZING_US
     while monotonic_us() < deadline_us:
         try:
