@@ -106,3 +106,25 @@ def test_a_second_handover_does_not_begin_while_the_target_of_the_first_is_silen
     demand(system, heir, "CLUSTER", "FAILOVER")
     system.expect(lambda: heir.is_primary, "the handover")
     assert heir.state.myself.config_epoch > unheard.state.myself.config_epoch
+
+
+def test_a_handover_waits_for_the_epoch_that_a_slot_migration_delays(simulate):
+    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    primary, unheard, heir = system.shards[0]
+    targets = system.shards[1]
+    system.world.cut([unheard], system.nodes)
+    demand(system, unheard, "CLUSTER", "FAILOVER", "TAKEOVER", 100)
+    system.world.network.latency_us = 5000
+    demand(system, primary, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 0, "NODE", targets[0].state.myself.id)
+    assert system.world.run_until(lambda: primary.state.is_handing_over, 10_000, 1)
+    heal = system.world.cut([primary], targets)
+    primary.pause()
+    system.world.run(700)
+    primary.resume()
+    system.expect(lambda: primary.state.renews_claim, "the confirmation")
+    assert primary.state.is_handing_over
+    demand(system, heir, "CLUSTER", "FAILOVER")
+    system.world.run(200)
+    heal()
+    system.expect(lambda: heir.is_primary, "the handover")
+    assert heir.state.myself.config_epoch > unheard.state.myself.config_epoch

@@ -111,7 +111,7 @@ def _newest_replica(state: ClusterState) -> ClusterNode | None:
 
 def awaits_other_replica(state: ClusterState, replica: ClusterNode) -> bool:
     """Return whether a replica other than this one may have taken over, and is not outdated yet."""
-    if state.renews_claim and state.manual_failover.replica_id not in ("", replica.id):
+    if state.renews_claim and _lets_another_claim(state) and state.manual_failover.replica_id != replica.id:
         return True
     return state.unconfirmed_since_ms != NEVER and any(other is not replica for other in _silent_replicas(state))
 
