@@ -159,3 +159,24 @@ def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shar
     system.world.run(5000)
     assert not any(forgotten.state.myself.id in node.state.nodes for node in system.nodes if node is not forgotten)
     assert system.call(primary, "GET", KEY) == b"new"
+
+
+@pytest.mark.parametrize("voter_restarts", [False, True])
+def test_a_primary_is_replaced_if_a_stranger_answers_at_its_address(simulate, voter_restarts):
+    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    (primary, replica), (voter, _), _ = system.shards
+    demand(system, primary, "SET", KEY, "kept")
+    system.world.run(100)
+    lost_id = primary.state.myself.id
+    primary.kill()
+    primary.storage.wipe()
+    primary.start()
+    system.expect(lambda: not voter.state.nodes[lost_id].host, "the stranger's answer")
+    if voter_restarts:
+        system.world.run(150)
+        voter.kill()
+        voter.start()
+    system.expect(lambda: replica.is_primary, "the failover")
+    system.world.run(5000)
+    assert system.call(replica, "GET", KEY) == b"kept"
+    assert len(primary.state.nodes) == 1

@@ -33,7 +33,7 @@ def next_check_ms(state: ClusterState, node: ClusterNode) -> int:
     if unreachable_ms > state.now_ms:
         silence_ms = earliest(silence_ms, unreachable_ms)
     if node.flags & NO_ADDRESS != 0:
-        return silence_ms
+        return state.now_ms if node.ping_sent_ms == NEVER else silence_ms
     if not node.link:
         return earliest(silence_ms, node.reconnect_at_ms)
     return earliest(silence_ms, _next_ping_ms(state, node))
@@ -67,6 +67,9 @@ def check_nodes(state: ClusterState) -> None:
             _check_handshake(state, node)
         elif node.flags & NO_ADDRESS == 0:
             _check_link(state, node)
+        elif node.ping_sent_ms == NEVER:
+            # No ping can reach it, so it is silent from now on.
+            node.ping_sent_ms = state.now_ms
         pfail_ms = pfail_due_ms(state, node)
         if pfail_ms != NEVER and pfail_ms <= state.now_ms and not node.is_handshaking():
             mark_possibly_failing(state, node)

@@ -21,13 +21,14 @@ def encode_heartbeat(state: ClusterState, kind: str, about: list[ClusterNode]) -
 def known_nodes(state: ClusterState) -> list[ClusterNode]:
     """Return all nodes that gossip can mention: the address is known, and a message has come from them.
 
-    Failing nodes are mentioned in any case: after a restart of this node, no message may ever come from them.
+    Failing nodes are mentioned in any case, because a failover needs the reports. Another node may have taken their
+    address, and after a restart of this node, no message may ever come from them.
     """
     return [
         node
         for node in state.nodes.values()
-        if node.flags & (MYSELF | HANDSHAKE | NO_ADDRESS) == 0
-        and (node.data_received_ms != NEVER or node.pong_received_ms != NEVER or node.is_failing())
+        if node.flags & (MYSELF | HANDSHAKE) == 0
+        and (node.is_failing() or (node.flags & NO_ADDRESS == 0 and node.last_received_ms() != NEVER))
     ]
 
 
