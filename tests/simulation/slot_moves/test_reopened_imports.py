@@ -176,11 +176,28 @@ def test_a_new_move_does_not_inherit_the_spared_keys(system):
     assert str(system.call(target, *SET_SLOT, "IMPORTING", owner.state.myself.id)).startswith("TRYAGAIN")
 
 
-def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system):
+def add_a_failed_shard_without_slots(system):
+    shard, known = [], system.nodes[0]
+    system.shards.append(shard)
+    for node in [system.add_node(shard), system.add_node(shard)]:
+        node.start()
+        system.expect(lambda node=node: node.is_ready, "the start")
+        demand(system, node, "CLUSTER", "MEET", known.address, known.port)
+    system.world.run(3000)
+    demand(system, shard[1], "CLUSTER", "REPLICATE", shard[0].state.myself.id)
+    system.world.run(3000)
+    shard[0].kill()
+    system.world.run(5000)
+
+
+@pytest.mark.parametrize("has_failed_shard", [False, True])
+def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system, has_failed_shard):
     (source, replica), thirds, targets = system.shards
+    if has_failed_shard:
+        add_a_failed_shard_without_slots(system)
     move_keys(system, source, targets[0])
     heal_thirds = system.world.cut([source, replica], thirds)
-    system.world.cut([source, replica], targets)
+    heal_targets = system.world.cut([source, replica], targets)
     end_move(system, targets[0])
     source.state.current_epoch += 10
     assert system.call(source, "CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")
@@ -188,8 +205,9 @@ def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system):
     system.expect(lambda: not targets[0].claims(SLOT), "an UPDATE from the third shard")
     demand(system, source, *SET_SLOT, "NODE", targets[0].state.myself.id)
     drop_heartbeats(targets[0])
-    system.heal()
-    system.wait_until_whole()
+    heal_targets()
+    system.expect(lambda: targets[0].claims(SLOT), "the claim")
+    system.world.run(1000)
     assert system.call(targets[0], "GET", KEY) == b"moved"
     assert not logged_at(targets[0], REOPENED)
 
