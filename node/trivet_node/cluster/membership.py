@@ -70,8 +70,8 @@ def add_gossiped_node(state: ClusterState, record: NodeRecord, host: str = "") -
 def is_unintroduced_successor(state: ClusterState, record: NodeRecord) -> bool:
     """Return whether an unknown node has replaced a primary that fell silent just after this replica had met it.
 
-    That primary may have been the only node that could introduce the two. In any other case, an unknown node of this
-    shard is one that the cluster has forgotten, and its data is out of date.
+    That primary may have been the only node that could introduce the two. The rule is so narrow because a node that the
+    cluster has forgotten can look the same, and its data is out of date.
     """
     primary = state.primary_of(state.myself)
     if primary is None or not primary.is_failing() or record.id in state.nodes or record.id in state.forgotten:
