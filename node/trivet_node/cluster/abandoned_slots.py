@@ -66,14 +66,16 @@ def abandoned(state: ClusterState, staged: int) -> int:
 
 
 def _can_ask_all_shards(state: ClusterState) -> bool:
-    """Return whether no owner of slots is out of reach. A spared slot can have gone to any shard, and changed there."""
+    """Return whether each shard has a working primary. A spared slot can have gone to any shard, and changed there.
+
+    That includes a shard that seems to have no slots: this node may have missed its claim.
+    """
     for node in state.other_nodes():
-        primary = state.primary_of(node)
-        if node.flags & FAIL != 0:
-            if node.is_voter() and slot_ledger.present_primary(state, node.id) is node:
+        if node.flags & FAIL == 0:
+            primary = state.shard_primary(node)
+            if primary is None or not primary.is_primary() or primary.flags & FAIL != 0:
                 return False
-        elif primary is not None and primary.is_replica():
-            # That one has taken over, and this node has not heard its claim.
+        elif node.is_voter() and slot_ledger.present_primary(state, node.id) is node:
             return False
     return True
 

@@ -103,7 +103,7 @@ def test_the_keys_survive_if_only_the_replaced_source_has_given_the_slot_up(syst
 
 def promote_an_unaware_replica(system):
     """The target hears of the claim only from the third shard. Return what lets it hear the source's shard again."""
-    (source, owner), _, targets = system.shards
+    (source, owner), _, targets = system.shards[:3]
     heal = system.world.cut([owner], system.nodes)
     move_keys(system, source, targets[0])
     end_move(system, targets[0])
@@ -176,7 +176,7 @@ def test_a_new_move_does_not_inherit_the_spared_keys(system):
     assert str(system.call(target, *SET_SLOT, "IMPORTING", owner.state.myself.id)).startswith("TRYAGAIN")
 
 
-def add_a_failed_shard_without_slots(system):
+def add_a_shard(system):
     shard, known = [], system.nodes[0]
     system.shards.append(shard)
     for node in [system.add_node(shard), system.add_node(shard)]:
@@ -186,15 +186,33 @@ def add_a_failed_shard_without_slots(system):
     system.world.run(3000)
     demand(system, shard[1], "CLUSTER", "REPLICATE", shard[0].state.myself.id)
     system.world.run(3000)
-    shard[0].kill()
-    system.world.run(5000)
+    return shard
 
 
-@pytest.mark.parametrize("has_failed_shard", [False, True])
-def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system, has_failed_shard):
-    (source, replica), thirds, targets = system.shards
-    if has_failed_shard:
-        add_a_failed_shard_without_slots(system)
+def test_the_target_takes_no_spared_slot_that_a_failed_shard_has_got_unheard(system):
+    (_, owner), _, targets = system.shards
+    primary, replica = add_a_shard(system)
+    heal_owner = promote_an_unaware_replica(system)
+    system.world.run(3000)
+    heal_new = system.world.cut([primary, replica], targets)
+    move_keys(system, owner, primary)
+    end_move(system, primary, owner)
+    system.world.run(6000)
+    demand(system, primary, "SET", KEY, "new")
+    system.world.run(500)
+    assert targets[0].state.table.spared >> SLOT & 1
+    primary.kill()
+    drop_heartbeats(targets[0])
+    heal_owner()
+    heal_new()
+    system.wait_until_whole(without={primary})
+    assert system.call(replica, "GET", KEY) == b"new"
+    assert system.call(targets[0], "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def give_up_a_spared_slot(system):
+    """The source wins the slot back and ends the move. The target hears no heartbeat from in between."""
+    (source, replica), thirds, targets = system.shards[:3]
     move_keys(system, source, targets[0])
     heal_thirds = system.world.cut([source, replica], thirds)
     heal_targets = system.world.cut([source, replica], targets)
@@ -206,10 +224,32 @@ def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system, has
     demand(system, source, *SET_SLOT, "NODE", targets[0].state.myself.id)
     drop_heartbeats(targets[0])
     heal_targets()
-    system.expect(lambda: targets[0].claims(SLOT), "the claim")
-    system.world.run(1000)
-    assert system.call(targets[0], "GET", KEY) == b"moved"
-    assert not logged_at(targets[0], REOPENED)
+    return targets[0]
+
+
+def test_the_target_takes_a_spared_slot_that_the_source_has_given_up(system):
+    target = give_up_a_spared_slot(system)
+    system.wait_until_whole()
+    assert system.call(target, "GET", KEY) == b"moved"
+    assert not logged_at(target, REOPENED)
+
+
+@pytest.mark.parametrize("remedy", ["the shard returns", "SETSLOT"])
+def test_a_spared_slot_waits_for_a_failed_shard_or_the_operator(system, remedy):
+    failed, _ = add_a_shard(system)
+    failed.kill()
+    system.world.run(5000)
+    target = give_up_a_spared_slot(system)
+    system.world.run(5000)
+    assert not target.claims(SLOT)
+    if remedy == "SETSLOT":
+        end_move(system, target)
+    else:
+        failed.start()
+    system.expect(lambda: target.claims(SLOT), "the claim")
+    system.world.run(3000)
+    assert system.call(target, "GET", KEY) == b"moved"
+    assert str(system.call(system.shards[1][0], "GET", KEY)) == f"MOVED {SLOT} {target.address}:{NODE_PORT}"
 
 
 @pytest.mark.parametrize("event", ["nothing", "a restart", "a failover"])
