@@ -139,6 +139,36 @@ def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
     assert new.state.myself.primary_id == successor.state.myself.id
 
 
+@pytest.mark.parametrize(
+    ("shape", "restarts"),
+    [
+        (Shape(shards=1, sentinels=0, mode="async"), False),
+        (Shape(shards=3, sentinels=0, mode="async"), True),
+        (Shape(shards=1), False),
+    ],
+)
+def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_heard(simulate, shape, restarts):
+    system = simulate(shape)
+    primary, successor = system.shards[0]
+    demand(system, primary, "SET", KEY, "kept")
+    new = system.add_node(system.shards[0])
+    new.start()
+    system.expect(lambda: new.is_ready, "the start")
+    system.world.cut([primary], [new])
+    demand(system, new, "CLUSTER", "MEET", successor.address, successor.port)
+    system.expect(lambda: primary.state.myself.id in new.state.nodes, "the gossip")
+    demand(system, new, "CLUSTER", "REPLICATE", primary.state.myself.id)
+    assert not new.state.primary_of(new.state.myself).slots
+    primary.kill()
+    if restarts:
+        new.kill()
+        new.start()
+    if not shape.sentinels:
+        demand(system, successor, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.expect(lambda: system.call(new, "DBSIZE") == 1, "the successor's data")
+    assert new.state.myself.primary_id == successor.state.myself.id
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(("shards", "replica_is"), [(1, "old"), (1, "restarted"), (3, "old")])
 def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shards, replica_is):

@@ -29,7 +29,7 @@ from trivet_node.cluster.heartbeats import RANDOM_PING_INTERVAL_MS, check_nodes,
 from trivet_node.cluster.membership import forget_failed_nodes
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import NEVER, ClusterNode, earliest
-from trivet_node.cluster.ownership import avoid_replica_chain
+from trivet_node.cluster.ownership import avoid_replica_chain, leave_replaced_primary
 from trivet_node.cluster.receiving import link_down, link_up, receive, replace_full_link
 from trivet_node.cluster.replica_migration import migrate_if_needed
 from trivet_node.cluster.slots import slot_flags
@@ -148,6 +148,7 @@ class ClusterMachine:
         """Update all that depends on a changed state, and announce the changes."""
         state = self.state
         avoid_replica_chain(state)
+        leave_replaced_primary(state)
         update_health(state)
         self._update_served_slots()
         self._check_shard_channels()

@@ -242,3 +242,17 @@ def avoid_replica_chain(state: ClusterState) -> None:
     if grand_primary is not None and grand_primary is not state.myself and grand_primary.is_primary():
         state.log("notice", f"The primary has become a replica: replicating its primary {grand_primary.id}")
         become_replica(state, grand_primary)
+
+
+def leave_replaced_primary(state: ClusterState) -> None:
+    """Replicate the shard's new primary if this replica has never heard the claim of the failed one.
+
+    In this node's view the failed primary had no slots to lose, so no claim has shown the failover.
+    """
+    primary = state.primary_of(state.myself)
+    if primary is None or primary.slots or not primary.is_failing():
+        return
+    successor = slot_ledger.present_primary(state, primary.id)
+    if successor is not None and successor.is_voter():
+        state.log("notice", f"Node {successor.id} has replaced the failed primary: becoming its replica")
+        become_replica(state, successor)
