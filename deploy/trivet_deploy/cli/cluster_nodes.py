@@ -12,7 +12,7 @@ from trivet_deploy.admin.cluster import membership, placement, preparation, succ
 from trivet_deploy.admin.cluster.costs import SLOTS
 from trivet_deploy.admin.cluster.display import ProgressDisplay, Proposal
 from trivet_deploy.admin.cluster.plan import Move, plan_drain, plan_rebalancing
-from trivet_deploy.admin.cluster.rebalancing import carry_out
+from trivet_deploy.admin.cluster.rebalancing import carry_out, require_receiver, shard_of
 from trivet_deploy.admin.cluster.sentinels import wait_until_watched
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.monitoring.servers import find_servers
@@ -50,8 +50,8 @@ def add_node(*, new: str, existing: str, replica_of: str | None, replica: bool, 
         raise click.UsageError("--replica chooses the primary itself, so it excludes --replica-of")
     options, address = options_of(**common), address_of(new)
 
-    def plan(node_id: str, view: ClusterView, costs: Sequence[int]) -> list[Move]:
-        return plan_rebalancing(view.owners, costs, weights_of(view, {}), [view.primary_of(node_id)])
+    def plan(shard: Sequence[str], view: ClusterView, costs: Sequence[int]) -> list[Move]:
+        return plan_rebalancing(view.owners, costs, weights_of(view, {}), [require_receiver(view, shard)])
 
     async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView, str]:
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
@@ -70,13 +70,15 @@ def add_node(*, new: str, existing: str, replica_of: str | None, replica: bool, 
             await _warn_if_together(cluster, view, node, primary_id)
             return _without_moves(view, steps)
         view.nodes.setdefault(node.id, node)
-        return attrs.evolve(await propose_moves(cluster, options, view, partial(plan, node.id)), before=steps)
+        proposal = await propose_moves(cluster, options, view, partial(plan, shard_of(view, node.id)))
+        return attrs.evolve(proposal, before=steps)
 
     async def run(cluster: Cluster, costs: Sequence[int], progress: ProgressDisplay) -> None:
         view, node, primary_id = await survey(cluster)
         await _join(cluster, view, node, primary_id)
         if not primary_id:
-            await carry_out(cluster, lambda view: plan(node.id, view, costs), progress)
+            shard = shard_of(view, node.id)
+            await carry_out(cluster, lambda view: plan(shard, view, costs), progress)
         await _wait_for_sentinels(cluster, view, node)
 
     execute(Operation(address_of(existing), propose, run), options)

@@ -7,6 +7,7 @@ from tests.releases.servers import running, server_of
 from tests.releases.versions import CHECKOUT
 from tests.support.cluster_processes import is_ok, start_node
 from tests.support.processes import HOST, wait_until
+from trivet_deploy.admin.cluster import atomic
 from trivet_deploy.cli.cluster import cluster
 
 LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
@@ -68,3 +69,22 @@ def test_rebalancing_brings_the_functions(member, tmp_path):
         wait_until(lambda: member.call("CLUSTER", "NODES").count(b"master") == 2, 60, "the node has joined")
         trivet("rebalance", member, "--weight", f"{HOST}:{new.port}=0.05")
         assert new.call("FCALL", "answer", 0) == 42
+
+
+@pytest.mark.parametrize("command", ["add-node", "rebalance"])
+def test_a_command_fails_if_its_target_dies_before_it_has_a_slot(member, tmp_path, monkeypatch, command):
+    move_slots = atomic.move_slots
+
+    async def kill_and_move(*arguments):
+        new.kill()
+        member.call("CONFIG", "SET", "cluster-node-timeout", 500)
+        await move_slots(*arguments)
+
+    monkeypatch.setattr(atomic, "move_slots", kill_and_move)
+    with start_node(tmp_path, *OPTIONS) as new:
+        if command == "rebalance":
+            new.call("CLUSTER", "MEET", HOST, member.port)
+            wait_until(lambda: member.call("CLUSTER", "NODES").count(b"master") == 2, 60, "the node has joined")
+        output = trivet(command, *([new] if command == "add-node" else []), member, status=1)
+        assert f"{HOST}:{new.port} should get slots" in output
+        assert member.call("GET", "key") == b"value"

@@ -55,6 +55,26 @@ def finish_in_view(view: ClusterView, moves: Sequence[Move]) -> None:
             view.owners[slot] = move.target or move.source
 
 
+def shard_of(view: ClusterView, node_id: str) -> list[str]:
+    """Return the IDs of a node's primary and of its replicas, the primary first."""
+    primary_id = view.primary_of(node_id)
+    return [primary_id, *(node.id for node in view.nodes.values() if node.primary_id == primary_id)]
+
+
+def require_receiver(view: ClusterView, shard: Sequence[str]) -> str:
+    """Return the present primary of a shard that should get slots. Raises ClusterProblem if it has none.
+
+    The cluster is whole without a failed primary that has no slots, so a new plan would just leave that one out.
+    """
+    for node in view.primaries:
+        if node.id in shard:
+            return node.id
+    raise ClusterProblem(
+        f"{view.name(shard[0])} should get slots, but is no longer a working primary. "
+        "Start it again if it has failed, and repeat this command"
+    )
+
+
 async def carry_out(cluster: Cluster, make_plan: Planner, progress: Progress) -> None:
     """Move slots until the plan for the present state is empty. Raises ClusterProblem."""
     failures = 0
