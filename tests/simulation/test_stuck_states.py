@@ -140,14 +140,9 @@ def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
 
 
 @pytest.mark.parametrize(
-    ("shape", "restarts"),
-    [
-        (Shape(shards=1, sentinels=0, mode="async"), False),
-        (Shape(shards=3, sentinels=0, mode="async"), True),
-        (Shape(shards=1), False),
-    ],
+    "shape", [Shape(shards=1, sentinels=0, mode="async"), Shape(shards=3, sentinels=0, mode="async"), Shape(shards=1)]
 )
-def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_heard(simulate, shape, restarts):
+def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_heard(simulate, shape):
     system = simulate(shape)
     primary, successor = system.shards[0]
     demand(system, primary, "SET", KEY, "kept")
@@ -160,13 +155,42 @@ def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_hear
     demand(system, new, "CLUSTER", "REPLICATE", primary.state.myself.id)
     assert not new.state.primary_of(new.state.myself).slots
     primary.kill()
-    if restarts:
-        new.kill()
-        new.start()
     if not shape.sentinels:
         demand(system, successor, "CLUSTER", "FAILOVER", "TAKEOVER")
     system.expect(lambda: system.call(new, "DBSIZE") == 1, "the successor's data")
     assert new.state.myself.primary_id == successor.state.myself.id
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_replica_with_keys_stays_with_a_failed_primary_that_really_has_no_slots(simulate, restarts):
+    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    (source, _), (target, successor), _ = system.shards
+    demand(system, source, "SET", KEY, "moved")
+    heal = system.world.cut([target], system.nodes)
+    system.expect(lambda: successor.is_primary, "the failover")
+    # The reset node keeps the ID of its former shard.
+    demand(system, target, "CLUSTER", "RESET", "SOFT")
+    heal()
+    replica = system.add_node(system.shards[1])
+    replica.start()
+    system.expect(lambda: replica.is_ready, "the start")
+    for node in (target, replica):
+        demand(system, node, "CLUSTER", "MEET", source.address, source.port)
+    system.world.run(3000)
+    demand(system, replica, "CLUSTER", "REPLICATE", target.state.myself.id)
+    slot = system.call(source, "CLUSTER", "KEYSLOT", KEY)
+    demand(system, target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+    demand(system, source, "CLUSTER", "SETSLOT", slot, "MIGRATING", target.state.myself.id)
+    demand(system, source, "MIGRATE", target.address, target.port, KEY, 0, 1000)
+    system.expect(lambda: system.call(replica, "DBSIZE") == 1, "the replication")
+    target.kill()
+    system.world.run(5000)
+    if restarts:
+        replica.kill()
+        replica.start()
+    system.world.run(5000)
+    assert system.call(replica, "DBSIZE") == 1
 
 
 @pytest.mark.long

@@ -247,10 +247,13 @@ def avoid_replica_chain(state: ClusterState) -> None:
 def leave_replaced_primary(state: ClusterState) -> None:
     """Replicate the shard's new primary if this replica has never heard the claim of the failed one.
 
-    In this node's view the failed primary had no slots to lose, so no claim has shown the failover.
+    In this node's view the failed primary had no slots to lose, so no claim has shown the failover. The rule is so
+    narrow because a primary can really have no slots, and the keys that it was importing may have no other copy.
     """
     primary = state.primary_of(state.myself)
-    if primary is None or primary.slots or not primary.is_failing():
+    if primary is None or not primary.known_by_gossip:
+        return
+    if primary.slots or not primary.is_failing() or state.myself.has_data():
         return
     successor = slot_ledger.present_primary(state, primary.id)
     if successor is not None and successor.is_voter():
