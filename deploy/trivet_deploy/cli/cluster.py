@@ -7,7 +7,7 @@ import click
 
 from trivet_deploy.admin.cluster.display import ProgressDisplay, Proposal
 from trivet_deploy.admin.cluster.plan import THRESHOLD, Move, plan_rebalancing
-from trivet_deploy.admin.cluster.rebalancing import carry_out, require_receiver, shard_of
+from trivet_deploy.admin.cluster.rebalancing import carry_out, shard_of
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.cli.check import check
 from trivet_deploy.cli.cluster_nodes import add_node, remove_node, replace_node
@@ -55,22 +55,20 @@ def rebalance(*, server: str, weights: tuple[str, ...], threshold: float, **comm
     """Move slots so that all primaries have their share."""
     options = options_of(**common)
     given: dict[str, float] = {}
-    receivers: list[list[str]] = []
+    new_shards: list[list[str]] = []
 
     def plan(view: ClusterView, costs: Sequence[int]) -> list[Move]:
-        for shard in receivers:
-            require_receiver(view, shard)
         return plan_rebalancing(view.owners, costs, weights_of(view, given), threshold=threshold / _PERCENT)
 
     async def propose(cluster: Cluster) -> Proposal:
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
         given.update(_parse_weights(view, weights))
         proposal = await propose_moves(cluster, options, view, plan)
-        receivers.extend(shard_of(view, move.target) for move in proposal.moves)
+        new_shards.extend(shard_of(view, move.target) for move in proposal.moves if move.target not in view.owners)
         return proposal
 
     async def run(cluster: Cluster, costs: Sequence[int], progress: ProgressDisplay) -> None:
-        await carry_out(cluster, lambda view: plan(view, costs), progress)
+        await carry_out(cluster, lambda view: plan(view, costs), progress, new_shards)
 
     execute(Operation(address_of(server), propose, run), options)
 

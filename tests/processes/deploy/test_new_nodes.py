@@ -88,3 +88,34 @@ def test_a_command_fails_if_its_target_dies_before_it_has_a_slot(member, tmp_pat
         output = trivet(command, *([new] if command == "add-node" else []), member, status=1)
         assert f"{HOST}:{new.port} should get slots" in output
         assert member.call("GET", "key") == b"value"
+
+
+@pytest.mark.parametrize("command", ["add-node", "rebalance"])
+def test_a_command_continues_if_its_target_hands_over_to_a_new_replica(member, tmp_path, monkeypatch, command):
+    move_slots, steps = atomic.move_slots, []
+
+    def hand_over():
+        late.call("CLUSTER", "MEET", HOST, member.port)
+        late_id, new_id = late.call("CLUSTER", "MYID"), new.call("CLUSTER", "MYID")
+        wait_until(lambda: late.call("CLUSTER", "REPLICATE", new_id) == b"OK", 60, "the replica knows the target")
+        for node in (member, new):
+            wait_until(lambda node=node: late_id in str(node.call("CLUSTER", "REPLICAS", new_id)).encode(), 60, "news")
+        wait_until(lambda: b"master_link_status:up" in late.call("INFO"), 60, "the replica has the data")
+        wait_until(lambda: is_ok(late), 60, "the replica knows all slots")
+        assert late.call("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        wait_until(lambda: b"role:slave" in new.call("INFO"), 60, "the failover")
+
+    async def hand_over_and_move(*arguments):
+        steps.append(arguments)
+        if len(steps) == 2:
+            hand_over()
+        await move_slots(*arguments)
+
+    monkeypatch.setattr(atomic, "move_slots", hand_over_and_move)
+    with start_node(tmp_path, *OPTIONS) as new, start_node(tmp_path, *OPTIONS) as late:
+        if command == "rebalance":
+            new.call("CLUSTER", "MEET", HOST, member.port)
+            wait_until(lambda: member.call("CLUSTER", "NODES").count(b"master") == 2, 60, "the node has joined")
+        trivet(command, *([new] if command == "add-node" else []), member)
+        ranges = late.call("CLUSTER", "SLOTS")
+        assert sum(last - first + 1 for first, last, owner, *_ in ranges if owner[1] == late.port) == 8192

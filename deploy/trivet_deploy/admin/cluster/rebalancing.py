@@ -62,12 +62,12 @@ def shard_of(view: ClusterView, node_id: str) -> list[str]:
 
 
 def require_receiver(view: ClusterView, shard: Sequence[str]) -> str:
-    """Return the present primary of a shard that should get slots. Raises ClusterProblem if it has none.
+    """Return the current primary of a shard that should get slots. Raises ClusterProblem if it has none.
 
     The cluster is whole without a failed primary that has no slots, so a new plan would just leave that one out.
     """
     for node in view.primaries:
-        if node.id in shard:
+        if node.id in shard or node.id == view.primary_of(shard[0]):
             return node.id
     raise ClusterProblem(
         f"{view.name(shard[0])} should get slots, but is no longer a working primary. "
@@ -75,21 +75,28 @@ def require_receiver(view: ClusterView, shard: Sequence[str]) -> str:
     )
 
 
-async def carry_out(cluster: Cluster, make_plan: Planner, progress: Progress) -> None:
-    """Move slots until the plan for the present state is empty. Raises ClusterProblem."""
+async def carry_out(
+    cluster: Cluster, make_plan: Planner, progress: Progress, new_shards: Sequence[Sequence[str]] = ()
+) -> None:
+    """Move slots until the plan for the present state is empty. Raises ClusterProblem.
+
+    `new_shards` have no slots yet, and must get some.
+    """
     failures = 0
     while True:
         view = await cluster.settled_view(SETTLE_TIMEOUT_S)
         try:
             if await _finish_earlier_moves(cluster, view, progress):
                 continue
+            waiting = {require_receiver(view, shard): shard for shard in new_shards}
             moves = make_plan(view)
             if not moves:
                 return
             progress.expect(sum(len(move.slots) for move in moves))
             for step in _steps(moves):
                 await _run_step(cluster, view, step, progress)
-                failures = 0
+                waiting.pop(step.target, None)
+                new_shards, failures = list(waiting.values()), 0
         except (MoveFailed, ErrorReply, *UNREACHABLE) as error:
             failures += 1
             if failures == _FAILURES_MAX:
