@@ -234,3 +234,47 @@ def test_a_primary_is_replaced_if_a_stranger_answers_at_its_address(simulate, vo
     system.world.run(5000)
     assert system.call(replica, "GET", KEY) == b"kept"
     assert len(primary.state.nodes) == 1
+
+
+def test_a_replaced_primary_does_not_win_its_slots_back_by_a_collision_with_another_shard(simulate):
+    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    (primary, successor), _, (other, _) = sorted(system.shards, key=lambda shard: shard[0].state.myself.id)
+    keys = (f"key{number}" for number in range(100))
+    key = next(each for each in keys if system.call(primary, "SET", each, "old") == b"OK")
+    system.world.run(100)
+    system.world.cut([primary], system.others(primary, other))
+    system.world.cut([primary], [other], both_ways=False)
+    heal = system.world.cut([other], [primary], both_ways=False)
+    # As after claims that the two have made without hearing each other.
+    for node in (primary, other):
+        node.state.myself.config_epoch = node.state.current_epoch = 50
+    system.expect(lambda: successor.is_primary, "the failover")
+    system.world.run(500)
+    demand(system, successor, "SET", key, "new")
+    # As if the first heartbeat that gets through were newer than the election.
+    primary.state.current_epoch = successor.state.myself.config_epoch
+    heal()
+    system.expect(lambda: primary.state.nodes[other.state.myself.id].config_epoch == 50, "a heartbeat")
+    system.world.run(1000)
+    system.heal()
+    system.wait_until_whole()
+    assert system.call(successor, "GET", key) == b"new"
+
+
+@pytest.mark.long
+def test_a_shard_that_has_lost_power_waits_for_a_lost_member_until_the_operator_accepts_the_loss(simulate):
+    system = simulate(Shape(replicas=2, appendfsync="everysec"))
+    primary, replica, lost = system.nodes
+    demand(system, primary, "SET", KEY, "kept")
+    system.world.run(2000)
+    demand(system, primary, "SET", "unsynced", "1")
+    for node in system.nodes:
+        node.lose_power()
+    primary.start()
+    replica.start()
+    system.world.run(10_000)
+    assert system.defect(frozenset([lost]))
+    assert lost.address in system.info(primary)["sync_reason"]
+    demand(system, primary, "FAILOVER", "ACCEPT-LOSS")
+    system.wait_until_whole(without={lost})
+    assert system.call(replica, "GET", KEY) == b"kept"

@@ -5,7 +5,7 @@
 primaries may share one. If two do, one of them takes a new epoch:
 
     They claim the same slots    the primary whose claim is less doubtful, so that it keeps them
-    Otherwise                    the primary with the smaller ID
+    Otherwise                    the primary with the smaller ID; for other slots, only once its claim is confirmed
 
 The first rule is not in Redis. CLUSTER FAILOVER TAKEOVER can promote a replica that no other node hears. Then another
 replica can win an election in the same epoch, and clients write to it. (Redis Cluster specification, "Configuration
@@ -79,6 +79,9 @@ def resolve_collision(state: ClusterState, other: ClusterNode, record: NodeRecor
     doubt = claim_doubt(state)
     if record.slots & myself.slots and doubt != record.doubt:
         must_change = doubt < record.doubt
+    elif doubt == UNCONFIRMED and not record.slots & myself.slots:
+        # This node may have been replaced, and a new epoch would outdate its successor.
+        must_change = False
     else:
         must_change = myself.id < other.id
     # After a handover, the next message of `other` resolves the collision.

@@ -62,11 +62,17 @@ def test_the_smaller_id_takes_a_new_epoch_if_both_claims_are_equally_doubtful(do
 
 
 @pytest.mark.parametrize("other_slots", [0, range_of_slots(100, 199)])
-@pytest.mark.parametrize("doubts", [(NO_DOUBT, UNCONFIRMED), (UNCONFIRMED, NO_DOUBT)])
+@pytest.mark.parametrize("doubts", [(NO_DOUBT, UNCONFIRMED), (WITHOUT_VOTES, NO_DOUBT)])
 def test_the_smaller_id_takes_a_new_epoch_if_the_slots_differ(other_slots: int, doubts: tuple[int, int]) -> None:
     mine, others = doubts
     assert takes_new_epoch(primary_with(SMALLER, mine), primary_with(GREATER, others, other_slots))
     assert not takes_new_epoch(primary_with(GREATER, mine), primary_with(SMALLER, others, other_slots))
+
+
+@pytest.mark.parametrize("other_slots", [0, range_of_slots(100, 199)])
+@pytest.mark.parametrize("ids", [(SMALLER, GREATER), (GREATER, SMALLER)])
+def test_an_unconfirmed_primary_keeps_its_epoch_if_the_slots_differ(other_slots, ids):
+    assert not takes_new_epoch(primary_with(ids[0], UNCONFIRMED), primary_with(ids[1], NO_DOUBT, other_slots))
 
 
 def test_the_epoch_of_a_replica_is_no_collision() -> None:
