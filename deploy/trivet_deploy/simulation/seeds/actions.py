@@ -152,6 +152,7 @@ def removed_replica(strike: Strike) -> bool:
         return False
     if system.mode == "sync" and not scene.promise.allow_damage(node):
         return False
+    scene.promise.note_removal(node)
     node.lose_power()
     shard.remove(node)
     strike.tell("is removed", node)

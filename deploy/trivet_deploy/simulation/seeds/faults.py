@@ -127,6 +127,9 @@ def shard_power_failure(strike: Strike) -> bool:
     scene = strike.scene
     if scene.operator.running or not scene.struck.isdisjoint({"lost files", "slot move", "key move"}):
         return False
+    if strike.system.shape.appendfsync != "always" and scene.promise.has_removed_member(strike.node):
+        # The shard would rightly wait for that member, until an operator accepts the loss.
+        return False
     if scene.promise.holds and strike.system.shape.appendfsync != "always":
         scene.load.void_promise()
         scene.load.renew_promise()

@@ -19,6 +19,7 @@ class Promise:
         self.terminated: set[object] = set()
         # The data IDs whose files may lack acknowledged writes.
         self._damaged: set[str] = set()
+        self._removed: set[str] = set()
 
     def allow_damage(self, node: SimulatedNode, *, also_only_copy: bool = False) -> bool:
         """Note that a node's files lose writes, unless a configuration that is or may become valid depends on them."""
@@ -30,6 +31,13 @@ class Promise:
                 return False
         self._damaged.add(own)
         return True
+
+    def note_removal(self, node: SimulatedNode) -> None:
+        self._removed.add(_data_id(node))
+
+    def has_removed_member(self, node: SimulatedNode) -> bool:
+        """Return whether a configuration of a node's shard may still name a replica that was removed."""
+        return bool(self._removed) and any(members & self._removed for members in self._possible_members(node))
 
     def may_lose(self, machine: Machine) -> bool:
         """Return whether the system must serve all slots without this machine, and without those that are gone."""
