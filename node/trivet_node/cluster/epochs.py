@@ -5,7 +5,7 @@
 primaries may share one. If two do, one of them takes a new epoch:
 
     They claim the same slots    the primary whose claim is less doubtful, so that it keeps them
-    Otherwise                    the primary with the smaller ID; for other slots, only once its claim is confirmed
+    Otherwise                    the primary with the smaller ID. Without common slots, it first confirms its claim
 
 The first rule is not in Redis. CLUSTER FAILOVER TAKEOVER can promote a replica that no other node hears. Then another
 replica can win an election in the same epoch, and clients write to it. (Redis Cluster specification, "Configuration
