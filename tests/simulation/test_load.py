@@ -17,6 +17,7 @@ from trivet_deploy.simulation.seeds import faults
 from trivet_deploy.simulation.seeds.promise import Promise
 from trivet_deploy.simulation.seeds.strike import Scene, Strike
 from trivet_deploy.simulation.system import Shape
+from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.slots import key_slot
 
 VOTING = Shape(shards=3, sentinels=0, mode="async")
@@ -115,6 +116,29 @@ def test_the_promotion_of_the_older_replica_is_noticed(simulate):
     system.call(newer, "REPLICAOF", older.address, older.port)
     with pytest.raises(BrokenRule, match=r"^needless loss: .* and a2 had it"):
         load.check(frozenset([primary]))
+
+
+def test_a_promotion_that_was_never_saved_does_not_count_as_the_last(simulate):
+    system = simulate(Shape(replicas=2, sentinels=0, mode="async"))
+    load = loaded(system, "log")
+    former, promoted, other = system.nodes
+    heal = system.world.cut([former], [promoted, other])
+    system.world.run(1500)
+    system.call(promoted, "REPLICAOF", "NO", "ONE")
+    system.call(promoted, "CONFIG", "REWRITE")
+    system.world.run(100)
+    load.stop()
+    promoted.kill()
+    system.world.step_watchers.append(lambda node, step: step == PROMOTED and node is other and other.kill())
+    system.ask(other, "REPLICAOF", "NO", "ONE")
+    system.expect(lambda: not other.is_up, "the second promotion")
+    heal()
+    system.world.run(3000)
+    promoted.start()
+    system.world.run(2000)
+    system.call(former, "REPLICAOF", promoted.address, promoted.port)
+    system.wait_until_whole(without={other})
+    load.check(frozenset([other]))
 
 
 @pytest.mark.parametrize(("stop", "go_on"), [("pause", "resume"), ("kill", "start")])

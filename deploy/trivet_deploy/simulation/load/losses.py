@@ -64,6 +64,8 @@ class Losses:
         self._began_ms: dict[tuple[object, str], float] = {}
         # For the node of each shard that was promoted last: its process and its logs at that time.
         self._promotions: dict[SimulatedNode, tuple[object, dict[str, str]]] = {}
+        # A promotion outdates the earlier ones only if it lasts: a node that is killed at once restarts as a replica.
+        self._just_promoted: list[SimulatedNode] = []
         self._passed_over: list[_PassedOver] = []
         # The replaced primaries that a sentinel may have been unable to correct.
         self._uncorrected: set[SimulatedNode] = set()
@@ -72,13 +74,20 @@ class Losses:
 
     def _note_promotion(self, node: Machine, step: str) -> None:
         if step == PROMOTED and isinstance(node, SimulatedNode) and node.server.role.cause is not Cause.RECOVERY:
-            for other in self._system.shard_of(node):
-                self._promotions.pop(other, None)
             self._promotions[node] = node.host, {key: log_of(node, key) for key in self.logs}
+            self._just_promoted.append(node)
+
+    def _forget_earlier_promotions(self) -> None:
+        for node in [each for each in self._just_promoted if each.is_ready]:
+            self._just_promoted.remove(node)
+            for other in self._system.shard_of(node) if node.is_primary else ():
+                if other is not node and other not in self._just_promoted:
+                    self._promotions.pop(other, None)
 
     def _sample(self) -> None:
         self._world.after(_SAMPLE_MS, self._sample)
         nodes = self._system.nodes if self.logs else []
+        self._forget_earlier_promotions()
         self._note_uncorrected(nodes)
         for node in nodes:
             life, self._lives[node] = self._lives.get(node), (node.host, node.is_primary)
