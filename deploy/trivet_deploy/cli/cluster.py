@@ -89,8 +89,8 @@ def _parse_weights(view: ClusterView, texts: Sequence[str]) -> dict[str, float]:
         if not 0 <= weight < float("inf"):
             raise ClusterProblem(f"{text!r} is not NODE=W, with a number W from 0")
         node = view.find(name)
-        primary = view.primary_of(node.id)
+        shard = shard_of(view, node.id)
         if node.is_replica and weight == 0:
-            raise ClusterProblem(f"{name} is a replica and has no slots. Its primary is {view.name(primary)}")
-        weights |= {member: weight for member in view.nodes if view.primary_of(member) == primary}
+            raise ClusterProblem(f"{name} is a replica and has no slots. Its primary is {view.name(shard[0])}")
+        weights |= dict.fromkeys(shard, weight)
     return weights
