@@ -65,6 +65,10 @@ _SHOWN_LOGS: Final = 9
 _SHOWN_LINES: Final = 20
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "release: an expensive variant, which only `make test-release` runs")
+
+
 def _is_long(path: Path) -> bool:
     name = path.relative_to(_TESTS).as_posix()
     return name.startswith(_LONG) and name not in _QUICK
@@ -95,7 +99,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     ranks, cases = {}, Counter()
     for item in items:
         path = item.path.relative_to(_TESTS).as_posix()
-        if _is_long(item.path):
+        if _is_long(item.path) or item.get_closest_marker("release"):
             item.add_marker(pytest.mark.long)
         elif (sweep := item.get_closest_marker("sweep")) and not item.get_closest_marker("long"):
             if cases[path, item.originalname] % sweep.args[0]:

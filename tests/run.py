@@ -257,10 +257,10 @@ def quick_tests(run: Run) -> None:
 
 def long_tests(run: Run) -> None:
     """Run the long tests that need no containers, except those that compiled_tests() will run."""
-    later, markers = [CONTAINER_TESTS, KUBERNETES_TESTS], "long"
+    later, markers = [CONTAINER_TESTS, KUBERNETES_TESTS], "long and not release"
     if tools.has_c_compiler():
         later += compiled_only()
-        markers = "long and (interpreted or not also_compiled)"
+        markers = "long and not release and (interpreted or not also_compiled)"
     interpreted_tests(run, "long tests", "-m", markers, *(f"--ignore={path}" for path in later))
 
 
@@ -300,14 +300,14 @@ def compiled_tests(run: Run) -> None:
     # Many tests wait for servers: two workers for each processor keep it busy.
     workers = 2 * PROCESSORS
     with image_built(run):
-        command = (COMPILED / "bin/python", *PYTEST, workers, *COMPILED_TESTS, *ignored)
+        command = (COMPILED / "bin/python", *PYTEST, workers, "-m", "not release", *COMPILED_TESTS, *ignored)
         # The simulation must run alike in both builds.
         run.step("tests, compiled", *command, TRIVET_INTERPRETED_PYTHON=sys.executable)
 
 
 def container_tests(run: Run) -> None:
     """Run the tests with containers, one after the other: nine containers need all processors."""
-    run.step("tests of containers", BIN / "python", "-m", "pytest", "-q", CONTAINER_TESTS)
+    run.step("tests of containers", BIN / "python", "-m", "pytest", "-q", "-m", "not release", CONTAINER_TESTS)
     from tests.support.kubernetes import kubernetes_problem  # noqa: PLC0415 (only the Python of .venv has Trivet)
 
     if problem := kubernetes_problem():
