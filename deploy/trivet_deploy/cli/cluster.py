@@ -1,25 +1,14 @@
 """The group `trivet cluster`, and the command line of `rebalance`."""
 
-from collections.abc import Sequence
 from typing import Any, Final
 
 import click
 
-from trivet_deploy.admin.cluster.display import ProgressDisplay, Proposal
-from trivet_deploy.admin.cluster.plan import THRESHOLD, Move, plan_rebalancing
-from trivet_deploy.admin.cluster.rebalancing import carry_out, shard_of
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster import operation
+from trivet_deploy.admin.cluster.plan import THRESHOLD
 from trivet_deploy.cli.check import check
 from trivet_deploy.cli.cluster_nodes import add_node, remove_node, replace_node
-from trivet_deploy.cli.cluster_operation import (
-    PLAN_TIMEOUT_S,
-    Operation,
-    common_options,
-    execute,
-    options_of,
-    propose_moves,
-    weights_of,
-)
+from trivet_deploy.cli.cluster_operation import common_options, execute, options_of
 from trivet_deploy.cli.connecting import address_of
 from trivet_deploy.cli.replication_mode import replication
 
@@ -54,43 +43,4 @@ def cluster() -> None:
 def rebalance(*, server: str, weights: tuple[str, ...], threshold: float, **common: Any) -> None:
     """Move slots so that all primaries have their share."""
     options = options_of(**common)
-    given: dict[str, float] = {}
-    new_shards: list[list[str]] = []
-
-    def plan(view: ClusterView, costs: Sequence[int]) -> list[Move]:
-        return plan_rebalancing(view.owners, costs, weights_of(view, given), threshold=threshold / _PERCENT)
-
-    async def propose(cluster: Cluster) -> Proposal:
-        view = await cluster.settled_view(PLAN_TIMEOUT_S)
-        given.update(_parse_weights(view, weights))
-        proposal = await propose_moves(cluster, options, view, plan)
-        new_shards.extend(shard_of(view, move.target) for move in proposal.moves if move.target not in view.owners)
-        return proposal
-
-    async def run(cluster: Cluster, costs: Sequence[int], progress: ProgressDisplay) -> None:
-        await carry_out(cluster, lambda view: plan(view, costs), progress, new_shards)
-
-    execute(Operation(address_of(server), propose, run), options)
-
-
-def _parse_weights(view: ClusterView, texts: Sequence[str]) -> dict[str, float]:
-    """Return the weights in the texts `NODE=W`, for each node of the named shards. Raises ClusterProblem.
-
-    Replicas have the weight too, in case of a failover. Call this once, before slots move: a primary that loses its
-    last slot joins another shard, which must not get its weight.
-    """
-    weights: dict[str, float] = {}
-    for text in texts:
-        name, _, number = text.rpartition("=")
-        try:
-            weight = float(number)
-        except ValueError:
-            weight = -1
-        if not 0 <= weight < float("inf"):
-            raise ClusterProblem(f"{text!r} is not NODE=W, with a number W from 0")
-        node = view.find(name)
-        shard = shard_of(view, node.id)
-        if node.is_replica and weight == 0:
-            raise ClusterProblem(f"{name} is a replica and has no slots. Its primary is {view.name(shard[0])}")
-        weights |= dict.fromkeys(shard, weight)
-    return weights
+    execute(operation.rebalance(address_of(server), options.metric, weights, threshold / _PERCENT), options)

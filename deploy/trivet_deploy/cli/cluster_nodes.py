@@ -1,38 +1,17 @@
 """The command lines of `trivet cluster add-node`, `replace-node` and `remove-node`."""
 
 from collections.abc import Sequence
-from functools import partial
 from typing import Any
 
-import attrs
 import click
 
-from trivet_client import ConnectionRejected
-from trivet_deploy.admin.cluster import membership, placement, preparation, succession
-from trivet_deploy.admin.cluster.costs import SLOTS
-from trivet_deploy.admin.cluster.display import ProgressDisplay, Proposal
-from trivet_deploy.admin.cluster.plan import Move, plan_drain, plan_rebalancing
-from trivet_deploy.admin.cluster.rebalancing import carry_out, require_receiver, shard_of
-from trivet_deploy.admin.cluster.sentinels import wait_until_watched
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_client import Options
+from trivet_deploy.admin.cluster import node_operations
 from trivet_deploy.admin.monitoring.servers import find_servers
-from trivet_deploy.admin.queries.cluster_nodes import NodeView
-from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
-from trivet_deploy.cli.cluster_operation import (
-    PLAN_TIMEOUT_S,
-    Operation,
-    common_options,
-    execute,
-    options_of,
-    plan_options,
-    propose_moves,
-    weights_of,
-)
+from trivet_deploy.cli.cluster_operation import common_options, execute, options_of, plan_options
 from trivet_deploy.cli.connecting import address_of
 from trivet_deploy.cli.monitor_options import target_at
 from trivet_wire.addresses import Address
-from trivet_wire.connection import ErrorReply
-from trivet_wire.slots import SLOT_COUNT
 
 
 @click.command("add-node")
@@ -49,39 +28,10 @@ def add_node(*, new: str, existing: str, replica_of: str | None, replica: bool, 
     if replica and replica_of is not None:
         raise click.UsageError("--replica chooses the primary itself, so it excludes --replica-of")
     options, address = options_of(**common), address_of(new)
-
-    def plan(shard: Sequence[str], view: ClusterView, costs: Sequence[int]) -> list[Move]:
-        return plan_rebalancing(view.owners, costs, weights_of(view, {}), [require_receiver(view, shard)])
-
-    async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView, str]:
-        view = await cluster.settled_view(PLAN_TIMEOUT_S)
-        primary_id = "" if replica_of is None else view.primary_of(view.find(replica_of).id)
-        node = await _find_new(cluster, view, address)
-        if replica and node.slots:
-            primary_id = node.id
-        elif replica:
-            primary_id = node.primary_id or await membership.choose_primary(cluster, view, address, node.id)
-        return view, node, primary_id
-
-    async def propose(cluster: Cluster) -> Proposal:
-        view, node, primary_id = await survey(cluster)
-        steps = await _joining_steps(cluster, view, node, primary_id)
-        if primary_id:
-            await _warn_if_together(cluster, view, node, primary_id)
-            return _without_moves(view, steps)
-        view.nodes.setdefault(node.id, node)
-        proposal = await propose_moves(cluster, options, view, partial(plan, shard_of(view, node.id)))
-        return attrs.evolve(proposal, before=steps)
-
-    async def run(cluster: Cluster, costs: Sequence[int], progress: ProgressDisplay) -> None:
-        view, node, primary_id = await survey(cluster)
-        await _join(cluster, view, node, primary_id)
-        if not primary_id:
-            shard = shard_of(view, node.id)
-            await carry_out(cluster, lambda view: plan(shard, view, costs), progress)
-        await _wait_for_sentinels(cluster, view, node)
-
-    execute(Operation(address_of(existing), propose, run), options)
+    operation = node_operations.add_node(
+        address_of(existing), address, options.metric, _find_sentinels, replica_of=replica_of, replica=replica
+    )
+    execute(operation, options)
 
 
 @click.command("replace-node")
@@ -95,29 +45,8 @@ def replace_node(*, node: str, new: str, existing: str, **common: Any) -> None:
     NODE is the address or ID of the old node. It leaves when the new one has all data. No slot changes its shard.
     """
     options, address = options_of(**common), address_of(new)
-
-    async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView, NodeView, str]:
-        view = await cluster.settled_view(PLAN_TIMEOUT_S)
-        leaver = await membership.find_member(cluster, view, node)
-        successor = await _find_new(cluster, view, address)
-        return view, leaver, successor, await _primary_for(cluster, view, leaver, successor)
-
-    async def propose(cluster: Cluster) -> Proposal:
-        view, leaver, successor, primary_id = await survey(cluster)
-        steps = [] if primary_id == successor.id else await _joining_steps(cluster, view, successor, primary_id)
-        await _warn_if_together(cluster, view, successor, primary_id, leaver.id)
-        return _without_moves(view, steps + _leaving_steps(leaver, successor))
-
-    async def run(cluster: Cluster, _costs: Sequence[int], progress: ProgressDisplay) -> None:
-        view, leaver, successor, primary_id = await survey(cluster)
-        if primary_id != successor.id:
-            await _join(cluster, view, successor, primary_id)
-        if primary_id == leaver.id:
-            await succession.hand_over(cluster, leaver, successor)
-        await _wait_for_sentinels(cluster, view, successor)
-        await membership.leave(cluster, leaver, progress)
-
-    execute(Operation(address_of(existing), propose, run), options)
+    operation = node_operations.replace_node(address_of(existing), node, address, _find_sentinels)
+    execute(operation, options)
 
 
 @click.command("remove-node")
@@ -131,119 +60,13 @@ def remove_node(*, node: str, existing: str, **common: Any) -> None:
     At the end it is empty, and knows no other node.
     """
     options = options_of(**common)
-    # Whether the plan that the user has seen removes a shard.
-    drains = False
-    # The IDs of that shard's other nodes, if it has slots.
-    heirs: list[str] = []
-
-    def plan(node_id: str, view: ClusterView, costs: Sequence[int]) -> list[Move]:
-        for heir in heirs:
-            if heir in view.owners:
-                raise ClusterProblem(
-                    f"{view.name(heir)} has taken over from {node}, and has {view.owners.count(heir)} slots. "
-                    f"Remove {view.name(heir)} first to remove the shard. "
-                    f"If you run this command again, it removes only {node}"
-                )
-        is_due = drains and node_id in view.owners
-        return plan_drain(view.owners, costs, weights_of(view, {node_id: 0})) if is_due else []
-
-    async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView]:
-        view = await cluster.settled_view(PLAN_TIMEOUT_S)
-        leaver = await membership.find_member(cluster, view, node)
-        return view, leaver
-
-    async def propose(cluster: Cluster) -> Proposal:
-        nonlocal drains
-        view, leaver = await survey(cluster)
-        drains = not leaver.is_replica
-        proposal = await propose_moves(cluster, options, view, partial(plan, leaver.id))
-        steps = _leaving_steps(leaver, None)
-        primary_id = view.primary_of(leaver.id)
-        shard = [each for each in view.nodes.values() if each.is_usable and view.primary_of(each.id) == primary_id]
-        if proposal.moves:
-            heirs.extend(each.id for each in view.nodes.values() if each.primary_id == leaver.id)
-            steps.append(f"the shard of {leaver.address} is removed. `trivet cluster replace-node` would keep it")
-        elif len(rest := [each for each in shard if each.id != leaver.id]) == 1:
-            cluster.warn(f"{rest[0].address} will have no replica")
-        return attrs.evolve(proposal, after=steps)
-
-    async def run(cluster: Cluster, costs: Sequence[int], progress: ProgressDisplay) -> None:
-        view, leaver = await survey(cluster)
-        await carry_out(cluster, lambda view: plan(leaver.id, view, costs), progress)
-        if leaver.primary_id in view.owners:
-            # After a recent failover, sentinels could keep the emptied node as their primary.
-            await _wait_for_sentinels(cluster, view, view.nodes[leaver.primary_id])
-        await membership.leave(cluster, leaver, progress)
-
-    execute(Operation(address_of(existing), propose, run), options)
+    operation = node_operations.remove_node(address_of(existing), node, options.metric, _find_sentinels)
+    execute(operation, options)
 
 
-async def _find_new(cluster: Cluster, view: ClusterView, address: Address) -> NodeView:
-    return attrs.evolve(await membership.find_candidate(cluster, view, address), address=address)
-
-
-async def _primary_for(cluster: Cluster, view: ClusterView, leaver: NodeView, successor: NodeView) -> str:
-    """Return the ID of the primary in whose shard the successor replaces the leaver. Raises ClusterProblem."""
-    if successor.id == leaver.id:
-        raise ClusterProblem(f"{leaver.address} cannot replace itself. Start an empty node")
-    primary = await succession.primary_of_shard(cluster, view, leaver)
-    if primary is None:
-        return successor.primary_id or await membership.choose_primary(cluster, view, successor.address, successor.id)
-    if (successor.slots or successor.is_replica) and (successor.primary_id or successor.id) != primary.id:
-        raise ClusterProblem(f"{successor.address} belongs to another shard. Start an empty node")
-    return primary.id
-
-
-async def _joining_steps(cluster: Cluster, view: ClusterView, node: NodeView, primary_id: str) -> list[str]:
-    """Return sentences about what _join() would do. Raises ClusterProblem if the node does not fit."""
-    address = node.address
-    if primary_id and node.slots:
-        raise ClusterProblem(f"{address} owns slots. `trivet cluster rebalance --weight {address}=0` moves them")
-    steps = (await preparation.find_needs(cluster, view, address, primary_id or node.primary_id)).steps()
-    if node.id not in view.nodes:
-        steps.append(f"{address} joins the cluster")
-    if primary_id:
-        steps.append(f"{address} becomes a replica of {view.name(primary_id)}")
-    return steps
-
-
-async def _warn_if_together(
-    cluster: Cluster, view: ClusterView, node: NodeView, primary_id: str, leaver_id: str = ""
-) -> None:
-    """Warn if one host or zone will have all copies of the shard that `node` joins."""
-    members = next((shard for shard in view.shards if shard[0] == primary_id), [])
-    copies = {*members, node.id} - {leaver_id}
-    place = placement.shared_place(copies, await membership.places_with(cluster, view, node.address))
-    if place and len(copies) > 1:
-        cluster.warn(f"all copies of {view.name(primary_id)} will be {place}. `trivet form --spread` can separate them")
-
-
-async def _join(cluster: Cluster, view: ClusterView, node: NodeView, primary_id: str) -> None:
-    """Prepare a node and join it: as a replica of `primary_id`, or else as a primary without slots."""
-    needs = await preparation.find_needs(cluster, view, node.address, primary_id or node.primary_id)
-    await preparation.provide(cluster, needs)
-    await membership.join(cluster, view, node.address, node.id)
-    if primary_id:
-        cluster.notify(f"{node.address} copies the data of {view.name(primary_id)}")
-        await membership.replicate(cluster, node.address, primary_id)
-
-
-def _leaving_steps(leaver: NodeView, successor: NodeView | None) -> list[str]:
-    steps = [f"{successor.address} takes over the slots of {leaver.address}"] if successor and leaver.slots else []
-    return [*steps, f"{leaver.address} leaves the cluster{', and is reset' if leaver.is_usable else ''}"]
-
-
-def _without_moves(view: ClusterView, steps: list[str]) -> Proposal:
-    return Proposal(view, SLOTS, [1] * SLOT_COUNT, moves=[], before=steps)
-
-
-async def _wait_for_sentinels(cluster: Cluster, view: ClusterView, node: NodeView) -> None:
-    """Wait until the sentinels of the nodes in `view` also watch `node`."""
-    try:
-        sentinels = (await find_servers(view.nodes[view.owners[0]].address, cluster.options)).sentinels
-        options = target_at(sentinels[0], cluster.options).options if sentinels else cluster.options
-        if options is not cluster.options:
-            sentinels = (await find_servers(sentinels[0], options)).sentinels
-        await wait_until_watched(cluster, sentinels, options, node.address)
-    except (*UNREACHABLE, ErrorReply, ConnectionRejected) as error:
-        cluster.warn(f"sentinels may not watch {node.address}: {describe(error)}")
+async def _find_sentinels(node: Address, options: Options) -> tuple[Sequence[Address], Options]:
+    sentinels = (await find_servers(node, options)).sentinels
+    own_options = target_at(sentinels[0], options).options if sentinels else options
+    if own_options is not options:
+        sentinels = (await find_servers(sentinels[0], own_options)).sentinels
+    return sentinels, own_options

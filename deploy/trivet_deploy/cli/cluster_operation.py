@@ -2,7 +2,7 @@
 
 import json
 import sys
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -12,11 +12,10 @@ import trio
 
 from trivet_client import ConnectionRejected
 from trivet_client import Options as ClientOptions
-from trivet_deploy.admin.cluster.costs import METRICS, SLOTS, measure
-from trivet_deploy.admin.cluster.display import ProgressDisplay, Proposal, document, show
-from trivet_deploy.admin.cluster.plan import Move
-from trivet_deploy.admin.cluster.rebalancing import finish_in_view, unfinished_moves
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.costs import METRICS, SLOTS
+from trivet_deploy.admin.cluster.display import ProgressDisplay, document, show
+from trivet_deploy.admin.cluster.operation import Metric, Operation
+from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
 from trivet_deploy.cli.connecting import client_options, connection_options
 from trivet_deploy.signals import until_signal
@@ -25,8 +24,6 @@ from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
 
-# How long to wait for a cluster that is changing, before there is a plan.
-PLAN_TIMEOUT_S: Final = 10.0
 # The exit status of shells after SIGINT.
 _INTERRUPTED: Final = 130
 _ERRORS: Final = (ClusterProblem, ErrorReply, ConnectionRejected, *UNREACHABLE)
@@ -45,6 +42,10 @@ class Options:
     as_json: bool
     client_options: ClientOptions
 
+    @property
+    def metric(self) -> Metric:
+        return Metric(self.by, self.seconds)
+
     def open_cluster(self, entry: Address, notify: Callable[[str], None]) -> Cluster:
         """Return the cluster of a node. Nothing is connected yet."""
         return Cluster(entry, self.client_options, notify)
@@ -55,15 +56,6 @@ def options_of(
 ) -> Options:
     """Return the options of a command line. `connection` are the arguments of client_options()."""
     return Options(by, seconds, dry_run, yes, as_json, client_options(**connection))
-
-
-@attrs.frozen
-class Operation:
-    """A command: `propose` makes its plan without changes, `run` carries it out."""
-
-    entry: Address
-    propose: Callable[[Cluster], Awaitable[Proposal]]
-    run: Callable[[Cluster, Sequence[int], ProgressDisplay], Awaitable[None]]
 
 
 def plan_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -90,27 +82,6 @@ def common_options(command: Callable[..., None]) -> Callable[..., None]:
     )
     seconds = click.option("--seconds", default=5.0, show_default=True, help="Seconds to measure the load.")
     return by(seconds(plan_options(command)))
-
-
-async def propose_moves(
-    cluster: Cluster,
-    options: Options,
-    view: ClusterView,
-    plan: Callable[[ClusterView, Sequence[int]], list[Move]],
-) -> Proposal:
-    """Measure the slots, and plan for the owners after the moves that have begun already."""
-    unfinished = await unfinished_moves(cluster, view)
-    costs = await measure(cluster, view, options.by, options.seconds)
-    finish_in_view(view, unfinished)
-    return Proposal(view, options.by, costs, plan(view, costs), unfinished)
-
-
-def weights_of(view: ClusterView, given: Mapping[str, float]) -> dict[str, float]:
-    """Return the weights of all primaries: 1, except the given ones. Raises ClusterProblem."""
-    weights = {node.id: given.get(node.id, 1.0) for node in view.primaries}
-    if not any(weights.values()):
-        raise ClusterProblem("no other primary can take the slots")
-    return weights
 
 
 def execute(operation: Operation, options: Options) -> None:

@@ -3,6 +3,8 @@
 upkeep        the rounds of `trivet form`
 formation     forms a cluster of running nodes, and waits until it is ready
 progress      tells how far the forming is
+node_operations  adds, replaces and removes a node
+operation     a command as a plan and its execution; `rebalance`
 display       shows plans and progress
 rebalancing   carries out a plan, and makes a new one if a move fails
 membership    joins nodes to the cluster, and removes them
@@ -20,4 +22,6 @@ atomic        moves slots by CLUSTER MIGRATESLOTS
 key_by_key    moves slots by CLUSTER SETSLOT and MIGRATE, and finishes such moves of others
 importing     corrects the owners of slots on nodes that have missed a failover
 view          asks all primaries for their state, and waits until they agree
+
+They reach time, tasks and servers only through a Runtime (queries/runtime.py), so that simulations can run them.
 """

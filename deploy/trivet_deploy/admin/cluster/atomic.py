@@ -4,8 +4,6 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-import trio
-
 from trivet_deploy.admin.cluster.plan import Move, ranges_of
 from trivet_deploy.admin.cluster.view import Cluster, ClusterView, Export, parse_exports
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
@@ -31,8 +29,8 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
         await source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *ranges, "NODE", move.target)
         export = next(export for export in await _exports(source) if export.target == move.target)
         await follow(cluster, source, export, report)
-    except trio.Cancelled:
-        with trio.move_on_after(1, shield=True):
+    except cluster.runtime.cancelled:
+        with cluster.runtime.move_on_after(1, shield=True):
             await source.call_all([("CLUSTER", "CANCELSLOTMIGRATIONS")])
         raise
     except (*UNREACHABLE, ErrorReply) as error:
@@ -52,7 +50,7 @@ async def follow(cluster: Cluster, source: ServerConnection, export: Export, rep
         if retry and int(retry[1]) >= _ATTEMPTS_UNTIL_NOTICE and not has_notified:
             cluster.notify(f"{source.address}: {export.message}")
             has_notified = True
-        await trio.sleep(_POLL_INTERVAL_S)
+        await cluster.runtime.sleep(_POLL_INTERVAL_S)
         current = [each for each in await _exports(source) if each.name == export.name]
         if not current:
             raise MoveFailed(f"{source.address} has restarted")

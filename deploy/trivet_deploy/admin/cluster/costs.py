@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 from typing import Final
 
-import trio
-
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_wire.connection import ErrorReply
@@ -30,7 +28,7 @@ async def measure(cluster: Cluster, view: ClusterView, by: str, seconds: float) 
     servers = [(cluster.connection(node.address), node.owned_slots()) for node in view.primaries]
     costs = [0] * SLOT_COUNT
     if by == LOAD:
-        await _measure_load([server for server, _ in servers], costs, seconds)
+        await _measure_load(cluster, [server for server, _ in servers], costs, seconds)
     else:
         for server, slots in servers:
             sizes = await _sizes(server, slots)
@@ -62,7 +60,9 @@ async def _memory(server: ServerConnection, slots: Sequence[int], sizes: Sequenc
     return result
 
 
-async def _measure_load(servers: Sequence[ServerConnection], costs: list[int], seconds: float) -> None:
+async def _measure_load(
+    cluster: Cluster, servers: Sequence[ServerConnection], costs: list[int], seconds: float
+) -> None:
     """Add the microseconds that commands took in each slot, during some seconds."""
     enabled: list[ServerConnection] = []
     try:
@@ -70,12 +70,12 @@ async def _measure_load(servers: Sequence[ServerConnection], costs: list[int], s
             if await _enable(server):
                 enabled.append(server)
         before = [await _times(server) for server in servers]
-        await trio.sleep(seconds)
+        await cluster.runtime.sleep(seconds)
         for server, earlier in zip(servers, before, strict=True):
             for slot, time_us in (await _times(server)).items():
                 costs[slot] += max(time_us - earlier.get(slot, 0), 0)
     finally:
-        with trio.move_on_after(1, shield=True):
+        with cluster.runtime.move_on_after(1, shield=True):
             for server in enabled:
                 await server.call("CONFIG", "SET", _ENABLED, "no")
     if not any(costs):

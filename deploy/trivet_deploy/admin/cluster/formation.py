@@ -21,7 +21,6 @@ from functools import partial
 from typing import TypeVar
 
 import attrs
-import trio
 
 from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster import placement
@@ -29,6 +28,7 @@ from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.locations import internal_address, meeting_addresses
+from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.admin.queries.sync_view import sync_problem
 from trivet_wire.addresses import Address
@@ -78,6 +78,7 @@ class Layout:
     # Further nodes that run. They can have been added to the cluster, but a new cluster does not include them.
     others: tuple[Member, ...] = ()
     progress: Progress = attrs.field(factory=Progress, eq=False)
+    runtime: Runtime = TRIO
 
     @property
     def primaries(self) -> list[Member]:
@@ -91,8 +92,8 @@ async def form(layout: Layout, timeout_s: float, notify: Callable[[str], None] =
     Raises NotReady if a node does not answer or has errors for too long.
     """
     servers = [(member.name, member.address) for member in (*layout.members, *layout.others)]
-    async with server_connections(servers, layout.options) as nodes:
-        steps = _Steps(timeout_s, layout.progress)
+    async with server_connections(servers, layout.options, layout.runtime) as nodes:
+        steps = _Steps(timeout_s, layout.progress, layout.runtime)
         await steps.run("nodes answer", [(node, _ping) for node in nodes])
         views = await steps.ask("nodes have listed their cluster", nodes, ask_cluster_nodes)
         present = [own_view(view) for view in views]
@@ -191,9 +192,9 @@ def _choose_shards(
 async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
     """Wait until the cluster is ready. Raises NotReady after `timeout_s` seconds."""
     servers = [*((member.name, member.address) for member in layout.members), *layout.sentinels]
-    async with server_connections(servers, layout.options) as asked:
+    async with server_connections(servers, layout.options, layout.runtime) as asked:
         nodes, sentinels = asked[: len(layout.members)], asked[len(layout.members) :]
-        steps = _Steps(timeout_s, layout.progress)
+        steps = _Steps(timeout_s, layout.progress, layout.runtime)
         await steps.run("nodes serve or replicate", [(node, partial(_ask_node, layout)) for node in nodes])
         shards, replicas = 1, len(nodes) - 1
         if layout.is_cluster and sentinels:
@@ -208,8 +209,10 @@ async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
 async def wait_until_answering(layout: Layout, timeout_s: float) -> None:
     """Wait until all servers accept the login, and have loaded their data. Raises NotReady."""
     servers = [*((member.name, member.address) for member in layout.members), *layout.sentinels]
-    async with server_connections(servers, layout.options) as asked:
-        await _Steps(timeout_s, layout.progress).run("servers answer", [(server, _ping) for server in asked])
+    async with server_connections(servers, layout.options, layout.runtime) as asked:
+        await _Steps(timeout_s, layout.progress, layout.runtime).run(
+            "servers answer", [(server, _ping) for server in asked]
+        )
 
 
 def _present_shape(views: Sequence[Sequence[NodeView]]) -> tuple[int, int]:
@@ -229,19 +232,20 @@ class _Steps:
 
     timeout_s: float
     progress: Progress
+    runtime: Runtime = TRIO
 
     async def run(self, step: str, checks: Sequence[tuple[ServerConnection, _Check]]) -> None:
         """Repeat the checks until all have succeeded. Raises NotReady."""
         problems = dict.fromkeys((server.name for server, _ in checks), "no answer")
 
         async def repeat(server: ServerConnection, check: _Check) -> None:
-            started_s = trio.current_time()
+            started_s = self.runtime.now_s()
             while reason := await _problem_of(server, check):
                 problems[server.name] = reason
                 report()
                 # A server that has been missing for seconds is asked less often.
-                interval_s = min(max(_POLL_INTERVAL_S, (trio.current_time() - started_s) / 50), _POLL_INTERVAL_MAX_S)
-                await trio.sleep(max(interval_s, _POLL_INTERVAL_PER_SERVER_S * len(problems)))
+                interval_s = min(max(_POLL_INTERVAL_S, (self.runtime.now_s() - started_s) / 50), _POLL_INTERVAL_MAX_S)
+                await self.runtime.sleep(max(interval_s, _POLL_INTERVAL_PER_SERVER_S * len(problems)))
             problems.pop(server.name, None)
             report()
 
@@ -249,8 +253,8 @@ class _Steps:
             if step:
                 self.progress.report(step, len(checks) - len(problems), len(checks))
 
-        with trio.move_on_after(self.timeout_s) as deadline:
-            async with trio.open_nursery() as nursery:
+        with self.runtime.move_on_after(self.timeout_s) as deadline:
+            async with self.runtime.open_nursery() as nursery:
                 for server, check in checks:
                     nursery.start_soon(repeat, server, check)
         if deadline.cancelled_caught:
@@ -340,7 +344,7 @@ async def _repair(
     from trivet_deploy.admin.cluster.replacement import take_back  # noqa: PLC0415
     from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem  # noqa: PLC0415
 
-    cluster = Cluster(entry, layout.options, notify)
+    cluster = Cluster(entry, layout.options, notify, layout.runtime)
     try:
         with unwrap_group(ClusterProblem):
             await take_back(cluster, present, {each.address for each in layout.members}, timeout_s)

@@ -3,8 +3,6 @@
 from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
-import trio
-
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster import placement
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S, Progress
@@ -66,7 +64,7 @@ async def join(cluster: Cluster, view: ClusterView, address: Address, node_id: s
                 return f"{each.address} does not know {address} yet. Can it connect to that address and its bus port?"
         return ""
 
-    await wait_until_none(missing)
+    await wait_until_none(missing, runtime=cluster.runtime)
 
 
 async def replicate(cluster: Cluster, address: Address, primary_id: str) -> None:
@@ -75,8 +73,8 @@ async def replicate(cluster: Cluster, address: Address, primary_id: str) -> None
 
     async def missing() -> str:
         # Copying may take any time.
-        while (info := info_fields(await server.call("INFO"))).get("master_sync_in_progress") == "1":  # noqa: ASYNC110
-            await trio.sleep(_POLL_INTERVAL_S)
+        while (info := info_fields(await server.call("INFO"))).get("master_sync_in_progress") == "1":
+            await cluster.runtime.sleep(_POLL_INTERVAL_S)
         if info.get("master_link_status") != "up":
             return f"{address} is not in sync with its primary yet, and keeps trying. See its log"
         if problem := sync_problem(info):
@@ -85,7 +83,7 @@ async def replicate(cluster: Cluster, address: Address, primary_id: str) -> None
 
     if own_view(await ask_cluster_nodes(server)).primary_id != primary_id:
         await server.call("CLUSTER", "REPLICATE", primary_id)
-    await wait_until_none(missing)
+    await wait_until_none(missing, runtime=cluster.runtime)
 
 
 async def places_with(cluster: Cluster, view: ClusterView, address: Address) -> dict[str, Place]:
@@ -134,7 +132,7 @@ async def leave(cluster: Cluster, leaver: NodeView, progress: Progress) -> None:
         return ""
 
     if leaver.is_usable:
-        await wait_until_none(problem_of_reset)
+        await wait_until_none(problem_of_reset, runtime=cluster.runtime)
     else:
         progress.note(f"{leaver.address} has failed, so it is not reset. If it returns, empty it by CLUSTER RESET HARD")
 

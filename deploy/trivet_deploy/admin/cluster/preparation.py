@@ -10,14 +10,13 @@ find_needs() changes nothing. Messages name secret settings, but never show thei
 
 from typing import Final
 
-import trio
 from attrs import field, frozen
 
 from trivet_deploy.admin.cluster import functions
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.addresses import Address
-from trivet_wire.connection import ErrorReply, connect
+from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict, info_fields
 
 _LOGIN_TIMEOUT_S: Final = 2.0
@@ -176,12 +175,7 @@ async def _check_login(cluster: Cluster, node: _Node, target: Address) -> None:
     """
     user, password = node.get("masteruser"), node.get("masterauth")
     login = [b"AUTH", *([user] if user else []), password] if password else [b"PING"]
-    connection = await connect(target, _LOGIN_TIMEOUT_S, cluster.options.tls)
-    try:
-        with trio.fail_after(_LOGIN_TIMEOUT_S):
-            reply = await connection.call(*login)
-    finally:
-        await connection.close()
+    reply = await cluster.runtime.call_without_login(target, cluster.options, login, _LOGIN_TIMEOUT_S)
     if isinstance(reply, ErrorReply):
         raise ClusterProblem(f"{node.address} cannot log in at {target}: {str(reply).rstrip('.')}. {_SAME_PASSWORD}")
 

@@ -6,8 +6,6 @@ So it does not matter whether moves were interrupted before: the next call finis
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Protocol
 
-import trio
-
 from trivet_deploy.admin.cluster import atomic, functions, key_by_key
 from trivet_deploy.admin.cluster.atomic import MoveFailed
 from trivet_deploy.admin.cluster.plan import Move, slots_text
@@ -102,7 +100,7 @@ async def carry_out(
             if failures == _FAILURES_MAX:
                 raise ClusterProblem(f"{describe(error)}. The same command continues from here") from error
             progress.note(f"trying again: {describe(error)}")
-            await trio.sleep(_PAUSE_S)
+            await cluster.runtime.sleep(_PAUSE_S)
 
 
 async def _finish_earlier_moves(cluster: Cluster, view: ClusterView, progress: Progress) -> bool:

@@ -12,8 +12,6 @@ Each step can be repeated after an interruption.
 from collections.abc import Mapping, Sequence, Set
 from typing import Final
 
-import trio
-
 from trivet_deploy.admin.cluster import membership, preparation
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes
@@ -49,12 +47,12 @@ async def take_back(
     joining = [address for index, address in enumerate(empty) if address in wanted or index < vacancies]
     if not (joining or vacancies):
         return
-    deadline = trio.current_time() + timeout_s
+    deadline = cluster.runtime.now_s() + timeout_s
     while lost := [node for node in former_nodes(await ask_cluster_nodes(entry), present_ids, addresses) if node.slots]:
-        if trio.current_time() > deadline:
+        if cluster.runtime.now_s() > deadline:
             raise ClusterProblem(f"no replica has taken over slots {' '.join(lost[0].slots)}")
         await _replace(cluster, lost[0], await ask_cluster_nodes(entry))
-        await trio.sleep(_POLL_INTERVAL_S)
+        await cluster.runtime.sleep(_POLL_INTERVAL_S)
     for address in joining:
         view = await cluster.settled_view(timeout_s)
         node = await membership.find_candidate(cluster, view, address)

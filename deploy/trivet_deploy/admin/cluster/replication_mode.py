@@ -41,7 +41,7 @@ async def wait_for_mode(cluster: Cluster, nodes: Sequence[Address], mode: str, t
                 return f"{address} has not switched yet, and keeps trying: {problem or 'see its log'}"
         return ""
 
-    await wait_until_none(missing, timeout_s)
+    await wait_until_none(missing, timeout_s, cluster.runtime)
 
 
 async def _info(cluster: Cluster, address: Address) -> dict[str, str]:

@@ -2,8 +2,6 @@
 
 from collections.abc import Sequence
 
-import trio
-
 from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
 from trivet_deploy.admin.cluster.waiting import wait_until_none
@@ -34,11 +32,14 @@ async def wait_until_watched(
     async def wait_for(sentinel: ServerConnection) -> None:
         try:
             if await missing(sentinel):
-                await wait_until_none(lambda: missing(sentinel))
+                await wait_until_none(lambda: missing(sentinel), runtime=cluster.runtime)
         except (*UNREACHABLE, ErrorReply, ConnectionRejected, ClusterProblem) as error:
             cluster.warn(f"sentinel {sentinel.address} may not watch {address}: {describe(error)}")
 
     named = [(str(each), each) for each in sentinels]
-    async with server_connections(named, options) as servers, trio.open_nursery() as nursery:
+    async with (
+        server_connections(named, options, cluster.runtime) as servers,
+        cluster.runtime.open_nursery() as nursery,
+    ):
         for sentinel in servers:
             nursery.start_soon(wait_for, sentinel)

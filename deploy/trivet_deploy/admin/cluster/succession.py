@@ -2,8 +2,6 @@
 
 from typing import Final
 
-import trio
-
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S
 from trivet_deploy.admin.cluster.view import Cluster, ClusterView
 from trivet_deploy.admin.cluster.waiting import wait_until_none
@@ -30,7 +28,7 @@ async def primary_of_shard(cluster: Cluster, view: ClusterView, node: NodeView) 
 async def hand_over(cluster: Cluster, primary: NodeView, successor: NodeView) -> None:
     """Let a replica take over, and wait until all nodes know that. Raises ClusterProblem."""
     server = cluster.connection(successor.address)
-    retry_at_s = trio.current_time()
+    retry_at_s = cluster.runtime.now_s()
 
     async def missing() -> str:
         nonlocal retry_at_s
@@ -43,10 +41,10 @@ async def hand_over(cluster: Cluster, primary: NodeView, successor: NodeView) ->
             return f"some nodes still regard {primary.address} as a primary" if is_followed or is_owner else ""
         # Primaries vote only for a node that they know as a replica.
         is_known = all(node.primary_id == primary.id for node in known if node.id == successor.id)
-        if is_known and trio.current_time() >= retry_at_s:
+        if is_known and cluster.runtime.now_s() >= retry_at_s:
             await server.call("CLUSTER", "FAILOVER")
-            retry_at_s = trio.current_time() + _RETRY_INTERVAL_S
+            retry_at_s = cluster.runtime.now_s() + _RETRY_INTERVAL_S
         return f"{successor.address} has not taken over: see its log. The same command continues from here"
 
-    await wait_until_none(missing, SETTLE_TIMEOUT_S)
+    await wait_until_none(missing, SETTLE_TIMEOUT_S, cluster.runtime)
     cluster.notify(f"{primary.address} has handed over its slots")

@@ -4,7 +4,6 @@ from collections.abc import Callable
 from typing import Final, NoReturn
 
 import attrs
-import trio
 
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_answering, wait_until_ready
@@ -48,11 +47,11 @@ class Upkeep:
             if result != reported:
                 self.notify(result)
             reported = result
-            await trio.sleep(_ROUND_INTERVAL_S)
+            await self.layout.runtime.sleep(_ROUND_INTERVAL_S)
 
     async def _round(self, timeout_s: float, uptime_min_s: int) -> str:
         """Return a sentence about the cluster. Raises NotReady."""
-        cluster = Cluster(self.layout.members[0].address, self.layout.options, self.notify)
+        cluster = Cluster(self.layout.members[0].address, self.layout.options, self.notify, self.layout.runtime)
         try:
             with unwrap_group(NotReady, *_ERRORS):
                 remarks: list[str] = []
@@ -75,19 +74,20 @@ class Upkeep:
             return {}
         named = await self._identify(self.layout.members, timeout_s)
         try:
-            found = await trio.socket.getaddrinfo(self.discover.host, self.discover.port, type=trio.socket.SOCK_STREAM)
+            found = await self.layout.runtime.resolve(self.discover)
         except OSError as error:
             # Containers of an earlier release lack the name until they are upgraded.
             remark(f"added nodes were not checked, because {self.discover.host} has no address: {describe(error)}")
             return {}
-        addresses = sorted({Address(str(each[0]), self.discover.port) for *_, each in found})
+        addresses = sorted(set(found))
         nodes = await self._identify(tuple(Member(str(each), each) for each in addresses), timeout_s)
         return {node.id: Member(str(node.address), node.address) for node in nodes.values() if node.id not in named}
 
     async def _identify(self, members: tuple[Member, ...], timeout_s: float) -> dict[str, NodeView]:
         """Return nodes as they see themselves, by their IDs."""
         await wait_until_answering(attrs.evolve(self.layout, members=members, sentinels=()), timeout_s)
-        async with server_connections([(each.name, each.address) for each in members], self.layout.options) as nodes:
+        named = [(each.name, each.address) for each in members]
+        async with server_connections(named, self.layout.options, self.layout.runtime) as nodes:
             return {itself.id: itself for itself in [own_view(await ask_cluster_nodes(node)) for node in nodes]}
 
 

@@ -4,13 +4,13 @@ import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
-import trio
 from attrs import define, field, frozen
 
 from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster.importing import correct_owners
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view, parse_ranges
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ConnectionPool, ServerConnection, describe
+from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.failures import unwrap_group
@@ -95,12 +95,15 @@ class ClusterView:
 class Cluster:
     """Connections to the nodes of a cluster, which is found through any of them."""
 
-    def __init__(self, entry: Address, options: Options, notify: Callable[[str], None] = lambda _: None) -> None:
+    def __init__(
+        self, entry: Address, options: Options, notify: Callable[[str], None] = lambda _: None, runtime: Runtime = TRIO
+    ) -> None:
+        self.runtime = runtime
         self.options = options
         self.notify = notify
         self.entry = entry
         self._entries = [entry]
-        self._connections = ConnectionPool(self.options, _TIMEOUT_S)
+        self._connections = ConnectionPool(self.options, _TIMEOUT_S, runtime)
         self._warnings: set[str] = set()
 
     def warn(self, text: str) -> None:
@@ -118,20 +121,20 @@ class Cluster:
 
     async def settled_view(self, timeout_s: float) -> ClusterView:
         """Return the state in which all primaries agree. Raises ClusterProblem if they do not within `timeout_s`."""
-        deadline = trio.current_time() + timeout_s
+        deadline = self.runtime.now_s() + timeout_s
         notified = ""
         while True:
             try:
                 with unwrap_group(ClusterProblem):
                     return await self._ask_all()
             except Unsettled as error:
-                if trio.current_time() > deadline:
+                if self.runtime.now_s() > deadline:
                     raise
-                if trio.current_time() > deadline - timeout_s + 1 and str(error) != notified:
+                if self.runtime.now_s() > deadline - timeout_s + 1 and str(error) != notified:
                     notified = str(error)
                     self.notify(f"waiting: {notified}")
                 await self._correct_owners()
-            await trio.sleep(_POLL_INTERVAL_S)
+            await self.runtime.sleep(_POLL_INTERVAL_S)
 
     async def _correct_owners(self) -> None:
         """Help nodes that have missed a failover while they imported slots."""
@@ -145,7 +148,7 @@ class Cluster:
         _check_failed(nodes)
         view = ClusterView({node.id: node for node in nodes}, _owners(nodes))
         self._entries = [node.address for node in nodes if node.is_usable]
-        async with trio.open_nursery() as nursery:
+        async with self.runtime.open_nursery() as nursery:
             for primary in view.primaries:
                 nursery.start_soon(self._add_view_of, primary, view)
         _check_assigned(view)
@@ -169,12 +172,12 @@ class Cluster:
             (migrations,) = await server.call_all([("CLUSTER", "GETSLOTMIGRATIONS")])
         except (*UNREACHABLE, ErrorReply, ConnectionRejected) as error:
             raise connection_problem(primary.address, error) from error
-        for slot, (owner, other) in enumerate(zip(view.owners, _owners(nodes), strict=True)):
-            if owner != other:
-                raise Unsettled(
-                    f"the nodes do not agree who owns slot {slot}: {primary.address} says "
-                    f"{view.name(other) or 'no node'}, another says {view.name(owner) or 'no node'}"
-                )
+        if (owners := _owners(nodes)) != view.owners:
+            slot = next(slot for slot, owner in enumerate(owners) if owner != view.owners[slot])
+            raise Unsettled(
+                f"the nodes do not agree who owns slot {slot}: {primary.address} says "
+                f"{view.name(owners[slot]) or 'no node'}, another says {view.name(view.owners[slot]) or 'no node'}"
+            )
         for slot, target in own_view(nodes).open_slots().items():
             if view.owners[slot] == primary.id:
                 view.open_slots[slot] = target

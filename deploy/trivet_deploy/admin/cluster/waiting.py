@@ -3,19 +3,20 @@
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-import trio
-
 from trivet_deploy.admin.cluster.view import ClusterProblem
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
+from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_wire.connection import ErrorReply
 
 _POLL_INTERVAL_S: Final = 0.1
 _TIMEOUT_S: Final = 20.0
 
 
-async def wait_until_none(find_problem: Callable[[], Awaitable[str]], timeout_s: float = _TIMEOUT_S) -> None:
+async def wait_until_none(
+    find_problem: Callable[[], Awaitable[str]], timeout_s: float = _TIMEOUT_S, runtime: Runtime = TRIO
+) -> None:
     """Wait until there is no problem. Raises ClusterProblem if that takes too long."""
-    deadline = trio.current_time() + timeout_s
+    deadline = runtime.now_s() + timeout_s
     while True:
         try:
             problem = await find_problem()
@@ -23,6 +24,6 @@ async def wait_until_none(find_problem: Callable[[], Awaitable[str]], timeout_s:
             problem = describe(error)
         if not problem:
             return
-        if trio.current_time() > deadline:
+        if runtime.now_s() > deadline:
             raise ClusterProblem(problem)
-        await trio.sleep(_POLL_INTERVAL_S)
+        await runtime.sleep(_POLL_INTERVAL_S)

@@ -5,13 +5,15 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from trivet_client import Connection, Options, errors, open_connection
+from trivet_client import Options, errors
+from trivet_deploy.admin.queries.runtime import TRIO, Link, Runtime
 from trivet_wire.addresses import Address
-from trivet_wire.connection import Argument, Reply, encode_request
+from trivet_wire.connection import Argument, Reply
+from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.reply_reader import checked
 
 # The errors of call() if the server does not answer now. It may answer later.
-UNREACHABLE = (OSError, trio.BrokenResourceError, trio.TooSlowError)
+UNREACHABLE = (OSError, trio.BrokenResourceError, trio.TooSlowError, TooSlowError)
 # The most requests of call_all() to send before reading their replies.
 _REQUESTS_PER_TURN = 1000
 _TIMEOUT_S = 2.0
@@ -19,7 +21,7 @@ _TIMEOUT_S = 2.0
 
 def describe(error: BaseException) -> str:
     """Return the text of an exception for users."""
-    return "no reply in time" if isinstance(error, trio.TooSlowError) else errors.describe(error)
+    return "no reply in time" if isinstance(error, trio.TooSlowError | TooSlowError) else errors.describe(error)
 
 
 class ServerConnection:
@@ -29,13 +31,19 @@ class ServerConnection:
     """
 
     def __init__(
-        self, name: str, address: Address, timeout_s: float = _TIMEOUT_S, options: Options | None = None
+        self,
+        name: str,
+        address: Address,
+        timeout_s: float = _TIMEOUT_S,
+        options: Options | None = None,
+        runtime: Runtime = TRIO,
     ) -> None:
         self.name = name
         self.address = address
+        self.runtime = runtime
         self._timeout_s = timeout_s
         self._options = options or Options(connect_timeout_s=timeout_s, protocol=2)
-        self._connection: Connection | None = None
+        self._connection: Link | None = None
 
     async def call(self, *arguments: Argument) -> Reply:
         """Return the reply to one command. Raises ErrorReply, or one of UNREACHABLE if there is no reply."""
@@ -48,22 +56,21 @@ class ServerConnection:
         try:
             for first in range(0, len(requests), _REQUESTS_PER_TURN):
                 turn = requests[first : first + _REQUESTS_PER_TURN]
-                with trio.fail_after(self._timeout_s):
+                with self.runtime.fail_after(self._timeout_s):
                     connection = await self._open()
-                    await connection.send(b"".join(encode_request(request) for request in turn))
-                    replies += [await connection.receive() for _ in turn]
+                    replies += await connection.exchange(turn)
         except BaseException:
             # A late reply must not count as the reply to the next command.
             await self.close()
             raise
         return replies
 
-    async def _open(self) -> Connection:
+    async def _open(self) -> Link:
         if self._connection is not None and not self._connection.is_quiet():
             # The server has closed it since the last call.
             await self.close()
         if self._connection is None:
-            self._connection = await open_connection(self.address, self._options)
+            self._connection = await self.runtime.connect(self.address, self._options)
         return self._connection
 
     async def close(self) -> None:
@@ -76,28 +83,32 @@ class ServerConnection:
 class ConnectionPool:
     """One connection to each server that the caller asks for."""
 
-    def __init__(self, options: Options, timeout_s: float = _TIMEOUT_S) -> None:
+    def __init__(self, options: Options, timeout_s: float = _TIMEOUT_S, runtime: Runtime = TRIO) -> None:
+        self._runtime = runtime
         self._options = options
         self._timeout_s = timeout_s
         self._connections: dict[Address, ServerConnection] = {}
 
     def get(self, address: Address) -> ServerConnection:
         if address not in self._connections:
-            self._connections[address] = ServerConnection(str(address), address, self._timeout_s, self._options)
+            self._connections[address] = ServerConnection(
+                str(address), address, self._timeout_s, self._options, self._runtime
+            )
         return self._connections[address]
 
     async def close(self, keep: Iterable[Address] = ()) -> None:
         """Close all connections except those to `keep`, also in a cancelled scope."""
-        for address in self._connections.keys() - keep:
+        kept = set(keep)
+        for address in [each for each in self._connections if each not in kept]:
             await self._connections.pop(address).close()
 
 
 @asynccontextmanager
 async def server_connections(
-    servers: Iterable[tuple[str, Address]], options: Options | None = None
+    servers: Iterable[tuple[str, Address]], options: Options | None = None, runtime: Runtime = TRIO
 ) -> AsyncIterator[list[ServerConnection]]:
     """Provide a connection for each (name, address) pair, and close them at the end."""
-    opened = [ServerConnection(name, address, options=options) for name, address in servers]
+    opened = [ServerConnection(name, address, options=options, runtime=runtime) for name, address in servers]
     try:
         yield opened
     finally:

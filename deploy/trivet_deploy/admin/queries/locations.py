@@ -1,7 +1,5 @@
 """Asks a cluster node where it is: on which host and in which zone, and at which address for other nodes."""
 
-import trio
-
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import ShardNode, parse_shards
@@ -36,8 +34,7 @@ async def meeting_addresses(server: ServerConnection) -> list[Address]:
     address = await internal_address(server)
     if address != server.address:
         return [address]
-    found = await trio.socket.getaddrinfo(address.host, address.port, type=trio.socket.SOCK_STREAM)
-    return [Address(str(each[0]), address.port) for *_, each in found]
+    return await server.runtime.resolve(address)
 
 
 async def _ask_nodes(server: ServerConnection) -> list[ShardNode]:

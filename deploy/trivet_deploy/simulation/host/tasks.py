@@ -162,6 +162,8 @@ class CancelScope:
     def __init__(self, tasks: Tasks, seconds: float = math.inf) -> None:
         self.cancelled_caught = False
         self.is_cancelled = False
+        # Whether the block goes on although an outer scope is cancelled.
+        self.shield = False
         self.outer: CancelScope | None = None
         self._tasks = tasks
         self._task: Task | None = None
@@ -202,13 +204,14 @@ class CancelScope:
         assert self._task is not None
         self._stop_timer()
         self._task.scope, self._task = self.outer, None
-        self.cancelled_caught = isinstance(error, Cancelled) and self.is_cancelled and not _is_cancelled(self.outer)
+        is_own = self.is_cancelled and (self.shield or not _is_cancelled(self.outer))
+        self.cancelled_caught = isinstance(error, Cancelled) and is_own
         return self.cancelled_caught
 
 
 def _is_cancelled(scope: CancelScope | None) -> bool:
     while scope is not None and not scope.is_cancelled:
-        scope = scope.outer
+        scope = None if scope.shield else scope.outer
     return scope is not None
 
 

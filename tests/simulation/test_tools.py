@@ -1,0 +1,123 @@
+"""The real procedures of `trivet form` and `trivet cluster`, on simulated systems."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from trivet_deploy.admin.cluster.view import ClusterProblem
+from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.tools import Tools
+from trivet_wire.slots import key_slot
+
+SLOT = key_slot(b"b")
+
+
+def started(system, shard):
+    node = system.add_node(shard)
+    node.start()
+    system.expect(lambda: node.is_ready, "the start")
+    return node
+
+
+@pytest.mark.parametrize("is_atomic", [True, False])
+def test_a_slot_moves_there_and_back(simulate, is_atomic):
+    system = simulate(Shape(shards=2, sentinels=0, mode="async"))
+    tools, (first, _), (second, replica) = Tools(system.operator), *system.shards
+    sent = set()
+    tools.runtime.watchers.append(lambda _, request: sent.update(request[:2]))
+    system.call(first, "SET", "b", "1")
+    for named, owner in ((replica, second), (first, first)):
+        system.operator.complete(tools.move_slots([SLOT], named, first, is_atomic=is_atomic))
+        assert system.call(owner, "GET", "b") == b"1"
+    assert ("MIGRATESLOTS" in sent, "MIGRATE" in sent) == (is_atomic, not is_atomic)
+
+
+@pytest.mark.parametrize("mode", ["async", "sync"])
+def test_a_new_replica_takes_over_and_the_old_primary_leaves(simulate, mode):
+    system = simulate(Shape(shards=2, mode=mode))
+    tools, shard = Tools(system.operator), system.shards[0]
+    primary, entry = shard[0], system.shards[1][0]
+    system.call(primary, "SET", "b", "1")
+    new = started(system, shard)
+    system.operator.complete(tools.add_node(new, entry, replica_of=primary))
+    system.operator.complete(tools.hand_over(new))
+    system.operator.complete(tools.remove_node(primary, entry))
+    assert system.call(new, "GET", "b") == b"1"
+    assert [len(node.state.nodes) for node in (primary, new, entry)] == [1, 4, 4]
+
+
+@pytest.mark.parametrize("shards", [0, 2])
+def test_the_mode_switches_both_ways(simulate, shards):
+    system = simulate(Shape(shards=shards, mode="async"))
+    tools = Tools(system.operator)
+    for mode, state in (("sync", "active"), ("async", None)):
+        system.operator.complete(tools.switch_mode(system.nodes, mode))
+        system.operator.complete(tools.wait_for_mode(system.nodes, mode))
+        assert {system.info(node, "replication").get("sync_state") for node in system.nodes} == {state}
+
+
+def test_form_makes_a_cluster_of_new_nodes(simulate):
+    system = simulate(Shape(shards=2, sentinels=0, mode="async"), is_formed=False)
+    for node in system.nodes:
+        node.start()
+    system.operator.complete(Tools(system.operator).form(system.shards))
+    system.wait_until_whole()
+    assert [node.is_primary for node in system.nodes] == [True, False, True, False]
+
+
+def test_a_silent_node_ends_a_command_with_its_error(simulate):
+    system = simulate(Shape(shards=1, sentinels=0, mode="async"))
+    system.nodes[0].pause()
+
+    async def rebalance():
+        with pytest.raises(ClusterProblem, match="does not answer: no reply in time"):
+            await Tools(system.operator).rebalance(system.nodes[0])
+
+    system.operator.complete(rebalance())
+
+
+def test_an_interrupted_command_cancels_its_move(simulate):
+    system = simulate(Shape(shards=2, sentinels=0, mode="async"))
+    tools, (source, _), (target, _) = Tools(system.operator), *system.shards
+    tools.runtime.watchers.append(lambda _, request: "MIGRATESLOTS" in request and target.pause())
+
+    async def interrupt():
+        with tools.runtime.move_on_after(0.3):
+            await tools.move_slots([SLOT], target, source)
+
+    system.operator.complete(interrupt())
+    (export,) = system.call(source, "CLUSTER", "GETSLOTMIGRATIONS")
+    assert b"cancelled" in export
+
+
+DAY = """
+from trivet_deploy.simulation.system import Shape, System
+from trivet_deploy.simulation.tools import Tools
+
+with System(3, Shape(shards=2, mode="async")) as system:
+    system.form()
+    tools, (a1, a2), (b1, b2) = Tools(system.operator), *system.shards
+    new = system.add_node(system.shards[0])
+    new.start()
+    system.world.run(200)
+    for step in (
+        tools.move_slots([1, 2, 9000], b1, a1, is_atomic=False),
+        tools.replace_node(a1, new, b2),
+        tools.switch_mode([new, a2, b1, b2], "sync"),
+        tools.form([[new, a2], [b1, b2]], system.sentinels),
+    ):
+        system.operator.complete(step)
+    print(*system.world.timeline, sep="\\n")
+"""
+
+
+@pytest.mark.long
+def test_the_procedures_give_the_same_run_in_each_process():
+    first, second = (
+        subprocess.check_output([sys.executable, "-c", DAY], env=os.environ | {"PYTHONHASHSEED": seed}, text=True)
+        for seed in "12"
+    )
+    assert "has handed over its slots" in first
+    assert first == second
