@@ -2,9 +2,11 @@
 
 import random
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from functools import partial
 from itertools import islice, takewhile
 
+from trivet_deploy.errors import LocalServerError
 from trivet_wire.addresses import BUS_PORT_OFFSET
 
 LOOPBACK = "127.0.0.1"
@@ -40,7 +42,7 @@ def free_ports(count: int) -> list[int]:
     return ports
 
 
-def reserve_port(port: int) -> bool:
+def reserve_port(port: int, *, has_bus: bool = True) -> bool:
     """Reserve a port for free_ports(). Return False if it or its bus port is in use, or if it is reserved already."""
     reservation = socket.socket(type=socket.SOCK_DGRAM)
     try:
@@ -50,7 +52,7 @@ def reserve_port(port: int) -> bool:
         reservation.close()
         return False
     _reservations[port] = reservation
-    if can_listen(port) and can_listen(port + BUS_PORT_OFFSET):
+    if can_listen(port) and (not has_bus or can_listen(port + BUS_PORT_OFFSET)):
         return True
     release_ports([port])
     return False
@@ -62,6 +64,17 @@ def reserve_ports(ports: range) -> bool:
     if len(reserved) < len(ports):
         release_ports(reserved)
     return len(reserved) == len(ports)
+
+
+def claim_ports(ports: Sequence[int], has_bus: bool) -> None:
+    """Reserve the ports that a user has chosen, all or none. Raises LocalServerError."""
+    reserved = list(takewhile(partial(reserve_port, has_bus=has_bus), ports))
+    if len(reserved) < len(ports):
+        release_ports(reserved)
+        port = ports[len(reserved)]
+        if has_bus and not can_listen(port + BUS_PORT_OFFSET):
+            raise LocalServerError(f"port {port + BUS_PORT_OFFSET}, the cluster bus of port {port}, is in use")
+        raise LocalServerError(f"port {port} is in use or not permitted; without `port`, the servers take free ones")
 
 
 def release_ports(ports: Iterable[int]) -> None:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 _FIXTURES = {
     "trivet_cluster": ("LocalCluster", ("primaries", "replicas", "down_after_ms")),
     "trivet_sentinels": ("LocalSentinels", ("replicas", "down_after_ms")),
-    "trivet_server": ("LocalServer", ()),
+    "trivet_server": ("LocalServer", ("down_after_ms",)),
 }
 # The name under which pytest keeps the servers of a session.
 _SERVERS = "trivet-servers"

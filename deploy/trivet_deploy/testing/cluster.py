@@ -34,7 +34,7 @@ _RETURNED_SLOTS_MAX = 20
 
 
 class LocalCluster(BreakableGroup):
-    """A cluster on free ports of this machine. When a primary fails, the other primaries vote for one of its replicas.
+    """A cluster on this machine. When a primary fails, the other primaries vote for one of its replicas.
 
     primaries      the number of shards
     replicas       the number of replicas of each primary
@@ -47,6 +47,8 @@ class LocalCluster(BreakableGroup):
                    redis-server or valkey-server
     sync           replicate synchronously, so that no failover loses an acknowledged write
     seed           the seed of simulated servers, and of chaos()
+    port           the port of the first node; the other nodes and then the sentinels take the next ones. By default,
+                   all take free ports.
     """
 
     def __init__(
@@ -61,10 +63,12 @@ class LocalCluster(BreakableGroup):
         server: ServerKind = "trivet",
         sync: bool = False,
         seed: int | None = None,
+        port: int | None = None,
     ) -> None:
         if sentinels is None:
             sentinels = SENTINELS_MIN if sync else 0
         super().__init__(Shape(primaries, replicas, sentinels, down_after_ms), settings, password, server, seed)
+        self._use_ports_from(port)
         if sync:
             self._use_sync(settings)
         if sentinels and not self.backend.is_trivet:

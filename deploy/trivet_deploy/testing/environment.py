@@ -15,7 +15,7 @@ from typing import Literal, TypeVar
 from trivet_deploy.calls import call_all
 from trivet_deploy.local.backends.backend import Instance
 from trivet_deploy.local.supervisor.owner import supervisor
-from trivet_deploy.network import free_ports, release_ports
+from trivet_deploy.network import claim_ports, free_ports, release_ports
 from trivet_deploy.signals import interrupt_delayed
 from trivet_deploy.testing.blocks import in_thread
 from trivet_deploy.testing.ending import Ending
@@ -46,6 +46,11 @@ class Environment:
         ports = sorted(free_ports(count))
         self._ports += ports
         return ports
+
+    def claim_ports(self, ports: list[int], has_bus: bool) -> None:
+        """Do the same as reserve_ports() for ports that the user has chosen."""
+        claim_ports(ports, has_bus)
+        self._ports += ports
 
     def folder(self) -> Path:
         """Return the directory that has a directory for each server. Call reserve_ports() first."""

@@ -37,6 +37,7 @@ from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.environment import Environment
 from trivet_deploy.testing.faults.rules import CLIENTS, Delays, LinkFaults
 from trivet_deploy.testing.servers import Node, Server, failing_as
+from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import config_lines, setting_lines
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
@@ -47,6 +48,7 @@ ServerKind = str | os.PathLike[str] | Backend
 Repair = tuple[Callable[[Any], None], object]
 _NodeOrPort = TypeVar("_NodeOrPort", bound=Node | int)
 _LOGS_SHOWN_MAX = 12
+_PORT_MAX = 65535
 _POLL_SHARE = 0.2
 _POLL_MAX_S = 0.05
 
@@ -81,6 +83,7 @@ class ServerGroup(ABC):
         self._links: LinkFaults | None = None
         self._delays: Delays = {}
         self._shape = shape
+        self._chosen_ports: list[int] = []
         self._is_sync = False
         # The repairs that the open `with` blocks will need.
         self._open_repairs: list[Repair] = []
@@ -267,6 +270,16 @@ class ServerGroup(ABC):
     def _problem(self) -> str:
         """Return why the servers are not healthy, or an empty text if they are."""
 
+    def _use_ports_from(self, first: int | None) -> None:
+        """Let the servers take consecutive ports. With None, they take free ones. Raises LocalServerError."""
+        if first is None:
+            return
+        count = self._shape.node_count + self._shape.sentinels
+        highest = _PORT_MAX + 1 - count - (BUS_PORT_OFFSET if self._shape.is_cluster else 0)
+        if type(first) is not int or not 1 <= first <= highest:
+            raise LocalServerError(f"port is a number from 1 to {highest}, or None for free ports, not {first!r}")
+        self._chosen_ports = list(range(first, first + count))
+
     def _use_sync(self, settings: Mapping[str, str | int] | None) -> None:
         """Let the nodes start with synchronous replication. Raises LocalServerError if they cannot."""
         if not self.backend.is_trivet:
@@ -346,7 +359,10 @@ class ServerGroup(ABC):
 
     def _launch(self) -> None:
         shape = self._shape
-        ports = self.environment.reserve_ports(shape.node_count + shape.sentinels)
+        if ports := self._chosen_ports:
+            self.environment.claim_ports(ports, shape.is_cluster)
+        else:
+            ports = self.environment.reserve_ports(shape.node_count + shape.sentinels)
         plan = make_plan(shape, ports[: shape.node_count], ports[shape.node_count :])
         if self.uses_links and not self.backend.has_own_network:
             self._links = self.environment.open_links()

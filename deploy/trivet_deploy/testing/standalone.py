@@ -15,7 +15,10 @@ from trivet_wire.connection import ErrorReply
 
 
 class LocalServer(BreakableGroup):
-    """One node on a free port of this machine. The arguments are as for `LocalCluster`."""
+    """One node on this machine.
+
+    The arguments are as for `LocalCluster`. `down_after_ms` only sets how long the faults of chaos() last.
+    """
 
     def __init__(
         self,
@@ -24,10 +27,11 @@ class LocalServer(BreakableGroup):
         password: str = "",
         server: ServerKind = "trivet",
         seed: int | None = None,
+        port: int | None = None,
+        down_after_ms: int = 1000,
     ) -> None:
-        super().__init__(
-            Shape(primaries=1, replicas=0, sentinels=0, is_cluster=False), settings, password, server, seed
-        )
+        super().__init__(Shape(1, 0, 0, down_after_ms, is_cluster=False), settings, password, server, seed)
+        self._use_ports_from(port)
 
     @property
     def nodes(self) -> list[Node]:
@@ -62,12 +66,14 @@ class LocalSentinels(BreakableGroup):
         server: ServerKind = "trivet",
         sync: bool = False,
         seed: int | None = None,
+        port: int | None = None,
     ) -> None:
         if sentinels < 1:
             raise LocalServerError("at least one sentinel is needed to replace the primary")
         super().__init__(
             Shape(1, replicas, sentinels, down_after_ms, is_cluster=False), settings, password, server, seed
         )
+        self._use_ports_from(port)
         if sync:
             self._use_sync(settings)
 

@@ -144,6 +144,11 @@ class InProcessBackend(Backend, Environment):
         self._ports += ports
         return ports
 
+    def claim_ports(self, ports: list[int], has_bus: bool) -> None:
+        self._runner = self._runner or self.join()
+        self._runner.claim_ports(ports)
+        self._ports += ports
+
     def folder(self) -> Path:
         return HOME
 

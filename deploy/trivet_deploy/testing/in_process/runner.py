@@ -46,6 +46,9 @@ class Runner(ABC):
     def reserve_ports(self, count: int) -> list[int]:
         """Return ports for new servers, in ascending order."""
 
+    def claim_ports(self, ports: list[int]) -> None:  # noqa: B027
+        """Take ports that the user has chosen, in place of reserve_ports(). Raises LocalServerError if one is taken."""
+
     @abstractmethod
     def release_ports(self, ports: list[int]) -> None: ...
 

@@ -14,7 +14,7 @@ from functools import partial
 from typing import ClassVar, Final, TypeVar
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.network import LOOPBACK, free_ports, release_ports
+from trivet_deploy.network import LOOPBACK, claim_ports, free_ports, release_ports
 from trivet_deploy.simulation.host.machine import Machine, World
 from trivet_deploy.testing.in_process.backend import InProcessBackend
 from trivet_deploy.testing.in_process.embedded.clock import RealClock, RealScheduler, monotonic_us
@@ -113,6 +113,9 @@ class EmbeddedRunner(Runner):
 
     def reserve_ports(self, count: int) -> list[int]:
         return sorted(free_ports(count))
+
+    def claim_ports(self, ports: list[int]) -> None:
+        claim_ports(ports, has_bus=False)
 
     def release_ports(self, ports: list[int]) -> None:
         release_ports(ports)
