@@ -38,7 +38,7 @@ GROUPS = {
         "wire/trivet_wire/units.py",
     ],
     "trivet_around": [
-        "node/trivet_node/cluster/*.py",
+        "node/trivet_node/cluster/**/*.py",
         "node/trivet_node/persistence/*.py",
         "node/trivet_node/replication/*.py",
         "node/trivet_node/scripting/*.py",

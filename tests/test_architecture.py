@@ -74,12 +74,13 @@ def test_only_one_module_uses_what_only_linux_has() -> None:
     [
         (r"\brole\.(change|keep_primary)\(", {"server/failover/roles.py"}),
         (r"\brole\.\w+ = ", set()),
+        (r"\bmyself\.config_epoch = [^0]", {"cluster/epochs.py"}),
         (r"\bconfig\.replicaof = ", {"server/failover/roles.py"}),
         (r"\bkeyspace\.now_ms [-+]?= ", {"server/state.py"}),
         (r"\b(server\.checks|propagation\.enabled|keyspace\.report_expired) [|&]?= ", {"server/checks.py"}),
         (r"(\.synchronous|\bin_sync|\bvoting|\bheld(_replies)?|\blocal_member)\.[\w.]+ [-+|]?= ", set()),
     ],
-    ids=["role", "fields of the role", "replicaof", "time", "derived", "synchronous replication"],
+    ids=["role", "fields of the role", "config epoch", "replicaof", "time", "derived", "synchronous replication"],
 )
 def test_state_of_a_node_has_one_writer(pattern: str, owners: set[str]) -> None:
     node = ROOT / "node" / "trivet_node"

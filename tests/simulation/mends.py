@@ -5,7 +5,7 @@ from collections.abc import Callable
 import attrs
 
 from trivet_node.clients.client import Client
-from trivet_node.cluster import abandoned_slots, dead_claims
+from trivet_node.cluster.claims import abandoned_slots, dead_claims
 from trivet_node.commands.streams.delivery import Delivery
 from trivet_node.server import checks, cluster, output
 from trivet_node.server.slot_migration import fencing

@@ -6,15 +6,16 @@
     sending.py         sends messages and chooses the nodes that their gossip mentions
     state.py           the state of the machine
     nodes.py slots.py  one node; sets of slots and the slot table
-    epochs.py          config epochs and their collisions
+    epochs.py          when a node may take a new config epoch
     messages.py        messages <-> bytes
     secret.py          the ends of a link prove that they know `cluster-secret`
     versions.py        which messages a node of another version understands
     membership.py      MEET, handshakes, addresses, forgotten nodes
-    ownership.py       claims on slots, and the change of role that follows from them
+    claims/            claims on slots, the changes of role that follow, and a table of the special cases
     slot_migration.py  slots that move atomically; slot_export.py chooses the requests of the old owner
     open_slots.py      slots that move key by key: CLUSTER SETSLOT
-    reopened_imports.py    such a slot, if its source takes it back with a newer epoch
+    key_moves.py       keys of a failed MIGRATE, of which the target may have a copy
+    slot_ledger.py     with synchronous replication, the slots that a shard has decided to own
     failure.py         PFAIL, failure reports and FAIL
     health.py          cluster_state: ok or fail
     election.py        votes for a replica of a failed primary
@@ -27,6 +28,8 @@
     endpoint.py        the address of a node that a given client can use
     description.py     CLUSTER NODES and CLUSTER INFO as text
     config_file.py     nodes.conf
+    frozen_view.py     the cluster as a long command sees it
+    effects.py options.py invariants.py    events and effects; settings; what holds between two steps
 
 (Redis Cluster specification; if that is not clear, Redis 7.0's cluster.c.)
 """

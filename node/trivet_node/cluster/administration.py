@@ -8,12 +8,12 @@ import re
 from typing import Final
 
 from trivet_node.cluster import manual_failover
+from trivet_node.cluster.claims.ownership import become_primary, become_replica
 from trivet_node.cluster.effects import DeleteAllKeys
-from trivet_node.cluster.epochs import greatest_epoch, use_epoch
+from trivet_node.cluster.epochs import EpochCause, greatest_epoch, take_epoch
 from trivet_node.cluster.membership import forget, remove_node, start_handshake
 from trivet_node.cluster.nodes import FAIL, MEET, MYSELF, NO_FAILOVER, PRIMARY, ClusterNode, new_id
 from trivet_node.cluster.options import ClusterOptions
-from trivet_node.cluster.ownership import become_primary, become_replica
 from trivet_node.cluster.slots import slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, SCHEDULE_CHECKS, ClusterState
 from trivet_node.command import CommandError
@@ -131,7 +131,7 @@ def set_config_epoch(state: ClusterState, epoch: int) -> None:
         raise CommandError(b"ERR The user can assign a config epoch only when the node does not know any other node.")
     if state.myself.config_epoch != 0:
         raise CommandError(b"ERR Node config epoch is already non-zero")
-    use_epoch(state, epoch)
+    take_epoch(state, EpochCause.FIRST, epoch)
 
 
 def check_may_fail_over(state: ClusterState, needs_primary: bool) -> None:

@@ -29,10 +29,10 @@ So the second PONG counts as CLAIM-ACK; that of a voter only if its gossip shows
 from typing import Final
 
 from trivet_node.cluster import messages, sending, versions
-from trivet_node.cluster.epochs import greatest_epoch, use_epoch
+from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, take_epoch
 from trivet_node.cluster.failure import mark_returned
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode
+from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, same_shard
 from trivet_node.cluster.state import ClusterState, Link
 
 # The other nodes are asked again after this time.
@@ -56,8 +56,8 @@ def tick(state: ClusterState) -> None:
         _check_answers(state)
     if state.renews_claim and state.unconfirmed_since_ms == NEVER and not _lets_another_claim(state):
         state.renews_claim = False
-        if state.myself.is_voter() and state.may_renew_claim:
-            use_epoch(state, greatest_epoch(state) + _RENEWAL_STEP)
+        if state.myself.is_voter() and may_take_epoch(state, EpochCause.RENEWAL):
+            take_epoch(state, EpochCause.RENEWAL, greatest_epoch(state) + _RENEWAL_STEP)
 
 
 def _lets_another_claim(state: ClusterState) -> bool:
@@ -172,8 +172,7 @@ def _replicas(state: ClusterState) -> list[ClusterNode]:
     return [
         node
         for node in state.other_nodes()
-        if node.primary_id == myself.id
-        or (myself.shard_id != "" and node.shard_id == myself.shard_id and not node.is_voter())
+        if node.primary_id == myself.id or (same_shard(node, myself) and not node.is_voter())
     ]
 
 

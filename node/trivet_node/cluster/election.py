@@ -13,12 +13,12 @@ promotion". Redis waits 500 ms to 1 s, and four node timeouts before the next at
 from typing import Final
 
 from trivet_node.cluster import messages, sending, timeline
+from trivet_node.cluster.claims.ownership import become_primary
 from trivet_node.cluster.effects import RequestPromotion
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.messages import Message
-from trivet_node.cluster.nodes import FAIL, NEVER, NO_FAILOVER, ClusterNode
+from trivet_node.cluster.nodes import FAIL, NEVER, NO_FAILOVER, ClusterNode, same_shard
 from trivet_node.cluster.options import IN_SYNC
-from trivet_node.cluster.ownership import become_primary
 from trivet_node.cluster.state import SAVE, SAVE_DURABLY, Candidacy, ClusterState, Link
 from trivet_wire.host.steps import declare_step
 
@@ -186,7 +186,7 @@ def _claim_refusal_reason(state: ClusterState, candidate: ClusterNode, message: 
         return "another replica got this vote recently"
     for owner in state.voters():
         # Another shard may have given slots to the failed primary, whose claim this node has missed.
-        given_up = state.table.unclaimed if owner.shard_id != primary.shard_id else 0
+        given_up = 0 if same_shard(owner, primary) else state.table.unclaimed
         if owner.slots & request.slots & ~given_up and owner.config_epoch > request.config_epoch:
             return f"node {owner.id} has a newer claim on its slots"
     return ""

@@ -1,27 +1,74 @@
 """Epochs decide which of two claims on a slot is newer.
 
-`current_epoch` is the greatest epoch seen in any message. Every takeover or election uses a new one. A primary's
-`config_epoch` is the epoch in which it got its slots. Of two claims on a slot, the greater config epoch wins, so no two
-primaries may share one. If two do, one of them takes a new epoch:
+`current_epoch` is the greatest epoch seen in any message. A primary's `config_epoch` is the epoch in which it got its
+slots. Of two claims on a slot, the greater config epoch wins. So a new config epoch renews the claim on *all* slots of
+the node, also on those that it may have lost without hearing of it. That is dangerous in three cases:
 
-    They claim the same slots    the primary whose claim is less doubtful, so that it keeps them
-    Otherwise                    the primary with the smaller ID. Without common slots, it first confirms its claim
+    handing over    The target of an atomic move may have claimed some of the slots.
+    unconfirmed     A replica may have replaced this primary (confirmation.py).
+    not named       With synchronous replication, the shard configuration names another primary.
 
-The first rule is not in Redis. CLUSTER FAILOVER TAKEOVER can promote a replica that no other node hears. Then another
-replica can win an election in the same epoch, and clients write to it. (Redis Cluster specification, "Configuration
-epochs", "conflicts resolution algorithm".)
+take_epoch() alone changes this node's config epoch. _FORBIDDEN says for each cause which of these cases must not hold,
+and why the others are harmless. (Redis Cluster specification, "Configuration epochs".)
 """
 
+from enum import Enum, auto
 from typing import Final
 
-from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import NEVER, ClusterNode
+from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, SAVE_SOON, ClusterState
 
 # How doubtful a primary's claim on its slots is. Without votes, the other nodes may not know the claim.
 NO_DOUBT: Final = 0
 WITHOUT_VOTES: Final = 1
 UNCONFIRMED: Final = 2
+
+_HANDING_OVER: Final = 1 << 0
+_UNCONFIRMED: Final = 1 << 1
+_NOT_NAMED: Final = 1 << 2
+_REPLICA: Final = 1 << 3
+
+
+class EpochCause(Enum):
+    """Why a node takes a new config epoch."""
+
+    FIRST = auto()
+    OPERATOR = auto()
+    PROMOTION = auto()
+    SHARD_CONFIGURATION = auto()
+    RENEWAL = auto()
+    COLLISION = auto()
+    DISPUTE = auto()
+    DEFENCE = auto()
+    IMPORT = auto()
+    FAILED_EXPORT = auto()
+    ABANDONED_SLOTS = auto()
+
+
+_FORBIDDEN: Final[dict[EpochCause, int]] = {
+    # CLUSTER SET-CONFIG-EPOCH, on a node that knows no other.
+    EpochCause.FIRST: 0,
+    # CLUSTER BUMPEPOCH and SETSLOT NODE. As in Redis, the operator decides, also for a replica.
+    EpochCause.OPERATOR: _HANDING_OVER,
+    # A vote, the sentinels or an operator have chosen this replica. Doubts from an earlier time as a primary are over.
+    EpochCause.PROMOTION: _REPLICA,
+    # The configuration names this primary, so it takes the slots that another node of its shard still claims.
+    EpochCause.SHARD_CONFIGURATION: _REPLICA | _HANDING_OVER,
+    # It outdates a replica that may have taken over without being heard.
+    EpochCause.RENEWAL: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _NOT_NAMED,
+    # Another primary has the same epoch, and other slots.
+    EpochCause.COLLISION: _REPLICA | _HANDING_OVER | _UNCONFIRMED,
+    # Another primary has the same epoch, and the same slots. No node confirms the claim before that is settled.
+    EpochCause.DISPUTE: _REPLICA | _HANDING_OVER,
+    # Another node claims slots of the ledger. The leases of the members prove that this node is the primary.
+    EpochCause.DEFENCE: _REPLICA,
+    # The target of an atomic move claims its slots. The caller excludes an export with an older reserved epoch.
+    EpochCause.IMPORT: _REPLICA | _UNCONFIRMED,
+    # The source outdates the epoch that the target has reserved. The confirmation, or the leases, come first.
+    EpochCause.FAILED_EXPORT: _REPLICA,
+    # Slots were on their way to this shard, and have no owner.
+    EpochCause.ABANDONED_SLOTS: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _NOT_NAMED,
+}
 
 
 def observe_epoch(state: ClusterState, epoch: int) -> None:
@@ -36,11 +83,26 @@ def greatest_epoch(state: ClusterState) -> int:
     return max([state.current_epoch, *[node.config_epoch for node in state.nodes.values()]])
 
 
-def use_epoch(state: ClusterState, epoch: int) -> None:
-    """Make `epoch` this node's config epoch. It is saved durably before it is announced."""
+def may_take_epoch(state: ClusterState, cause: EpochCause) -> bool:
+    cases = (
+        (_REPLICA if state.myself.is_replica() else 0)
+        | (_HANDING_OVER if state.is_handing_over else 0)
+        | (_UNCONFIRMED if state.unconfirmed_since_ms != NEVER else 0)
+        | (0 if state.may_renew_claim else _NOT_NAMED)
+    )
+    return cases & _FORBIDDEN[cause] == 0
+
+
+def take_epoch(state: ClusterState, cause: EpochCause, epoch: int | None = None) -> None:
+    """Give this node a new config epoch: by default, the next one. It is saved durably before it is announced."""
+    if epoch is None:
+        epoch = greatest_epoch(state) + 1
+    assert may_take_epoch(state, cause), f"no epoch for the cause {cause.name} now"
+    assert epoch > state.myself.config_epoch or cause is EpochCause.FIRST, "a config epoch only grows"
     state.current_epoch = max(state.current_epoch, epoch)
     state.myself.config_epoch = epoch
     state.todo |= SAVE | SAVE_DURABLY | ANNOUNCE
+    state.log("verbose", f"The config epoch is now {epoch}. Cause: {cause.name.lower().replace('_', ' ')}")
 
 
 def bump_epoch(state: ClusterState) -> bool:
@@ -49,13 +111,12 @@ def bump_epoch(state: ClusterState) -> bool:
     While this node hands over slots, also return False: it gets the new epoch afterwards.
     (Redis: clusterBumpConfigEpochWithoutConsensus.)
     """
-    greatest = greatest_epoch(state)
-    if state.myself.config_epoch != 0 and state.myself.config_epoch == greatest:
+    if state.myself.config_epoch != 0 and state.myself.config_epoch == greatest_epoch(state):
         return False
-    if state.is_handing_over:
+    if not may_take_epoch(state, EpochCause.OPERATOR):
         state.renews_claim = True
         return False
-    use_epoch(state, greatest + 1)
+    take_epoch(state, EpochCause.OPERATOR)
     return True
 
 
@@ -66,25 +127,3 @@ def claim_doubt(state: ClusterState) -> int:
     if state.unconfirmed_since_ms != NEVER:
         return UNCONFIRMED
     return WITHOUT_VOTES if state.myself.config_epoch == state.takeover_epoch else NO_DOUBT
-
-
-def resolve_collision(state: ClusterState, other: ClusterNode, record: NodeRecord) -> None:
-    """Take a new config epoch if `other` has the same one, and this node must change its own.
-
-    `record` is the header of a message from `other`.
-    """
-    myself = state.myself
-    if not (myself.is_primary() and other.is_primary()) or other.config_epoch != myself.config_epoch:
-        return
-    doubt = claim_doubt(state)
-    if record.slots & myself.slots and doubt != record.doubt:
-        must_change = doubt < record.doubt
-    elif doubt == UNCONFIRMED and not record.slots & myself.slots:
-        # This node may have been replaced, and a new epoch would outdate its successor.
-        must_change = False
-    else:
-        must_change = myself.id < other.id
-    # After a handover, the next message of `other` resolves the collision.
-    if must_change and not state.is_handing_over:
-        use_epoch(state, state.current_epoch + 1)
-        state.log("verbose", f"Node {other.id} has the same config epoch: changed ours to {myself.config_epoch}")

@@ -11,6 +11,7 @@ what take_effects() returns. Times are monotonic milliseconds.
 from typing import Final, final
 
 from trivet_node.cluster import confirmation, election, manual_failover, messages, sending
+from trivet_node.cluster.claims.ownership import follow_new_primary
 from trivet_node.cluster.effects import (
     BecomePrimary,
     BecomeReplica,
@@ -29,7 +30,6 @@ from trivet_node.cluster.heartbeats import RANDOM_PING_INTERVAL_MS, check_nodes,
 from trivet_node.cluster.membership import forget_failed_nodes
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import NEVER, ClusterNode, earliest
-from trivet_node.cluster.ownership import avoid_replica_chain, leave_replaced_primary
 from trivet_node.cluster.receiving import link_down, link_up, receive, replace_full_link
 from trivet_node.cluster.replica_migration import migrate_if_needed
 from trivet_node.cluster.slots import slot_flags
@@ -147,8 +147,7 @@ class ClusterMachine:
     def process_changes(self) -> None:
         """Update all that depends on a changed state, and announce the changes."""
         state = self.state
-        avoid_replica_chain(state)
-        leave_replaced_primary(state)
+        follow_new_primary(state)
         update_health(state)
         self._update_served_slots()
         self._check_shard_channels()

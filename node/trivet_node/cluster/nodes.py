@@ -66,7 +66,7 @@ class ClusterNode:
         # True while a replica loads the snapshot of a full synchronization.
         self.is_loading: bool = False
         self.slots: int = 0
-        # Slots that have moved here key by key from its shard, and that it may still claim (reopened_imports.py).
+        # Slots that have moved here key by key from its shard, and that it may still claim (claims/).
         self.former_slots: int = 0
         # Whether a replica may migrate to this primary if it has none, and since when it has none; NEVER if it has one.
         self.expects_replicas: bool = False
@@ -135,6 +135,11 @@ class ClusterNode:
     def last_received_ms(self) -> int:
         """Return when the last message arrived from the node, or NEVER."""
         return max(self.pong_received_ms, self.data_received_ms)
+
+
+def same_shard(first: ClusterNode, second: ClusterNode) -> bool:
+    """Return whether two nodes are known to be in one shard. A node has no shard ID until a message has told it."""
+    return first is second or (first.shard_id != "" and first.shard_id == second.shard_id)
 
 
 def new_id(random: Random) -> str:

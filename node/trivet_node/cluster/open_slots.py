@@ -7,10 +7,10 @@ clients to the node that has their keys. At last SETSLOT NODE makes the new node
 
 from typing import Final
 
+from trivet_node.cluster.claims.ownership import become_replica
+from trivet_node.cluster.claims.reopened_imports import note_import
 from trivet_node.cluster.epochs import bump_epoch
 from trivet_node.cluster.nodes import ClusterNode, is_id
-from trivet_node.cluster.ownership import become_replica
-from trivet_node.cluster.reopened_imports import note_import
 from trivet_node.cluster.slots import parse_range, slots_by_node, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, ClusterState
 from trivet_node.command import CommandError

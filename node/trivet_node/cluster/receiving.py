@@ -5,19 +5,11 @@
 
 from typing import Final
 
-from trivet_node.cluster import (
-    abandoned_slots,
-    confirmation,
-    dead_claims,
-    election,
-    manual_failover,
-    messages,
-    reopened_imports,
-    sending,
-    versions,
-)
+from trivet_node.cluster import confirmation, election, manual_failover, messages, sending, versions
+from trivet_node.cluster.claims import collisions, dead_claims, reopened_imports, successors
+from trivet_node.cluster.claims.ownership import accept_claim, anticipate_claim, give_up, newer_owners
 from trivet_node.cluster.effects import DeliverToShardSubscribers, DeliverToSubscribers, Disconnect, Log, Received
-from trivet_node.cluster.epochs import observe_epoch, resolve_collision
+from trivet_node.cluster.epochs import observe_epoch
 from trivet_node.cluster.failure import clear_failure, has_just_returned, mark_failed, record_report
 from trivet_node.cluster.membership import (
     add_gossiped_node,
@@ -37,7 +29,6 @@ from trivet_node.cluster.membership import (
 from trivet_node.cluster.messages import Message, MessageError, NodeRecord, decode_message
 from trivet_node.cluster.nodes import FAIL, MEET, NEVER, NO_ADDRESS, PFAIL, PRIMARY, REPLICA, ClusterNode
 from trivet_node.cluster.open_slots import copy_from_primary
-from trivet_node.cluster.ownership import accept_claim, anticipate_claim, give_up, newer_owners
 from trivet_node.cluster.state import ANNOUNCE_SOON, SAVE, ClusterState, Link
 
 _REPLICA_REQUESTS: Final = (messages.AUTH_REQUEST, messages.MANUAL_START)
@@ -192,7 +183,7 @@ def _handle_heartbeat(
         give_up(state, sender, lost)
     if state.myself.primary_id == sender.id:
         copy_from_primary(state, record.migrating, record.importing)
-    resolve_collision(state, sender, record)
+    collisions.resolve(state, sender, record)
     _handle_gossip(state, sender, message)
     if sender.kinds is None and link.number == sender.link:
         versions.learn(state, link, sender, record.kinds)
@@ -240,20 +231,11 @@ def _update_role(state: ClusterState, sender: ClusterNode, record: NodeRecord) -
         if not sender.is_primary():
             state.make_primary(sender)
             state.unannounced_nodes[sender.id] = sender
-    elif sender.slots and _precedes_claim(state, sender, record):
+    elif sender.slots and successors.precedes_claim(state, sender, record):
         return
     elif record.flags & REPLICA != 0 and (not sender.is_replica() or sender.primary_id != record.primary_id):
         anticipate_claim(state, sender, record)
         state.make_replica(sender, record.primary_id)
-
-
-def _precedes_claim(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> bool:
-    """Return whether the sender wrote `record` as a replica, and its later claim came first over the other link."""
-    if record.current_epoch != sender.config_epoch:
-        return record.current_epoch < sender.config_epoch
-    # A candidate has the epoch of its claim already. To be replaced within its shard, it must have seen a greater one.
-    primary = state.nodes.get(record.primary_id)
-    return primary is not None and primary.shard_id != "" and primary.shard_id == sender.shard_id
 
 
 def _update_slots(state: ClusterState, link: Link, sender: ClusterNode, record: NodeRecord) -> None:
@@ -267,7 +249,7 @@ def _update_slots(state: ClusterState, link: Link, sender: ClusterNode, record: 
     owners = dead_claims.unknown_to(state, sender, record)
     if primary is not None and record.slots & ~primary.slots:
         owners += newer_owners(state, primary, record.config_epoch, record.slots)
-    for owner in abandoned_slots.disown_replaced(state, sender):
+    for owner in dead_claims.disown_replaced(state, sender):
         sending.send_message(state, link.number, messages.UPDATE, [messages.encode_claim(owner, owner.slots)])
     for owner in owners:
         state.log("verbose", f"Node {sender.id} does not know the claim of {owner.id}: sending an UPDATE")

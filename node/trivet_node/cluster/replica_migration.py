@@ -11,8 +11,8 @@ Places count only if all candidates announce a host or a zone. Older versions an
 
 from typing import Final
 
+from trivet_node.cluster.claims.ownership import become_replica
 from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode
-from trivet_node.cluster.ownership import become_replica
 from trivet_node.cluster.state import ClusterState
 from trivet_wire.places import HOST_ID, ZONE, crowding, place_of
 

@@ -18,8 +18,8 @@ The text of a ledger has no blanks: `shard/slots/migrating/importing/offers/impo
 from functools import lru_cache
 from typing import Final, final
 
-from trivet_node.cluster.epochs import greatest_epoch, use_epoch
-from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode
+from trivet_node.cluster.epochs import EpochCause, greatest_epoch, take_epoch
+from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, same_shard
 from trivet_node.cluster.slots import format_slots, parse_slots, slots_by_node, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState
 
@@ -102,7 +102,7 @@ def kept_slots(state: ClusterState, claimant: ClusterNode, epoch: int, won: int)
         return won & state.shard_slots() & ledger.slots
     kept = won & state.myself.slots
     for slot, target in state.table.migrating.items():
-        if kept >> slot & 1 and target.shard_id == claimant.shard_id:
+        if kept >> slot & 1 and same_shard(target, claimant):
             state.table.claimed_by_target |= 1 << slot
     note_claim(state, epoch, kept)
     return kept
@@ -124,7 +124,7 @@ def defend(state: ClusterState) -> bool:
     epoch, state.table.contested_epoch = state.table.contested_epoch, NEVER
     if epoch < state.myself.config_epoch or not state.myself.is_voter():
         return False
-    use_epoch(state, max(epoch, greatest_epoch(state)) + 1)
+    take_epoch(state, EpochCause.DEFENCE, max(epoch, greatest_epoch(state)) + 1)
     state.log("warning", f"Another node claims slots of this one: keeping them with epoch {state.myself.config_epoch}")
     return True
 
@@ -139,7 +139,7 @@ def missing_agreements(state: ClusterState) -> list[ClusterNode]:
     return [
         node
         for node in state.voters()
-        if node.shard_id != myself.shard_id and node.flags & FAIL == 0 and node.claim_confirmed_ms < since_ms
+        if not same_shard(node, myself) and node.flags & FAIL == 0 and node.claim_confirmed_ms < since_ms
         if present_primary(state, node.id) is node
     ]
 
@@ -157,12 +157,12 @@ def has_imported(state: ClusterState, name: str, slots: int) -> bool:
 def present_primary(state: ClusterState, node_id: str) -> ClusterNode | None:
     """Return the primary with the newest claim in the shard of a node; None if the node is unknown."""
     node = state.nodes.get(node_id)
-    if node is None or not node.shard_id:
-        return node
+    if node is None:
+        return None
     best = node
     for other in state.other_nodes():
         is_better = not best.is_primary() or other.config_epoch > best.config_epoch
-        if other.shard_id == node.shard_id and other.is_primary() and is_better:
+        if same_shard(other, node) and other.is_primary() and is_better:
             best = other
     return best
 

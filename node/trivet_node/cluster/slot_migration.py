@@ -9,9 +9,9 @@ from typing import Final, final
 
 from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.cluster import confirmation, slot_ledger
-from trivet_node.cluster.epochs import greatest_epoch, observe_epoch, use_epoch
+from trivet_node.cluster.claims.ownership import accept_claim, give_up
+from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, observe_epoch, take_epoch
 from trivet_node.cluster.nodes import FAIL, ID_LENGTH, NEVER, ClusterNode, new_id
-from trivet_node.cluster.ownership import accept_claim, give_up
 from trivet_node.cluster.slots import slot_flags, slots_of_ranges
 from trivet_node.cluster.state import SAVE, ClusterState
 from trivet_node.command import CommandError
@@ -121,11 +121,9 @@ def check_claim(state: ClusterState, migration: Migration, epoch: int) -> None:
 
 def claim_slots(state: ClusterState, migration: Migration, epoch: int) -> None:
     """Make this node the owner of the slots since `epoch`."""
-    assert state.myself.is_primary()
-    assert epoch > state.myself.config_epoch, "check_claim() comes first"
     state.table.assign(migration.slots, state.myself)
     slot_ledger.add_import(state, migration.name)
-    use_epoch(state, epoch)
+    take_epoch(state, EpochCause.IMPORT, epoch)
 
 
 def accept_target(state: ClusterState, migration: Migration, epoch: int) -> None:
@@ -197,7 +195,8 @@ def has_no_claim(state: ClusterState, migration: Migration, asked_ms: int) -> bo
 
 def take_back(state: ClusterState, epoch: int) -> None:
     """Claim this node's slots anew, so that a later claim with the target's reserved `epoch` is outdated."""
-    use_epoch(state, max(greatest_epoch(state), epoch) + 1)
+    if may_take_epoch(state, EpochCause.FAILED_EXPORT):
+        take_epoch(state, EpochCause.FAILED_EXPORT, max(greatest_epoch(state), epoch) + 1)
 
 
 def new_name(state: ClusterState, target: ClusterNode) -> str:

@@ -18,7 +18,7 @@ from mypy_extensions import i64
 from trivet_node.cluster import timeline
 from trivet_node.cluster.effects import Effect, Log, Reach
 from trivet_node.cluster.key_moves import KeyMoves
-from trivet_node.cluster.nodes import MYSELF, NEVER, PRIMARY, REPLICA, ClusterNode
+from trivet_node.cluster.nodes import MYSELF, NEVER, PRIMARY, REPLICA, ClusterNode, same_shard
 from trivet_node.cluster.options import ClusterOptions
 from trivet_node.cluster.slots import SlotTable
 from trivet_node.cluster.timeline import Step, Timeline
@@ -145,7 +145,7 @@ class ClusterState:
         self.claim_request_at_ms: int = NEVER
         # The epoch in which CLUSTER FAILOVER TAKEOVER has promoted this node without votes.
         self.takeover_epoch: int = 0
-        # The primary that this node has replaced, until that one claims no slots any more (dead_claims.py).
+        # The primary that this node has replaced, until that one claims no slots any more (claims/).
         self.predecessor_id: str = ""
         # Another node may be claiming slots that this node hands over. Its claim must be newer, so this node keeps its
         # config epoch until then.
@@ -196,7 +196,7 @@ class ClusterState:
         """Have a change of a node saved. One in this node's own shard is saved before anything is sent."""
         myself = self.myself
         is_related = node.id == myself.primary_id or node.primary_id == myself.id
-        self.todo |= SAVE if is_related or node.shard_id == myself.shard_id else SAVE_SOON
+        self.todo |= SAVE if is_related or same_shard(node, myself) else SAVE_SOON
 
     def announce_open_slots(self) -> None:
         """Call this after a change of the open slots. The replicas must know them before keys move."""
@@ -278,7 +278,7 @@ class ClusterState:
     def make_replica(self, node: ClusterNode, primary_id: str) -> None:
         """Mark a node as a replica. Its slots lose their owner."""
         if node.slots:
-            if node.shard_id == self.myself.shard_id:
+            if same_shard(node, self.myself):
                 self.table.vacated |= node.slots
             self.table.release(node.slots)
         if node is self.myself:
@@ -297,7 +297,7 @@ class ClusterState:
         """Remove a node, its slots and its failure reports. The caller has closed its links."""
         self._leave_primary(node)
         # The rest of its shard has the keys that have moved there already.
-        heirs = [each for each in self.other_nodes() if each is not node and each.shard_id == node.shard_id != ""]
+        heirs = [each for each in self.other_nodes() if each is not node and same_shard(each, node)]
         self.table.forget_node(node, max(heirs, key=lambda each: (each.is_primary(), each.config_epoch), default=None))
         del self.nodes[node.id]
         self.unannounced_nodes.pop(node.id, None)

@@ -21,6 +21,7 @@ from trivet_node.clients.client import SUBSCRIBED
 from trivet_node.clients.pause import BY_CLUSTER, NO_END_MS, WRITES
 from trivet_node.cluster import invariants
 from trivet_node.cluster.administration import apply_options
+from trivet_node.cluster.claims.ownership import outdated_slots
 from trivet_node.cluster.config_file import decode_config
 from trivet_node.cluster.effects import (
     BecomePrimary,
@@ -44,7 +45,6 @@ from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT
 from trivet_node.cluster.machine import ClusterMachine
 from trivet_node.cluster.nodes import NEVER, new_id
 from trivet_node.cluster.options import IN_SYNC, ClusterOptions
-from trivet_node.cluster.ownership import outdated_slots
 from trivet_node.cluster.slots import slot_flags, slot_ranges, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState, new_state
 from trivet_node.config.settings import Config

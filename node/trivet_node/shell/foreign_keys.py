@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import cast
 
-from trivet_node.cluster.ownership import outdated_slots
+from trivet_node.cluster.claims.ownership import outdated_slots
 from trivet_node.cluster.slots import range_of_slots, slot_flags
 from trivet_node.keyspace.slot_migration import count_keys
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions

@@ -8,7 +8,7 @@ import pytest
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, cluster, leads
 from trivet_deploy.simulation.system import Shape
 from trivet_node.cluster import election
-from trivet_node.cluster.epochs import use_epoch
+from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_wire.connection import encode_request
 
 
@@ -44,7 +44,7 @@ def test_the_primary_of_the_record_outdates_a_claim_with_a_greater_epoch(simulat
     stage.isolate(former)
     stage.promote(successor)
     stage.write(successor)
-    use_epoch(former.state, 100)
+    take_epoch(former.state, EpochCause.OPERATOR, 100)
     stage.check()
     assert leads(successor)
     assert successor.state.myself.config_epoch > 100

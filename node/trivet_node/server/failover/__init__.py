@@ -23,7 +23,7 @@ Elections. The old primary takes no part, so something else must fence it.
 
     2. The cluster's vote (cluster/election.py), unless `cluster-replica-no-failover` leaves failovers to 1
        decides   a majority of the primaries, in a new epoch
-       promotes  by the winner's claim on the slots: the greater epoch wins (cluster/ownership.py)
+       promotes  by the winner's claim on the slots: the greater epoch wins (cluster/claims/)
        fences    the old primary itself, when it loses the majority (cluster/health.py) or hears the claim
        loses     as 1
 

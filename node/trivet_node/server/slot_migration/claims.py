@@ -1,7 +1,8 @@
 """What a primary does from time to time about claims on slots that no reply or command has settled."""
 
-from trivet_node.cluster import abandoned_slots, confirmation, slot_ledger
-from trivet_node.cluster.ownership import give_up
+from trivet_node.cluster import confirmation, slot_ledger
+from trivet_node.cluster.claims import abandoned_slots
+from trivet_node.cluster.claims.ownership import give_up
 from trivet_node.cluster.slots import slots_in
 from trivet_node.cluster.state import ClusterState
 from trivet_node.server.slot_migration import imports

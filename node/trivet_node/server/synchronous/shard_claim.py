@@ -1,8 +1,9 @@
 """With synchronous replication, the shard's record names the primary, and the claims on slots follow it."""
 
 from trivet_node.cluster import slot_ledger
-from trivet_node.cluster.epochs import greatest_epoch, use_epoch
-from trivet_node.cluster.ownership import become_primary
+from trivet_node.cluster.claims.ownership import become_primary
+from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, take_epoch
+from trivet_node.cluster.nodes import same_shard
 from trivet_node.cluster.state import ClusterState
 
 
@@ -11,7 +12,7 @@ def claim_shard(state: ClusterState) -> bool:
     myself = state.myself
     slots = 0
     for node in state.voters():
-        if node is not myself and node.shard_id == myself.shard_id:
+        if node is not myself and same_shard(node, myself):
             slots |= node.slots & ~state.table.unclaimed
     ledger = slot_ledger.saved_ledger(state)
     if ledger is not None:
@@ -19,8 +20,8 @@ def claim_shard(state: ClusterState) -> bool:
     if myself.is_replica():
         become_primary(state, greatest_epoch(state) + 1)
         slot_ledger.restore(state)
-    elif slots and not state.is_handing_over:
-        use_epoch(state, greatest_epoch(state) + 1)
+    elif slots and may_take_epoch(state, EpochCause.SHARD_CONFIGURATION):
+        take_epoch(state, EpochCause.SHARD_CONFIGURATION)
     else:
         return False
     state.table.assign(slots, myself)

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.cluster_node import SLOT_OF_A, TestClusterNode
-from trivet_node.cluster.ownership import accept_claim
+from trivet_node.cluster.claims.ownership import accept_claim
 from trivet_node.cluster.slots import ALL_SLOTS, range_of_slots
 from trivet_node.config.settings import Config
 from trivet_node.server import cluster

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.slot_migration import Bus, Transfer
 from trivet_node.cluster import messages, sending
-from trivet_node.cluster.epochs import use_epoch
+from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_node.cluster.nodes import FAIL
 from trivet_node.cluster.slots import ALL_SLOTS, range_of_slots
 from trivet_node.cluster.state import ANNOUNCE
@@ -336,7 +336,7 @@ def test_a_primary_takes_no_slots_from_a_predecessor_that_has_replaced_it_again(
     shards.source.run(f"CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {successor.id}")
     Transfer(shards.source, successor).finish()
     shards.settle()
-    use_epoch(former.state, 100)
+    take_epoch(former.state, EpochCause.OPERATOR, 100)
     former.is_up = True
     cluster.commit(former.server)
     shards.bus.deliver()
@@ -350,7 +350,7 @@ def test_the_source_keeps_a_slot_that_it_has_won_back_from_a_target_without_a_le
     source = shards.source
     source.serve_alone()
     shards.claim_atomically(is_reported=False)
-    use_epoch(source.state, 100)
+    take_epoch(source.state, EpochCause.FAILED_EXPORT, 100)
     exports.resume(source.server, source.state)
     shards.settle()
     assert shards.target.keys_in(FIRST) == 0

@@ -5,7 +5,8 @@ from random import Random
 import pytest
 
 from trivet_node.cluster import messages, sending
-from trivet_node.cluster.epochs import NO_DOUBT, UNCONFIRMED, WITHOUT_VOTES, resolve_collision
+from trivet_node.cluster.claims import collisions
+from trivet_node.cluster.epochs import NO_DOUBT, UNCONFIRMED, WITHOUT_VOTES
 from trivet_node.cluster.nodes import PRIMARY, REPLICA, ClusterNode
 from trivet_node.cluster.options import ClusterOptions
 from trivet_node.cluster.slots import range_of_slots
@@ -40,7 +41,7 @@ def takes_new_epoch(state: ClusterState, other: ClusterState, flags: int = PRIMA
     """Return whether a primary takes a new epoch when it hears of another node with the same one."""
     node = ClusterNode(other.myself.id, flags)
     node.config_epoch = EPOCH
-    resolve_collision(state, node, header_of(other))
+    collisions.resolve(state, node, header_of(other))
     assert state.myself.config_epoch in (EPOCH, EPOCH + 1)
     return state.myself.config_epoch != EPOCH
 

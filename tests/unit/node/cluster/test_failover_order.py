@@ -5,11 +5,11 @@ from random import Random
 import pytest
 
 from trivet_node.cluster import messages, sending
+from trivet_node.cluster.claims.ownership import become_primary
 from trivet_node.cluster.effects import Received, Send, Tick
 from trivet_node.cluster.machine import ClusterMachine
 from trivet_node.cluster.nodes import PRIMARY, ClusterNode
 from trivet_node.cluster.options import ClusterOptions
-from trivet_node.cluster.ownership import become_primary
 from trivet_node.cluster.slots import ALL_SLOTS, range_of_slots
 from trivet_node.cluster.state import new_state
 from trivet_wire.requests import RequestParser

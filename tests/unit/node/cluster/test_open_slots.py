@@ -7,11 +7,11 @@ import pytest
 from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, MachineNode
 from tests.support.cluster_node import OTHER_ID, REPLICA_ID, SLOT_OF_A, SLOT_OF_B, TestClusterNode
 from trivet_node.cluster import open_slots, slot_migration
+from trivet_node.cluster.claims.ownership import accept_claim, outdated_slots
 from trivet_node.cluster.config_file import ConfigFileError, decode_config, encode_config
 from trivet_node.cluster.nodes import REPLICA
 from trivet_node.cluster.open_slots import format_marks
 from trivet_node.cluster.options import ClusterOptions
-from trivet_node.cluster.ownership import accept_claim, outdated_slots
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.server import cluster
 

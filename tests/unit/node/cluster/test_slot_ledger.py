@@ -7,7 +7,7 @@ import pytest
 from tests.support.slot_migration import Bus, Transfer
 from trivet_node.cluster import slot_ledger
 from trivet_node.cluster.config_file import decode_config, encode_config
-from trivet_node.cluster.epochs import use_epoch
+from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_node.cluster.slots import ALL_SLOTS, range_of_slots
 from trivet_node.server import cluster, output
 from trivet_node.server.drivers import ClusterBusControl
@@ -44,7 +44,7 @@ def test_a_newer_claim_of_another_shard_takes_no_slots(bus):
     owner, other = bus.nodes
     slot_ledger.forget(other.state)
     other.state.table.assign(MOVED, other.state.myself)
-    use_epoch(other.state, 100)
+    take_epoch(other.state, EpochCause.OPERATOR, 100)
     cluster.commit(other.server)
     bus.deliver()
     assert owner.run("GET b") == b"1"

@@ -12,7 +12,7 @@ from tests.support.scripted_node import ScriptedWorld
 from tests.support.slot_migration import Bus, BusNode, Replica, Transfer
 from tests.support.value_samples import requests_for
 from trivet_deploy.cli import files as commands
-from trivet_node.cluster.ownership import become_replica
+from trivet_node.cluster.claims.ownership import become_replica
 from trivet_node.cluster.slot_export import GRANTED, PAUSED, WAITS_TO_PAUSE
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.replication.replicas import ONLINE

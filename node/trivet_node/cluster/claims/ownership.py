@@ -5,11 +5,12 @@
 
 from typing import Final
 
-from trivet_node.cluster import messages, reopened_imports, sending, slot_ledger, timeline
+from trivet_node.cluster import slot_ledger, timeline
+from trivet_node.cluster.claims import reopened_imports, successors
 from trivet_node.cluster.effects import DeleteSlotKeys
-from trivet_node.cluster.epochs import use_epoch
+from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import ClusterNode
+from trivet_node.cluster.nodes import ClusterNode, same_shard
 from trivet_node.cluster.state import ANNOUNCE, SAVE, ClusterState
 from trivet_wire.host.steps import declare_step
 
@@ -18,22 +19,13 @@ _CLAIM_SAVED: Final = declare_step("election: a new primary has saved its claim,
 
 def accept_claim(state: ClusterState, claimant: ClusterNode, epoch: int, claimed: int) -> None:
     """Assign to `claimant` its `claimed` slots, unless their owners claim them with an epoch that is not older."""
-    if claimant is not state.myself:
-        _assign_claimed(state, claimant, epoch, claimed)
-        _yield_to_successor(state, claimant, epoch)
-
-
-def _yield_to_successor(state: ClusterState, claimant: ClusterNode, epoch: int) -> None:
-    """Follow a newer primary of this shard, unless the record lets this node lead.
-
-    The slots that are left have gone to other shards since the failover. An old ledger would keep them for ever.
-    """
-    myself = state.myself
-    is_successor = claimant.is_primary() and claimant.shard_id == myself.shard_id and epoch > myself.config_epoch
-    if is_successor and state.follows_record and not state.may_renew_claim and myself.is_voter():
-        slots = myself.slots
+    if claimant is state.myself:
+        return
+    _assign_claimed(state, claimant, epoch, claimed)
+    if successors.must_yield(state, claimant, epoch):
+        slots = state.myself.slots
         state.table.assign(slots, claimant)
-        _handle_lost_slots(state, myself, claimant, slots, True)
+        _handle_lost_slots(state, state.myself, claimant, slots, True)
 
 
 def _assign_claimed(state: ClusterState, claimant: ClusterNode, epoch: int, claimed: int) -> None:
@@ -55,7 +47,7 @@ def _assign_claimed(state: ClusterState, claimant: ClusterNode, epoch: int, clai
     lost = 0 if primary is None else primary.slots & won
     if not claimant.slots and any(node.is_replica() for node in state.nodes.values()):
         claimant.expects_replicas = True
-    if state.myself.is_replica() and claimant.shard_id != state.myself.shard_id:
+    if state.myself.is_replica() and not same_shard(claimant, state.myself):
         table.lost |= won & _slots_from_before_failovers(state)
     if won & table.assigned or table.migrating or table.importing or table.lost:
         # After a restart, this node must not confirm the claim of the former owner.
@@ -72,22 +64,19 @@ def _assign_claimed(state: ClusterState, claimant: ClusterNode, epoch: int, clai
 def _slots_from_before_failovers(state: ClusterState) -> int:
     """Return the slots that this replica's shard has had before a failover. It may have missed that they have moved."""
     myself = state.myself
-    former = [node for node in state.voters() if node.shard_id == myself.shard_id and node.id != myself.primary_id]
+    former = [node for node in state.voters() if same_shard(node, myself) and node.id != myself.primary_id]
     return state.table.vacated | sum([node.slots for node in former])
 
 
 def anticipate_claim(state: ClusterState, former: ClusterNode, record: NodeRecord) -> None:
     """Pass on the slots of a primary whose `record` says that its replica has replaced it.
 
-    The successor's own claim comes over another link, and may be late. Without an owner of the slots, the cluster would
-    be down until then. The slots count as unclaimed, so any claim still takes them.
+    The slots count as unclaimed, so any claim still takes them.
     """
-    successor = state.nodes.get(record.primary_id)
+    successor = successors.anticipated(state, former, record)
+    if successor is None:
+        return
     slots = former.slots & record.slots
-    if successor is None or successor is state.myself or successor.primary_id != former.id:
-        return
-    if not slots or record.config_epoch <= former.config_epoch:
-        return
     _record_promotion(state, successor, record.config_epoch, slots)
     state.make_primary(successor)
     successor.config_epoch = max(successor.config_epoch, record.config_epoch)
@@ -106,7 +95,7 @@ def give_up(state: ClusterState, target: ClusterNode, slots: int) -> None:
 def _record_promotion(state: ClusterState, claimant: ClusterNode, epoch: int, won: int) -> None:
     """Add a step to CLUSTER TIMELINE if `claimant` replaces the primary of its shard."""
     for owner in state.voters():
-        if owner is not claimant and owner.shard_id == claimant.shard_id and not owner.slots & ~won:
+        if owner is not claimant and same_shard(owner, claimant) and not owner.slots & ~won:
             state.record(owner, timeline.PROMOTED, claimant, f"epoch {epoch}")
 
 
@@ -119,7 +108,7 @@ def _slots_imported_from_others(state: ClusterState, claimant: ClusterNode) -> i
     if state.myself.is_replica():
         return slots
     for slot, source in state.table.importing.items():
-        if source is claimant or not source.shard_id or source.shard_id != claimant.shard_id:
+        if source is claimant or not same_shard(source, claimant):
             slots |= 1 << slot
     return slots & state.table.assigned & ~state.table.unclaimed
 
@@ -132,7 +121,7 @@ def _update_open_slots(state: ClusterState, winner: ClusterNode, won: int) -> No
     for slot, target in list(table.migrating.items()):
         if won >> slot & 1:
             del table.migrating[slot]
-        elif target.slots == 0 and target.shard_id and target.shard_id == winner.shard_id:
+        elif target.slots == 0 and same_shard(target, winner):
             # The winner has replaced the target in a failover.
             table.migrating[slot] = winner
 
@@ -148,17 +137,17 @@ def _handle_lost_slots(
         # It has the newer claim now.
         state.predecessor_id = ""
     if primary is state.myself and is_failover:
-        _pass_claim_on(state, winner)
+        successors.pass_claim_on(state, winner)
     # A replaced primary can win slots that its successor has given up.
     is_outdated = winner.config_epoch < primary.config_epoch
-    if state.follows_record and winner.shard_id == state.myself.shard_id and not is_outdated:
+    if state.follows_record and same_shard(winner, state.myself) and not is_outdated:
         # A shard has one primary. If the record names this node, it takes all slots back, and needs their keys.
         state.table.assign(primary.slots, winner)
         is_failover = True
     successor = slot_ledger.present_primary(state, primary.id)
     if successor is not None and successor is not primary and successor.is_voter() and successor is not state.myself:
         # Slots may have moved to or from the shard since the failover. Then `winner` does not show it.
-        if winner.shard_id != successor.shard_id:
+        if not same_shard(winner, successor):
             # This node keeps their keys until it synchronizes, and may be promoted before that.
             state.table.lost |= lost
         winner, is_failover = successor, True
@@ -169,17 +158,6 @@ def _handle_lost_slots(
     state.table.lost |= lost
     if primary is state.myself:
         state.effects.append(DeleteSlotKeys(lost))
-
-
-def _pass_claim_on(state: ClusterState, successor: ClusterNode) -> None:
-    """Send the successor's claim over all links, before this node's new role. Earlier releases do not anticipate it."""
-    claim = messages.encode_claim(successor, successor.slots & ~state.table.unclaimed)
-    for link in state.links.values():
-        node = link.node
-        if node is None or node is successor or node.known_by_gossip or node.is_handshaking():
-            continue
-        if link.number < 0 or node.link_is_up:
-            sending.send_message(state, link.number, messages.UPDATE, [claim])
 
 
 def outdated_slots(state: ClusterState) -> int:
@@ -231,31 +209,14 @@ def become_primary(state: ClusterState, epoch: int) -> None:
     state.end_failovers()
     if primary is not None:
         state.table.assign(primary.slots, state.myself)
-    use_epoch(state, epoch)
+    # CLUSTER BUMPEPOCH can raise the epoch of a candidate during its election.
+    take_epoch(state, EpochCause.PROMOTION, max(epoch, state.myself.config_epoch + 1))
     state.reach(_CLAIM_SAVED)
 
 
-def avoid_replica_chain(state: ClusterState) -> None:
-    """Replicate the primary's own primary if the primary has become a replica."""
-    primary = state.primary_of(state.myself)
-    grand_primary = state.primary_of(primary) if primary is not None else None
-    if grand_primary is not None and grand_primary is not state.myself and grand_primary.is_primary():
-        state.log("notice", f"The primary has become a replica: replicating its primary {grand_primary.id}")
-        become_replica(state, grand_primary)
-
-
-def leave_replaced_primary(state: ClusterState) -> None:
-    """Replicate the shard's new primary if this replica has never heard the claim of the failed one.
-
-    In this node's view the failed primary had no slots to lose, so no claim has shown the failover. The rule is so
-    narrow because a primary can really have no slots, and the keys that it was importing may have no other copy.
-    """
-    primary = state.primary_of(state.myself)
-    if primary is None or not primary.known_by_gossip:
-        return
-    if primary.slots or not primary.is_failing() or state.myself.has_data():
-        return
-    successor = slot_ledger.present_primary(state, primary.id)
-    if successor is not None and successor.is_voter():
-        state.log("notice", f"Node {successor.id} has replaced the failed primary: becoming its replica")
+def follow_new_primary(state: ClusterState) -> None:
+    """Let this replica leave a primary that has been replaced, although no claim has shown that."""
+    successor = successors.new_primary(state)
+    if successor is not None:
+        state.log("notice", f"Node {successor.id} has replaced the primary: becoming its replica")
         become_replica(state, successor)

@@ -18,28 +18,11 @@ With a ledger, a slot that moves atomically is never abandoned: the source keeps
 """
 
 from trivet_node.cluster import sending, slot_ledger
-from trivet_node.cluster.dead_claims import is_silent
-from trivet_node.cluster.epochs import greatest_epoch, use_epoch
-from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode
+from trivet_node.cluster.claims.dead_claims import disown_replaced
+from trivet_node.cluster.epochs import EpochCause, may_take_epoch, take_epoch
+from trivet_node.cluster.nodes import FAIL, NEVER, same_shard
 from trivet_node.cluster.slots import format_slots, slots_in
 from trivet_node.cluster.state import ClusterState
-
-
-def disown_replaced(state: ClusterState, successor: ClusterNode) -> list[ClusterNode]:
-    """Regard the slots that are left to silent former primaries of a shard as unclaimed. Return these nodes."""
-    if not successor.shard_id or not successor.is_voter():
-        return []
-    replaced = [
-        owner
-        for owner in state.voters()
-        if owner.shard_id == successor.shard_id
-        and owner.config_epoch < successor.config_epoch
-        and owner is not state.myself
-        and is_silent(owner)
-    ]
-    for owner in replaced:
-        state.table.unclaimed |= owner.slots
-    return replaced
 
 
 def abandoned(state: ClusterState, staged: int) -> int:
@@ -85,7 +68,7 @@ def _left_to_predecessor(state: ClusterState) -> int:
     former = state.nodes.get(state.predecessor_id)
     if former is None or not state.myself.is_voter() or slot_ledger.saved_ledger(state) is not None:
         return 0
-    return former.slots if former.shard_id == state.myself.shard_id != "" else 0
+    return former.slots if same_shard(former, state.myself) else 0
 
 
 def has_asked_all(state: ClusterState, slots: int) -> bool:
@@ -114,17 +97,15 @@ def has_asked_all(state: ClusterState, slots: int) -> bool:
 
 def may_claim(state: ClusterState) -> bool:
     """Return whether this node is certainly a primary, and may take a new epoch."""
-    is_confirmed = not state.in_minority and state.unconfirmed_since_ms == NEVER and state.may_renew_claim
-    return state.myself.is_primary() and is_confirmed and not state.is_handing_over
+    return not state.in_minority and may_take_epoch(state, EpochCause.ABANDONED_SLOTS)
 
 
 def claim(state: ClusterState, slots: int) -> None:
     """Make this primary the owner of abandoned slots."""
     table = state.table
-    assert may_claim(state)
     assert not slots & table.assigned & ~table.unclaimed & ~_left_to_predecessor(state), "another shard has these slots"
     table.assign(slots, state.myself)
     for slot in slots_in(slots):
         table.importing.pop(slot, None)
-    use_epoch(state, greatest_epoch(state) + 1)
+    take_epoch(state, EpochCause.ABANDONED_SLOTS)
     state.log("warning", f"Slots {format_slots(slots)} were moving to this shard, and have no owner: taking them")

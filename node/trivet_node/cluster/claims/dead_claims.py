@@ -10,9 +10,9 @@ that. Only third nodes know the claim then. Heartbeats do not settle it, because
 """
 
 from trivet_node.cluster import slot_ledger
-from trivet_node.cluster.epochs import greatest_epoch, use_epoch
+from trivet_node.cluster.epochs import EpochCause, may_take_epoch, take_epoch
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import ClusterNode
+from trivet_node.cluster.nodes import ClusterNode, same_shard
 from trivet_node.cluster.state import ClusterState
 
 
@@ -37,6 +37,23 @@ def is_silent(node: ClusterNode) -> bool:
     return node.is_failing() or not node.link_is_up
 
 
+def disown_replaced(state: ClusterState, successor: ClusterNode) -> list[ClusterNode]:
+    """Regard the slots that are left to silent former primaries of a shard as unclaimed. Return these nodes."""
+    if not successor.is_voter():
+        return []
+    replaced = [
+        owner
+        for owner in state.voters()
+        if same_shard(owner, successor)
+        and owner.config_epoch < successor.config_epoch
+        and owner is not state.myself
+        and is_silent(owner)
+    ]
+    for owner in replaced:
+        state.table.unclaimed |= owner.slots
+    return replaced
+
+
 def expected_slots(state: ClusterState, owner: ClusterNode) -> int:
     """Return the slots for which this node believes an UPDATE about `owner` that brings no new epoch.
 
@@ -44,7 +61,7 @@ def expected_slots(state: ClusterState, owner: ClusterNode) -> int:
     """
     slots = state.table.unclaimed & ~owner.slots if owner.id == state.predecessor_id else 0
     for slot, target in state.table.migrating.items() if state.myself.is_primary() else ():
-        if target is owner or (target.shard_id and target.shard_id == owner.shard_id):
+        if same_shard(target, owner):
             slots |= 1 << slot
     for slot in state.table.importing if state.myself.primary_id == owner.id else ():
         slots |= 1 << slot
@@ -58,8 +75,10 @@ def contest(state: ClusterState, owner: ClusterNode, epoch: int, claimed: int) -
         return
     if slot_ledger.saved_ledger(state) is not None:
         slot_ledger.note_claim(state, epoch, claimed & myself.slots)
-    elif epoch == myself.config_epoch and owner.id == state.predecessor_id and not state.is_handing_over:
-        use_epoch(state, greatest_epoch(state) + 1)
+        return
+    is_tie = epoch == myself.config_epoch and owner.id == state.predecessor_id
+    if is_tie and may_take_epoch(state, EpochCause.DISPUTE):
+        take_epoch(state, EpochCause.DISPUTE)
         state.log(
             "notice", f"The replaced primary {owner.id} has the same epoch: changed ours to {myself.config_epoch}"
         )

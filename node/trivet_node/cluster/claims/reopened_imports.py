@@ -13,7 +13,7 @@ A target that restarts or is replaced before that deletes the keys, as it does f
 """
 
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import PRIMARY, ClusterNode
+from trivet_node.cluster.nodes import PRIMARY, ClusterNode, same_shard
 from trivet_node.cluster.slots import format_slots, slots_by_node, slots_in
 from trivet_node.cluster.state import ClusterState
 
@@ -21,14 +21,14 @@ from trivet_node.cluster.state import ClusterState
 def note_import(state: ClusterState, slot: int, source: ClusterNode) -> None:
     """Remember that each node of the source's shard may claim a slot that this primary has just taken."""
     for node in state.other_nodes():
-        if node is source or node.shard_id == source.shard_id != "":
+        if same_shard(node, source):
             node.former_slots |= 1 << slot
 
 
 def spare(state: ClusterState, claimant: ClusterNode, lost: int) -> int:
     """Return those of the slots that this primary is about to lose whose keys it keeps for now."""
     table = state.table
-    slots = lost & claimant.former_slots if claimant.shard_id != state.myself.shard_id else 0
+    slots = 0 if same_shard(claimant, state.myself) else lost & claimant.former_slots
     slots &= ~sum(slots_by_node(table.migrating).values())
     table.spared |= slots
     table.lost |= slots
