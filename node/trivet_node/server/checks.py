@@ -107,7 +107,7 @@ def _derived_checks(server: Server) -> i64:
         | _bit(CHECK_DISK, has_failed_save and config.stop_writes_on_bgsave_error)
         | _bit(CHECK_AOF, server.aof.error() != "")
         | _bit(CHECK_METRICS, server.monitoring.measures_commands())
-        | _bit(CHECK_MONITORED, len(server.monitoring.monitors) != 0)
+        | _bit(CHECK_MONITORED, len(server.monitoring.monitors) != 0 or server.monitoring.witness is not None)
         | _bit(CHECK_PAUSED, server.pauses.kind != NOTHING)
         | _bit(CHECK_SLOTS_HELD, len(server.pauses.held_slots) != 0)
         | _bit(CHECK_SUSPENDED, held.is_on and (held.is_stalled or not held.is_serving))

@@ -20,6 +20,7 @@ from trivet_node.server.execution import tracking
 from trivet_node.server.execution.execute import finish_command
 from trivet_node.server.monitoring.latency import record_unblocked
 from trivet_node.server.monitoring.metrics import count_unblocked_reply
+from trivet_node.server.monitoring.monitor import tell_witness
 from trivet_node.server.state import CHECK_CLUSTER, CHECK_MEMORY, CHECK_METRICS, CHECK_MONITORED, Server
 
 # All other checks refuse or postpone writes.
@@ -62,6 +63,7 @@ def serve_due_keys(server: Server) -> None:
 def _try_to_serve(server: Server, wait: KeyWait, key: bytes) -> None:
     client = wait.client
     size: i64 = len(client.reply)
+    dirty = server.keyspace.dirty
     errors_before = client.reply.errors
     stopwatch = server.stopwatch
     stopwatch.start()
@@ -80,6 +82,8 @@ def _try_to_serve(server: Server, wait: KeyWait, key: bytes) -> None:
     if served:
         server.blocking.release(wait, size)
         count_unblocked_reply(server, key, len(client.reply) - size)
+        if server.checks & CHECK_MONITORED != 0:
+            tell_witness(server, client, [], server.keyspace.dirty != dirty)
     server.caller = outer_caller
     if outer_caller is None and server.tracking.deferred:
         tracking.send_deferred(server)

@@ -63,12 +63,14 @@ def call_observed(server: Server, client: Client, command: Command, arguments: l
     if server.checks & CHECK_MONITORED != 0 and command.flags & SKIP_MONITOR != 0:
         # Monitors see a script before its commands.
         monitor.show(server, client, monitor.source_of(client), command, arguments)
+    dirty = server.keyspace.dirty
     if server.checks & CHECK_METRICS != 0 and client.flags & PRIMARY == 0:
         _call_with_metrics(server, client, command, arguments)
     else:
         call(server, client, command, arguments)
     if server.checks & CHECK_MONITORED != 0:
         monitor.show_call(server, client, monitor.source_of(client), command, arguments)
+        monitor.tell_witness(server, client, arguments, server.keyspace.dirty != dirty)
     if client.flags & TRACKING != 0 and command.flags & READONLY != 0 and not command.is_scripting:
         # The keys of a script are recorded when it reads one.
         tracking.record_reads(server, client, command, arguments)

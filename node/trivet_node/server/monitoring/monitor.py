@@ -22,6 +22,8 @@ def show_call(server: Server, client: Client, source: bytes, command: Command, a
 
 def show(server: Server, client: Client, source: bytes, command: Command, arguments: list[bytes]) -> None:
     """Send a request to all monitors, with `source` as its origin and the database that `client` has selected."""
+    if not server.monitoring.monitors:
+        return
     now_us = int(server.stopwatch.clock.now_us())
     words = b" ".join([quoted(argument) for argument in redacted(command, arguments)])
     line = b"%d.%06d [%d %s] %s" % (now_us // US_PER_S, now_us % US_PER_S, client.database.index, source, words)
@@ -29,6 +31,13 @@ def show(server: Server, client: Client, source: bytes, command: Command, argume
         if monitor.flags & REPLY_OFF == 0 and not monitor.is_closing():
             monitor.reply.simple(line)
             server.mark_pending(monitor)
+
+
+def tell_witness(server: Server, client: Client, arguments: list[bytes], is_write: bool) -> None:
+    """Report a command that has ended, unless it is a part of a transaction or a script."""
+    witness = server.monitoring.witness
+    if witness is not None and server.call_depth == 0:
+        witness(client, arguments, is_write)
 
 
 def source_of(client: Client) -> bytes:

@@ -1,5 +1,6 @@
 """Who observes the commands of a node."""
 
+from collections.abc import Callable
 from typing import final
 
 from trivet_node.changes import Changes
@@ -8,11 +9,17 @@ from trivet_node.metrics.hot_keys import HotKeys
 from trivet_node.metrics.slot_stats import SlotStats
 
 
+# It gets a client, its request, and whether that has changed data. The request is empty if a blocked one was served.
+Witness = Callable[[Client, list[bytes], bool], None]
+
+
 @final
 class Monitoring:
     def __init__(self, changes: Changes) -> None:
         # The clients that sent MONITOR, by ID, oldest first.
         self.monitors: dict[int, Client] = {}
+        # A simulation learns through it in which order the node runs commands.
+        self.witness: Witness | None = None
         # The cost of commands by slot and by key: see metrics.py. Both remain readable when they no longer count.
         self.slot_stats: SlotStats | None = None
         self.slot_stats_enabled: bool = False
@@ -21,6 +28,10 @@ class Monitoring:
 
     def measures_commands(self) -> bool:
         return self.slot_stats_enabled or (self.hot_keys is not None and self.hot_keys.is_active)
+
+    def set_witness(self, witness: Witness | None) -> None:
+        self.witness = witness
+        self._changes.report()
 
     def add_monitor(self, client: Client) -> None:
         client.flags |= MONITOR
