@@ -9,6 +9,7 @@ orders.py      sends the requests that change a node, and withdraws those that a
 nodes.py       asks nodes for INFO and corrects their roles
 hello.py       hello messages between sentinels
 detection.py   decides whether a node is subjectively or objectively down
+isolation.py   finds a cluster primary that is cut off from the cluster bus
 successors.py  finds a replica that has taken over without the sentinels
 election.py    asks for votes, gives them and counts them
 selection.py   chooses the replica to promote

@@ -1,8 +1,8 @@
 """Clusters: finds the shards of a cluster and their nodes, and keeps a group for each shard.
 
-The sentinel asks one node for CLUSTER SHARDS, and another one if that node is silent. The group of a shard is named
-CLUSTER-ID: the ID is the first eight hexadecimal digits of the shard's ID, from CLUSTER SHARD-IDS. Redis does not have
-that command. Then the ID is the shard's first slot.
+The sentinel asks one node for CLUSTER SHARDS, and another one if that node is silent or cut off.
+The group of a shard is named CLUSTER-ID: the ID is the first eight hexadecimal digits of the shard's ID, from CLUSTER
+SHARD-IDS. Redis does not have that command. Then the ID is the shard's first slot.
 
 The node's view may be old, so the sentinel checks some of it. It accepts new nodes and shards at once. It accepts a new
 primary only if that node's own INFO says so. In addition, the present primary must be down or report that it is a
@@ -15,7 +15,7 @@ from typing import Final
 
 import attrs
 
-from trivet_sentinel.machine import election, groups, links, record
+from trivet_sentinel.machine import election, groups, isolation, links, record
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Cluster, Group, Link, Node, Sentinel, Settings
 from trivet_wire.addresses import Address
@@ -62,7 +62,7 @@ def poll_if_due(sentinel: Sentinel, cluster: Cluster) -> None:
     if cluster.asked_ms is not None and sentinel.now_ms < due - links.slack_ms(sentinel, period_ms):
         sentinel.wake_at(due)
     elif link.is_open:
-        links.send(sentinel, link, ("CLUSTER", "INFO"), lambda reply: _handle_cluster_info(sentinel, reply))
+        links.send(sentinel, link, ("CLUSTER", "INFO"), lambda reply: _handle_cluster_info(sentinel, cluster, reply))
         links.send(sentinel, link, ("CLUSTER", "SHARD-IDS"), lambda reply: _handle_shard_ids(cluster, reply))
         request = ("CLUSTER", "SHARDS")
         if links.send(sentinel, link, request, lambda reply: _handle_shards(sentinel, cluster, link, reply)):
@@ -76,10 +76,11 @@ def _poll_period_ms(sentinel: Sentinel, cluster: Cluster) -> int:
     if not shards:
         return POLL_PERIOD_TROUBLE_MS if cluster.refusal else POLL_PERIOD_FORMING_MS
     is_primary_missing = any(
-        group.primary.down_since_ms is not None or group.primary.role != "master" for group in shards
+        group.primary.down_since_ms is not None or group.primary.role != "master" or group.primary.has_failed_on_bus
+        for group in shards
     )
     is_replica_missing = any(not group.replicas for group in shards)
-    return POLL_PERIOD_TROUBLE_MS if is_primary_missing or is_replica_missing else POLL_PERIOD_MS
+    return POLL_PERIOD_TROUBLE_MS if is_primary_missing or is_replica_missing or cluster.is_cut_off else POLL_PERIOD_MS
 
 
 def _choose_link(sentinel: Sentinel, cluster: Cluster) -> Link:
@@ -114,8 +115,9 @@ def _is_responsive(sentinel: Sentinel, link: Link) -> bool:
     return link.is_open and (since is None or sentinel.now_ms - since < SILENCE_MS)
 
 
-def _handle_cluster_info(sentinel: Sentinel, reply: Reply) -> None:
+def _handle_cluster_info(sentinel: Sentinel, cluster: Cluster, reply: Reply) -> None:
     """Raise our epoch to the cluster's. A promoted node takes our epoch as its config epoch."""
+    cluster.is_cut_off = isolation.seems_cut_off(reply)
     if isinstance(reply, bytes):
         epoch = info_fields(reply).get("cluster_current_epoch", "")
         if epoch.isdigit():
@@ -145,9 +147,11 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
         sentinel.save()
     for shard in shards:
         if shard.primary is not None:
-            _update_group(sentinel, cluster, shard, shard.primary)
+            isolation.check(sentinel, _update_group(sentinel, cluster, shard, shard.primary), shard, link)
     if sum(last + 1 - first for shard in shards for first, last in shard.slots) == SLOT_COUNT:
         _remove_missing_shards(sentinel, cluster, {_shard_id(sentinel, cluster, shard) for shard in shards})
+    if cluster.is_cut_off:
+        _ask_another_later(sentinel, cluster, link)
 
 
 def _monitored_shards(sentinel: Sentinel, cluster: Cluster, listed: list[Shard]) -> list[Shard]:
@@ -168,6 +172,10 @@ def _handle_refusal(sentinel: Sentinel, cluster: Cluster, link: Link, refusal: s
     if refusal != cluster.refusal:
         sentinel.log(f"{link.address} refuses CLUSTER SHARDS for cluster {cluster.name}: {refusal}")
     cluster.refusal = refusal
+    _ask_another_later(sentinel, cluster, link)
+
+
+def _ask_another_later(sentinel: Sentinel, cluster: Cluster, link: Link) -> None:
     other = _next_link(sentinel, cluster)
     if other is not None and link is cluster.link:
         _use_link(sentinel, cluster, other)
@@ -185,7 +193,7 @@ def _shard_id(sentinel: Sentinel, cluster: Cluster, shard: Shard) -> str:
     return f"{min(shard.slots)[0]:08x}"
 
 
-def _update_group(sentinel: Sentinel, cluster: Cluster, shard: Shard, listed: ShardNode) -> None:
+def _update_group(sentinel: Sentinel, cluster: Cluster, shard: Shard, listed: ShardNode) -> Group:
     shard_id = _shard_id(sentinel, cluster, shard)
     name = f"{cluster.name}-{shard_id[:8]}"
     group = sentinel.groups.get(name)
@@ -202,6 +210,7 @@ def _update_group(sentinel: Sentinel, cluster: Cluster, shard: Shard, listed: Sh
         node.missing_polls = 0
     _remove_missing_replicas(sentinel, group, shard)
     _update_primary(sentinel, group, listed)
+    return group
 
 
 def _remove_missing_replicas(sentinel: Sentinel, group: Group, shard: Shard) -> None:

@@ -9,7 +9,7 @@ detect the failure within milliseconds of each other.
 
 from typing import Final
 
-from trivet_sentinel.machine import election, links, record, successors
+from trivet_sentinel.machine import election, isolation, links, record, successors
 from trivet_sentinel.machine.state import Group, Instance, Node, Peer, Sentinel
 
 ASK_PERIOD_URGENT_MS: Final = 100
@@ -26,6 +26,7 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
         or successors.is_primary_succeeded(sentinel, group)
         or _reboots_too_long(sentinel, group, group.primary)
         or record.is_primary_replaced(sentinel, group)
+        or isolation.is_isolated(sentinel, group)
     )
     if is_silent(sentinel, group, instance) or primary_failed:
         if instance.down_since_ms is None:

@@ -166,6 +166,10 @@ class Node(Instance):
     # In a cluster that uses TLS between its nodes, its replicas name this port. 0: it has only that of its address.
     other_port: int = 0
     missing_polls: int = 0
+    # For isolation.py: another node lists it as failed; the first and the latest time that it has agreed.
+    has_failed_on_bus: bool = False
+    isolated_since_ms: int | None = None
+    isolated_ms: int = 0
     # From INFO, for record.py. They are empty for Redis and for older nodes.
     replication_mode: str = ""
     member: Member = attrs.field(factory=lambda: Member("", ""))
@@ -350,6 +354,8 @@ class Cluster:
     answered_ms: int | None = None
     # The error with which the last node has refused CLUSTER SHARDS.
     refusal: str = ""
+    # The last node that was asked reaches no majority, so its view may be old.
+    is_cut_off: bool = False
     missing_polls: dict[str, int] = attrs.field(factory=dict)
 
 
