@@ -13,7 +13,8 @@ new epoch, in case no other node has heard of it either.
 CLUSTER FAILOVER FORCE begins with step 3. A primary that has restarted with older data than a replica has begins with
 step 2: it sends MFPAUSED without a request. (Redis: "CLUSTER manual failover" in cluster.c.)
 
-A primary that shuts down invites a replica to begin with step 1: it sends MFSTART itself. Older releases ignore that.
+A primary that shuts down, or whose disk has failed, invites a replica to begin with step 1: it sends MFSTART itself.
+Older releases ignore that.
 
 A node that lacks these messages (versions.py) gets commands: CLIENT PAUSE for MFSTART, and CLUSTER FAILOVER FORCE for
 an MFPAUSED without a request. Such a primary has no confirmation, so its pause lasts twice as long as the attempt.
@@ -77,9 +78,16 @@ def handover_obstacle(state: ClusterState, has_replication_link: bool) -> str:
     return "" if len(voters) >= state.quorum() else "most primaries are not reachable"
 
 
-def invite(state: ClusterState, turn: int) -> None:
-    """Invite a replica to take over, unless one is doing so. Each `turn` has another replica, turn 0 the best one."""
-    replicas = _successors(state)
+def has_automatic_successor(state: ClusterState) -> bool:
+    return any(replica.flags & NO_FAILOVER == 0 for replica in _successors(state))
+
+
+def invite(state: ClusterState, turn: int, is_automatic: bool = False) -> None:
+    """Invite a replica to take over, unless one is doing so. Each `turn` has another replica, turn 0 the best one.
+
+    If no operator has asked for it, the failover `is_automatic`, and obeys `cluster-replica-no-failover`.
+    """
+    replicas = [each for each in _successors(state) if not is_automatic or each.flags & NO_FAILOVER == 0]
     if replicas and state.manual_failover.until_ms == NEVER:
         replica = replicas[turn % len(replicas)]
         if replica.link_is_up and replica.is_synced and versions.understands(replica, messages.MANUAL_START):
@@ -103,7 +111,7 @@ def _is_reachable(node: ClusterNode) -> bool:
 
 def _handle_invitation(state: ClusterState, primary: ClusterNode) -> None:
     if state.accepts_handover and state.primary_link_down_ms == 0 and state.manual_failover.until_ms == NEVER:
-        state.log("notice", f"Primary {primary.id} shuts down: starting a manual failover")
+        state.log("notice", f"Primary {primary.id} asks to be replaced: starting a manual failover")
         start(state, primary)
 
 

@@ -46,6 +46,8 @@ class Link:
     def __init__(self, number: int, node: ClusterNode | None, created_ms: int, unix_offset_ms: int = 0) -> None:
         self.number: int = number
         self.node: ClusterNode | None = node
+        # The ID in the last message on an incoming link. That node may become known later.
+        self.sender_id: str = ""
         self.created_ms: int = created_ms
         # Stored, because the offset varies a little.
         self.created_unix_ms: int = created_ms + unix_offset_ms
@@ -158,6 +160,10 @@ class ClusterState:
         self.may_renew_claim: bool = True
         # When this process last took over from a primary.
         self.promoted_ms: int = NEVER
+        # Since when this primary refuses writes because it cannot write its files; NEVER if it can.
+        self.disk_failed_ms: int = NEVER
+        # After CLUSTER RESET REDIRECT, the last owners of all slots, until this node joins a cluster. Otherwise empty.
+        self.former_owners: list[ClusterNode | None] = []
         # Ids of forgotten nodes, each with the time from which gossip may add it again.
         self.forgotten: dict[str, int] = {}
         # Nodes whose changed records the next heartbeats must contain.

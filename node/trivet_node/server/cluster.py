@@ -58,7 +58,7 @@ from trivet_node.server.monitoring import metrics
 from trivet_node.server.sessions import pause
 from trivet_node.server.sessions.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.slot_migration import claims, exports, fencing, imports
-from trivet_node.server.state import CHECK_LOADING, Server
+from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Server
 from trivet_node.server.synchronous.machine.held_replies import Publication
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.places import HOST_ID, ZONE, published_name
@@ -245,6 +245,11 @@ def holds_writes(server: Server) -> bool:
     return server.pauses.includes(BY_CLUSTER)
 
 
+def has_failed_disk(server: Server) -> bool:
+    """Return whether this node would refuse writes as a primary, because it cannot write its files."""
+    return server.checks & (CHECK_DISK | CHECK_AOF) != 0
+
+
 def owns_slots(server: Server) -> bool:
     """Return whether this node is a primary that serves slots."""
     machine = server.cluster
@@ -350,7 +355,7 @@ def _report_replication(server: Server, state: ClusterState) -> None:
     state.data_shard_id = server.role.data_shard_id
     state.primary_silent_ms = 0 if primary_link is None else int(server.keyspace.now_ms) - primary_link.contact_ms()
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()
-    if state.follows_record and not server.synchronous.in_sync.is_member():
+    if has_failed_disk(server) or (state.follows_record and not server.synchronous.in_sync.is_member()):
         state.accepts_handover = False
     if state.options.replica_no_failover != _stays_replica(server):
         apply_options(state, _present_options(server))

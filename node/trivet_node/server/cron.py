@@ -14,6 +14,7 @@ from trivet_node.server.cluster import continue_slot_migrations
 from trivet_node.server.execution import tracking
 from trivet_node.server.execution.blocking import redirect_blocked_clients, serve_due_keys, serve_ready_keys
 from trivet_node.server.execution.execute import propagate_expired
+from trivet_node.server.failover import handover
 from trivet_node.server.memory import eviction
 from trivet_node.server.memory.client_eviction import evict_clients
 from trivet_node.server.persistence import aof
@@ -64,6 +65,7 @@ def tick(server: Server, now_ms: int) -> bool:
     server.stats.sample(now_ms)
     replication_cron.tick(server)
     synchronous.advance(server)
+    handover.leave_failed_disk(server)
     shutdown.tick(server)
     return more
 

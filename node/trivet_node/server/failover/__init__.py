@@ -45,7 +45,8 @@ Handovers. The old primary fences itself: it pauses writes until the successor h
        decides   the primaries vote as in 2, although the old primary has not failed
        on error  both give up after five seconds, and the old primary continues as in 7
 
-    A primary that shuts down asks for 4 or 5 (handover.py). FORCE, TAKEOVER, REPLICAOF NO ONE and FAILOVER ACCEPT-LOSS
+    A primary that shuts down asks for 4 or 5, and one with a failed disk for 5 (handover.py).
+    FORCE, TAKEOVER, REPLICAOF NO ONE and FAILOVER ACCEPT-LOSS
     skip the wait for the writes: the operator decides, and accepts the loss. With `sync`, only the last of these can
     promote a node that is no member.
 

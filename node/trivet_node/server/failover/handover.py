@@ -1,13 +1,16 @@
-"""A primary asks to be replaced before it shuts down (`shutdown-on-sigterm failover`).
+"""A primary asks to be replaced before it shuts down (`shutdown-on-sigterm failover`), or if its disk has failed.
 
 In a cluster it invites a replica to a manual failover (cluster/manual_failover.py). Otherwise it asks its sentinels,
 and their leader sends it FAILOVER. The node serves clients until that failover pauses writes. So a request that nobody
 follows costs clients nothing, and one that arrives late loses no write.
+
+Sentinels notice a failed disk by the error of PING. The cluster's vote needs a silent primary, so there it must ask.
 """
 
 from typing import Final
 
 from trivet_node.cluster import manual_failover
+from trivet_node.cluster.nodes import NEVER
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server import cluster
 from trivet_node.server.failover import failover
@@ -17,6 +20,7 @@ from trivet_wire.pushes import HELLO_CHANNEL
 
 # After this many requests without an effect, the next replica is invited.
 _REQUESTS_PER_REPLICA: Final = 5
+_MS_PER_REPLICA: Final = 500
 
 
 def is_primary(server: Server) -> bool:
@@ -43,4 +47,24 @@ def request(server: Server, earlier_requests: int) -> None:
         report_handover(server)
     else:
         manual_failover.invite(machine.state, earlier_requests // _REQUESTS_PER_REPLICA)
+        cluster.commit(server)
+
+
+def leave_failed_disk(server: Server) -> None:
+    """Invite a replica if this cluster primary has been unable to write its files for the node timeout."""
+    if server.cluster is None:
+        return
+    state = server.cluster.state
+    if not cluster.has_failed_disk(server) or not state.myself.is_voter() or state.follows_record:
+        state.disk_failed_ms = NEVER
+        return
+    now_ms = server.stopwatch.clock.monotonic_ms()
+    timeout_ms = state.options.node_timeout_ms
+    if state.disk_failed_ms == NEVER:
+        state.disk_failed_ms = now_ms
+        if manual_failover.has_automatic_successor(state):
+            server.log.warning(f"This primary cannot write its files. After {timeout_ms} ms, a replica takes over")
+    overdue_ms = now_ms - state.disk_failed_ms - timeout_ms
+    if overdue_ms >= 0 and not obstacle(server):
+        manual_failover.invite(state, overdue_ms // _MS_PER_REPLICA, is_automatic=True)
         cluster.commit(server)
