@@ -17,6 +17,7 @@
                           OUTCOME     with synchronous replication, if the reply is missing: has it?
 
 If a pause takes too long, the source ends it, and tries again later. The message of the migration says why.
+After _PAUSES_MAX attempts, the migration fails with that reason.
 """
 
 from typing import Final, final
@@ -49,6 +50,8 @@ _PAUSE_MS: Final = 50
 _PAUSE_MAX_MS: Final = 1000
 _PAUSE_AGAIN_MS: Final = 500
 _PAUSES_UNTIL_WARNING: Final = 4
+# Each pause delays clients. After so many, about half a minute, the cause is not a passing one.
+_PAUSES_MAX: Final = 20
 # How often an idle connection shows that the source is alive.
 _ALIVE_EVERY_MS: Final = 1000
 # Commands without keys that change the keys of all slots.
@@ -323,6 +326,9 @@ class Export:
 
     def _end_pause(self, reason: str, now_ms: int) -> None:
         self._failed_pauses += 1
+        if self._failed_pauses == _PAUSES_MAX:
+            self.fail(f"Gave up after {_PAUSES_MAX} attempts. {reason}", now_ms)
+            return
         self._retry_message = f"Trying again after attempt {self._failed_pauses}. {reason}"
         self.migration.change_state(WAITS_TO_PAUSE, now_ms, self._retry_message)
         self.epoch = 0
@@ -331,7 +337,7 @@ class Export:
         self._pause_limit_ms = min(2 * self._pause_limit_ms, _PAUSE_MAX_MS)
 
     def take_warning(self) -> str:
-        """Return why the move does not end, once after 4, 8, 16 ... failed pauses. Otherwise return nothing."""
+        """Return why the move does not end, once after 4, 8 and 16 failed pauses. Otherwise return nothing."""
         if self._failed_pauses < self._warns_at_pauses:
             return ""
         self._warns_at_pauses *= 2

@@ -168,7 +168,7 @@ def tick(server: Server, state: ClusterState) -> bool:
         if export.state == GRANTED and (export.is_inquiry or state.table.ledger):
             _inquire(server, export, state)
         elif export.state == GRANTED:
-            changed = _find_outcome(export, state, now_ms) or changed
+            changed = _find_outcome(server, export, state, now_ms) or changed
         else:
             export.check_pause(now_ms)
             _check(server, export)
@@ -212,7 +212,7 @@ def _inquire(server: Server, export: Export, state: ClusterState) -> None:
     server.drivers.slot_migration.start(inquiry)
 
 
-def _find_outcome(export: Export, state: ClusterState, now_ms: int) -> bool:
+def _find_outcome(server: Server, export: Export, state: ClusterState, now_ms: int) -> bool:
     """Find out whether the target has claimed the slots, if its answer does not come.
 
     Return whether the cluster's state has changed. (DOUBT_MS explains the wait.)
@@ -227,8 +227,13 @@ def _find_outcome(export: Export, state: ClusterState, now_ms: int) -> bool:
         export.asked_ms = state.now_ms
         slot_migration.ask_about_claim(state)
         return True
-    if not slot_migration.has_no_claim(state, migration, export.asked_ms):
-        return True
+    # A new epoch claims all slots again, so it must wait for the outcome of every permitted claim.
+    for each in server.slot_exports:
+        is_settled = each.state != GRANTED or slot_migration.has_lost_slots(state, each.migration)
+        if not is_settled and (
+            each.asked_ms == NEVER or not slot_migration.has_no_claim(state, each.migration, each.asked_ms)
+        ):
+            return True
     slot_migration.take_back(state, export.epoch)
     migration.change_state(FAILED, now_ms, "The target has not taken over the slots in time")
     return True

@@ -323,7 +323,7 @@ def end_outside_cluster(server: Server) -> bool:
 
 
 def tick(server: Server, state: ClusterState | None) -> None:
-    """End the imports whose source is gone."""
+    """End the imports whose source is gone. Extend the time for a claim while the reply to PREPARE is held."""
     now_ms = int(server.keyspace.now_ms)
     for importing in list(server.slot_imports):
         migration = importing.migration
@@ -338,6 +338,9 @@ def tick(server: Server, state: ClusterState | None) -> None:
             _end(server, importing, "The source is silent")
         elif source is None or migration.slots & ~source.slots:
             _end(server, importing, "The source no longer owns the slots")
+        elif importing.client.held_chunks != 0 and migration.state == WAITS_FOR_GRANT:
+            # The source permits the claim only after it has got that reply, so its own time has not begun either.
+            importing.claim_until_ms = now_ms + CLAIM_MS
 
 
 def _adopt(server: Server, importing: Import) -> None:
