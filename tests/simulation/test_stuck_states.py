@@ -134,7 +134,6 @@ def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
     system.expect(lambda: system.info(successor).get("sync_is_member") == "1", "the member")
     system.world.run(500)
     primary.kill()
-    assert successor.state.myself.id not in new.state.nodes
     system.wait_until_whole(without={primary})
     assert new.state.myself.primary_id == successor.state.myself.id
 

@@ -11,6 +11,7 @@
     secret.py          the ends of a link prove that they know `cluster-secret`
     versions.py        which messages a node of another version understands
     membership.py      MEET, handshakes, addresses, forgotten nodes
+    introductions.py   nodes of one shard meet without a third node
     claims/            claims on slots, the changes of role that follow, and a table of the special cases
     slot_migration.py  slots that move atomically; slot_export.py chooses the requests of the old owner
     open_slots.py      slots that move key by key: CLUSTER SETSLOT

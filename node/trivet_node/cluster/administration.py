@@ -173,9 +173,16 @@ def force_election(state: ClusterState) -> None:
     manual_failover.start_forced(state)
 
 
-def reset(state: ClusterState, hard: bool) -> None:
-    """CLUSTER RESET: leave the cluster. If `hard`, also take a new ID and set all epochs to 0."""
+def reset(state: ClusterState, hard: bool, redirects: bool = False) -> None:
+    """CLUSTER RESET: leave the cluster. If `hard`, also take a new ID and set all epochs to 0.
+
+    If it `redirects`, the node goes on sending clients to the last owners of the slots.
+    """
     myself = state.myself
+    if not redirects:
+        state.former_owners = []
+    elif state.table.assigned:
+        state.former_owners = [None if owner is myself else owner for owner in state.table.owners]
     if myself.is_replica():
         state.effects.append(DeleteAllKeys())
         state.make_primary(myself)

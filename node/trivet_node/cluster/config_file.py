@@ -21,6 +21,7 @@ from trivet_node.cluster.nodes import (
     PRIMARY,
     REPLICA,
     ClusterNode,
+    Introduction,
     format_flags,
     is_id,
     new_id,
@@ -35,6 +36,8 @@ from trivet_wire.addresses import BUS_PORT_OFFSET
 _SHARD_ID: Final = "shard-id"
 # Marks the primary that this node has replaced. Earlier releases would refuse a variable, but ignore such a field.
 _REPLACED: Final = "replaced"
+# Marks a node to which this one owes an introduction (introductions.py).
+_UNMET: Final = "unmet"
 # Variables that only Trivet has. Each is left out if it is empty.
 _LOST_SLOTS: Final = "lostSlots"
 _LEDGER: Final = "slotLedger"
@@ -62,6 +65,8 @@ def _encode_node(state: ClusterState, node: ClusterNode) -> str:
     auxiliary += [f"{name}={value}" for name, value in node.metadata.items()]
     if node.id == state.predecessor_id:
         auxiliary.append(f"{_REPLACED}=1")
+    if node.introduction is Introduction.DUE:
+        auxiliary.append(f"{_UNMET}=1")
     words = [node.id, ",".join([address, *auxiliary]), format_flags(int(node.flags)), node.primary_id or "-"]
     link = "connected" if node.link_is_up or node is state.myself else "disconnected"
     # The two times are monotonic, so they mean nothing to the next process.
@@ -133,6 +138,8 @@ def _assemble(
         state.nodes[node.id] = node
         if node.metadata.pop(_REPLACED, ""):
             state.predecessor_id = node.id
+        if node.metadata.pop(_UNMET, ""):
+            node.introduction = Introduction.DUE
         if not node.shard_id:
             # Redis 7.0 writes no shard IDs.
             node.shard_id = new_id(random) if node is own[0] else ""

@@ -147,6 +147,8 @@ class ClusterMachine:
     def process_changes(self) -> None:
         """Update all that depends on a changed state, and announce the changes."""
         state = self.state
+        if state.former_owners and (len(state.nodes) > 1 or state.table.assigned):
+            state.former_owners = []
         follow_new_primary(state)
         update_health(state)
         self._update_served_slots()

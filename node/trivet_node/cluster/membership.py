@@ -21,6 +21,7 @@ from trivet_node.cluster.nodes import (
     PRIMARY,
     REPLICA,
     ClusterNode,
+    Introduction,
     new_id,
 )
 from trivet_node.cluster.state import ANNOUNCE, ANNOUNCE_SOON, SAVE, SAVE_DURABLY, SCHEDULE_CHECKS, ClusterState, Link
@@ -28,8 +29,6 @@ from trivet_wire.units import MS_PER_S
 
 HANDSHAKE_TIMEOUT_MIN_MS: Final = 1000
 FORGET_MS: Final = 60_000
-# For so long after a meeting, gossip may not have introduced all other nodes.
-_NEW_NODE_MS: Final = 60_000
 _RECONNECT_FIRST_MS: Final = 50
 _RECONNECT_LAST_MS: Final = 1000
 _CLAIMED_FLAGS: Final = PRIMARY | REPLICA | NO_FAILOVER
@@ -49,38 +48,43 @@ def start_handshake(state: ClusterState, host: str, port: int, bus_port: int, gr
     connect(state, node)
 
 
-def add_gossiped_node(state: ClusterState, record: NodeRecord, host: str = "") -> None:
+def add_gossiped_node(state: ClusterState, record: NodeRecord) -> ClusterNode:
     """Add a node that another node knows. Its ID is known, so this node cannot join another cluster by mistake.
 
-    This node sends it no MEET: gossip also tells it of this node.
+    Gossip usually tells that node of this one, too. If not, introductions.py does.
     """
     node = ClusterNode(record.id, record.flags & _CLAIMED_FLAGS)
-    node.host = record.host or host
+    node.host = record.host
     node.port = record.port
     node.bus_port = record.bus_port
     node.shard_id = record.shard_id
     node.primary_id = record.primary_id
     node.created_ms = state.now_ms
     node.known_by_gossip = True
+    node.introduction = Introduction.NOT_VOUCHED
     state.nodes[node.id] = node
+    _attach_earlier_links(state, node)
     _save_nodes(state, node)
     connect(state, node)
+    return node
 
 
-def is_unintroduced_successor(state: ClusterState, record: NodeRecord) -> bool:
-    """Return whether an unknown node has replaced a primary that fell silent just after this replica had met it.
+def attach_link(state: ClusterState, link: Link, sender_id: str, sender: ClusterNode | None) -> None:
+    """Note who has opened an incoming link. That node knows this one. `sender` is None while this one does not."""
+    link.sender_id = sender_id
+    if sender is None or link.node is sender:
+        return
+    link.node = sender
+    if sender.introduction is Introduction.DUE:
+        state.save_change_of(sender)
+    sender.introduction = Introduction.NEEDLESS
 
-    That primary may have been the only node that could introduce the two. The rule is so narrow because a node that the
-    cluster has forgotten can look the same, and its data is out of date.
-    """
-    primary = state.primary_of(state.myself)
-    if primary is None or not primary.is_failing() or record.id in state.nodes or record.id in state.forgotten:
-        return False
-    is_new = primary.created_ms != NEVER and primary.last_received_ms() - primary.created_ms < _NEW_NODE_MS
-    if not is_new or any(node.is_voter() and not node.is_failing() for node in state.other_nodes()):
-        return False
-    is_newer = record.flags & PRIMARY != 0 and record.slots != 0 and record.config_epoch > primary.config_epoch
-    return is_newer and record.shard_id == state.myself.shard_id != ""
+
+def _attach_earlier_links(state: ClusterState, node: ClusterNode) -> None:
+    """A new node may have connected before this one has heard of it."""
+    for link in state.links.values():
+        if link.node is None and link.sender_id == node.id:
+            attach_link(state, link, node.id, node)
 
 
 def handshake_timeout_ms(state: ClusterState) -> int:
@@ -104,6 +108,7 @@ def complete_handshake(state: ClusterState, node: ClusterNode, sender: NodeRecor
     node.flags |= sender.flags & _CLAIMED_FLAGS
     node.primary_id = sender.primary_id
     state.nodes[node.id] = node
+    _attach_earlier_links(state, node)
     state.forgotten.pop(node.id, None)
     state.unannounced_nodes[node.id] = node
     state.todo |= ANNOUNCE_SOON

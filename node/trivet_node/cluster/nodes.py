@@ -4,6 +4,7 @@ Times are monotonic milliseconds, or NEVER. A primary is stored by its ID, becau
 not known here yet.
 """
 
+from enum import Enum, auto
 from random import Random
 from typing import Final, final
 
@@ -38,6 +39,16 @@ NEVER: Final = -1
 ID_LENGTH: Final = 40
 
 _ID_CHARACTERS: Final = frozenset("0123456789abcdefghijklmnopqrstuvwxyz")
+
+
+class Introduction(Enum):
+    """Whether this node must introduce itself to another one (introductions.py)."""
+
+    # The other node knows this one, or has known it.
+    NEEDLESS = auto()
+    # It has never connected, but no member has vouched for this node.
+    NOT_VOUCHED = auto()
+    DUE = auto()
 
 
 @final
@@ -83,6 +94,11 @@ class ClusterNode:
         self.created_ms: int = NEVER
         # Another node has mentioned this one, but no message has come from it yet.
         self.known_by_gossip: bool = False
+        self.introduction: Introduction = Introduction.NEEDLESS
+        # When this node last sent it MEET for that.
+        self.met_ms: int = NEVER
+        # Another node of its shard has won its slots, and it has not given them up yet.
+        self.is_replaced: bool = False
         # When the oldest unanswered ping was sent.
         self.ping_sent_ms: int = NEVER
         self.pong_received_ms: int = NEVER

@@ -5,7 +5,7 @@
 
 from typing import Final
 
-from trivet_node.cluster import confirmation, election, manual_failover, messages, sending, versions
+from trivet_node.cluster import confirmation, election, introductions, manual_failover, messages, sending, versions
 from trivet_node.cluster.claims import collisions, dead_claims, reopened_imports, successors
 from trivet_node.cluster.claims.ownership import accept_claim, anticipate_claim, give_up, newer_owners
 from trivet_node.cluster.effects import DeliverToShardSubscribers, DeliverToSubscribers, Disconnect, Log, Received
@@ -13,12 +13,12 @@ from trivet_node.cluster.epochs import observe_epoch
 from trivet_node.cluster.failure import clear_failure, has_just_returned, mark_failed, record_report
 from trivet_node.cluster.membership import (
     add_gossiped_node,
+    attach_link,
     clear_address,
     close_link,
     complete_handshake,
     connect,
     is_forgotten,
-    is_unintroduced_successor,
     mark_link_closed,
     replace_failing_address,
     start_handshake,
@@ -27,7 +27,7 @@ from trivet_node.cluster.membership import (
     update_own_host,
 )
 from trivet_node.cluster.messages import Message, MessageError, NodeRecord, decode_message
-from trivet_node.cluster.nodes import FAIL, MEET, NEVER, NO_ADDRESS, PFAIL, PRIMARY, REPLICA, ClusterNode
+from trivet_node.cluster.nodes import FAIL, MEET, NEVER, NO_ADDRESS, PFAIL, PRIMARY, REPLICA, ClusterNode, Introduction
 from trivet_node.cluster.open_slots import copy_from_primary
 from trivet_node.cluster.state import ANNOUNCE_SOON, SAVE, ClusterState, Link
 
@@ -111,8 +111,8 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
     sender = _known_sender(state, message)
     if sender is not None:
         _update_from_header(state, sender, message)
-        if link.number < 0:
-            link.node = sender
+    if link.number < 0:
+        attach_link(state, link, message.sender.id, sender)
     if message.kind in messages.HEARTBEATS:
         _handle_heartbeat(state, link, sender, message, event)
         if sender is not None and is_answer:
@@ -185,6 +185,8 @@ def _handle_heartbeat(
         copy_from_primary(state, record.migrating, record.importing)
     collisions.resolve(state, sender, record)
     _handle_gossip(state, sender, message)
+    if link.number == sender.link:
+        introductions.meet_if_due(state, sender)
     if sender.kinds is None and link.number == sender.link:
         versions.learn(state, link, sender, record.kinds)
         if confirmation.is_under_way(state):
@@ -201,8 +203,6 @@ def _send_pong(state: ClusterState, link: Link, sender: ClusterNode | None, mess
         start_handshake(state, host, message.sender.port, message.sender.bus_port, 0)
         for record in message.records:
             _meet_gossiped_node(state, record)
-    elif sender is None and is_unintroduced_successor(state, message.sender):
-        add_gossiped_node(state, message.sender, host)
     sending.send(state, link.number, messages.PONG, sending.encode_heartbeat(state, messages.PONG, about))
 
 
@@ -236,13 +236,17 @@ def _update_role(state: ClusterState, sender: ClusterNode, record: NodeRecord) -
     elif record.flags & REPLICA != 0 and (not sender.is_replica() or sender.primary_id != record.primary_id):
         anticipate_claim(state, sender, record)
         state.make_replica(sender, record.primary_id)
+        if record.primary_id == state.myself.id:
+            introductions.announce_failed_nodes(state)
 
 
 def _update_slots(state: ClusterState, link: Link, sender: ClusterNode, record: NodeRecord) -> None:
     """Accept the sender's claim on slots, and send it an UPDATE about each newer claim."""
-    if sender.id == state.predecessor_id and (sender.is_replica() or not record.slots):
-        state.predecessor_id = ""
-        state.todo |= SAVE
+    if sender.is_replica() or not record.slots:
+        sender.is_replaced = False
+        if sender.id == state.predecessor_id:
+            state.predecessor_id = ""
+            state.todo |= SAVE
     if record.flags & PRIMARY != 0:
         accept_claim(state, sender, record.config_epoch, record.slots)
     primary = state.shard_primary(sender)
@@ -262,19 +266,27 @@ def _handle_gossip(state: ClusterState, sender: ClusterNode, message: Message) -
     for record in message.records:
         node = state.nodes.get(record.id)
         if node is None:
-            _meet_gossiped_node(state, record)
+            node = _meet_gossiped_node(state, record)
         elif node is not state.myself and node is not sender:
             if sender.is_primary():
                 record_report(state, node, sender, record.flags & (PFAIL | FAIL) != 0)
             replace_failing_address(state, node, record)
+        if node is not None and node.introduction is Introduction.NOT_VOUCHED:
+            introductions.vouch(state, node, sender)
 
 
-def _meet_gossiped_node(state: ClusterState, record: NodeRecord) -> None:
-    # A failed node would not answer. It appears in gossip again when it is back.
-    if record.id in state.nodes or record.flags & (NO_ADDRESS | FAIL) != 0 or is_forgotten(state, record.id):
-        return
-    if record.host and record.bus_port:
-        add_gossiped_node(state, record)
+def _meet_gossiped_node(state: ClusterState, record: NodeRecord) -> ClusterNode | None:
+    """Add a node of another node's gossip, and return it. Return None if it is known, or must not be added."""
+    if record.id in state.nodes or record.flags & NO_ADDRESS != 0 or is_forgotten(state, record.id):
+        return None
+    has_failed = record.flags & FAIL != 0
+    # A failed node of another shard appears in gossip again when it is back.
+    if not record.host or not record.bus_port or (has_failed and not introductions.learns_failed_node(state, record)):
+        return None
+    node = add_gossiped_node(state, record)
+    if has_failed:
+        mark_failed(state, node)
+    return node
 
 
 def _handle_message(state: ClusterState, link: Link, sender: ClusterNode, message: Message) -> None:

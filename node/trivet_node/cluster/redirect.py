@@ -25,7 +25,7 @@ def redirection(
         return None
     slot = key_slot(keys[0])
     owner = state.table.owners[slot]
-    unserved = _slot_error(owner, slot, keys)
+    unserved = _slot_error(state, client, slot, keys)
     if owner is None or unserved is not None:
         return unserved
     writes = flags & WRITE != 0
@@ -60,7 +60,7 @@ def channel_redirection(state: ClusterState, client: Client, channels: list[byte
         return None
     slot = key_slot(channels[0])
     owner = state.table.owners[slot]
-    unserved = _slot_error(owner, slot, channels)
+    unserved = _slot_error(state, client, slot, channels)
     if owner is None or unserved is not None:
         return unserved
     if not state.healthy and not state.options.allow_pubsubshard_when_down:
@@ -75,10 +75,16 @@ def _serves_channels_of(state: ClusterState, slot: i64) -> bool:
     return owner is not None and owner is state.shard_primary(state.myself)
 
 
-def _slot_error(owner: ClusterNode | None, slot: i64, names: list[bytes]) -> bytes | None:
+def _unowned_slot_error(state: ClusterState, client: Client, slot: i64) -> bytes:
+    """A node that has left its cluster sends the clients that still come to the last owner."""
+    former = state.former_owners[slot] if state.former_owners else None
+    return errors.CLUSTER_DOWN_UNBOUND if former is None else moved(state, client, slot, former)
+
+
+def _slot_error(state: ClusterState, client: Client, slot: i64, names: list[bytes]) -> bytes | None:
     """Return the error if `slot` has no owner or `names` are in different slots, else None."""
-    if owner is None:
-        return errors.CLUSTER_DOWN_UNBOUND
+    if state.table.owners[slot] is None:
+        return _unowned_slot_error(state, client, slot)
     return errors.CROSS_SLOT if any(key_slot(name) != slot for name in names) else None
 
 
@@ -125,13 +131,13 @@ def blocked_redirection(state: ClusterState, client: Client, keys: list[bytes], 
 
     It keeps waiting while the slot moves.
     """
-    if not state.healthy:
+    if not state.healthy and not state.former_owners:
         # No client can write the key, so the wait would not end.
         return errors.CLUSTER_DOWN
     slot = key_slot(keys[0])
     owner = state.table.owners[slot]
     if owner is None:
-        return errors.CLUSTER_DOWN_UNBOUND
+        return _unowned_slot_error(state, client, slot)
     if owner is state.myself or _is_importing(state, slot):
         return None
     return None if flags & WRITE == 0 and _may_read(state, client, owner) else moved(state, client, slot, owner)

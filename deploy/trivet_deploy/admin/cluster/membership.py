@@ -128,7 +128,13 @@ async def leave(cluster: Cluster, leaver: NodeView, progress: Progress) -> None:
         # A new node can have taken the address.
         if (await server.call("CLUSTER", "MYID")).decode() == leaver.id:
             # This is an error until the node has deleted the keys that it gave away.
-            await server.call("CLUSTER", "RESET", "HARD")
+            try:
+                await server.call("CLUSTER", "RESET", "REDIRECT")
+            except ErrorReply as error:
+                # Redis and releases before 0.5 cannot send the remaining clients on.
+                if "syntax" not in str(error):
+                    raise
+                await server.call("CLUSTER", "RESET", "HARD")
         return ""
 
     if leaver.is_usable:

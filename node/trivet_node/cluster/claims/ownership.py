@@ -93,9 +93,10 @@ def give_up(state: ClusterState, target: ClusterNode, slots: int) -> None:
 
 
 def _record_promotion(state: ClusterState, claimant: ClusterNode, epoch: int, won: int) -> None:
-    """Add a step to CLUSTER TIMELINE if `claimant` replaces the primary of its shard."""
+    """If `claimant` replaces the primary of its shard, note that for CLUSTER SHARDS and CLUSTER TIMELINE."""
     for owner in state.voters():
         if owner is not claimant and same_shard(owner, claimant) and not owner.slots & ~won:
+            owner.is_replaced = owner is not state.myself
             state.record(owner, timeline.PROMOTED, claimant, f"epoch {epoch}")
 
 
@@ -208,6 +209,7 @@ def become_primary(state: ClusterState, epoch: int) -> None:
     state.make_primary(state.myself)
     state.end_failovers()
     if primary is not None:
+        primary.is_replaced = True
         state.table.assign(primary.slots, state.myself)
     # CLUSTER BUMPEPOCH can raise the epoch of a candidate during its election.
     take_epoch(state, EpochCause.PROMOTION, max(epoch, state.myself.config_epoch + 1))

@@ -46,16 +46,16 @@ def forget(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """CLUSTER RESET [HARD | SOFT]."""
+    """CLUSTER RESET [HARD | SOFT | REDIRECT]."""
     state = cluster_state(server)
     kind = arguments[2].lower() if len(arguments) == 3 else b"soft"
     if len(arguments) > 3:
         raise CommandError(errors.subcommand_syntax("cluster", arguments[1]))
-    if kind not in (b"hard", b"soft"):
+    if kind not in (b"hard", b"soft", b"redirect"):
         raise CommandError(errors.SYNTAX)
     if state.myself.is_primary() and server.keyspace.size() != 0:
         raise CommandError(b"ERR CLUSTER RESET can't be called with master nodes containing keys")
-    administration.reset(state, kind == b"hard")
+    administration.reset(state, kind != b"soft", redirects=kind == b"redirect")
     commit(server)
     client.reply.ok()
 

@@ -193,7 +193,8 @@ def _reply_shard_node(state: ClusterState, client: Client, node: ClusterNode) ->
 
 def _health(node: ClusterNode) -> bytes:
     """Return the health of a node. These are the words of Redis 7.0, although its documentation has others."""
-    if node.flags & FAIL != 0:
+    # Sentinels replace a primary before the other nodes mark it as failed. A shard shows only one primary as online.
+    if node.flags & FAIL != 0 or (node.is_replaced and node.is_primary() and not node.slots):
         return b"fail"
     if node.is_replica() and not node.has_data():
         return b"loading"
