@@ -133,15 +133,22 @@ def test_with_sync_the_successor_of_a_source_asks_the_target_who_has_the_slots(s
 
 
 @pytest.mark.parametrize(
-    ("mode", "first_reason"),
-    [("async", "The target and its replicas did not answer within 50 ms"), ("sync", "came too late")],
+    ("mode", "slow_step", "first_reason"),
+    [
+        (
+            "async",
+            "slot move: the target has reserved an epoch",
+            "The target and its replicas did not answer within 50 ms",
+        ),
+        ("sync", "slot move: the source permits the claim", "came too late"),
+    ],
 )
-def test_a_move_says_why_it_tries_again(simulate, mode, first_reason):
+def test_a_move_says_why_it_tries_again(simulate, mode, slow_step, first_reason):
     move = Move(simulate(Shape(shards=2, mode=mode)))
     system, world = move.system, move.system.world
 
     def stall(machine, step):
-        if step == "slot move: the target has reserved an epoch":
+        if step == slow_step:
             world.after(CLAIM_MS + 50, machine.resume)
             machine.pause()
 
@@ -158,3 +165,20 @@ def test_a_move_says_why_it_tries_again(simulate, mode, first_reason):
     assert message() == ""
     assert len(logged_at(move.source, "Trying again")) == 1
     move.check_owner(move.target)
+
+
+@pytest.mark.long
+def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
+    move = Move(simulate(Shape(shards=2)))
+    system, world = move.system, move.system.world
+
+    def stall(machine, step):
+        if step == "slot move: the source permits the claim":
+            world.after(CLAIM_MS + 50, machine.resume)
+            machine.pause()
+
+    world.step_watchers.append(stall)
+    demand(system, move.source, *move.request)
+    run_until_logged(system, move.source, "failed: Gave up after 20 attempts. The target replied: TRYAGAIN")
+    move.check_owner(move.source)
+    move.check_target_is_empty()
