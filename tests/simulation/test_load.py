@@ -84,14 +84,15 @@ def test_a_loss_without_a_fault_is_noticed_without_the_promise(simulate):
     system = simulate(Shape(mode="async"))
     load = loaded(system, "log")
     system.call(system.nodes[0], "FLUSHALL")
-    with pytest.raises(BrokenRule, match=r"^needless loss: no node was disturbed"):
+    with pytest.raises(BrokenRule, match=r"^needless loss:"):
         finish(load)
 
 
 def test_no_primary_stays_away_if_its_only_replica_is_about_to_restart(simulate):
     system = simulate(VOTING)
     primary, replica = system.shards[0]
-    scene = Scene(system, loaded(system, "log"), Operator(system), Promise(system), {})
+    load = loaded(system, "log")
+    scene = Scene(system, load, Operator(system), Promise(system, load.conditions), {})
     replica.pause()
     assert scene.promise.may_lose(primary)
     faults.terminate(Strike(scene, Random(0), replica, replica, is_permanent=False))
@@ -114,7 +115,7 @@ def test_the_promotion_of_the_older_replica_is_noticed(simulate):
     system.call(older, "REPLICAOF", "NO", "ONE")
     system.world.run(100)
     system.call(newer, "REPLICAOF", older.address, older.port)
-    with pytest.raises(BrokenRule, match=r"^needless loss: .* and a2 had it"):
+    with pytest.raises(BrokenRule, match=r"^needless loss:"):
         load.check(frozenset([primary]))
 
 
@@ -175,7 +176,7 @@ def test_a_promoted_node_that_restarts_without_what_it_had_is_noticed(simulate):
     promoted.lose_power(loses_all_unsynced=True)
     system.world.run(100)
     promoted.start()
-    with pytest.raises(BrokenRule, match=r"^needless loss: .* and a1 had it"):
+    with pytest.raises(BrokenRule, match=r"^needless loss:"):
         finish(load)
 
 
@@ -241,5 +242,5 @@ def test_writes_on_a_replaced_primary_may_be_lost_only_if_sentinels_fail(simulat
         server.pause()
     old.start()
     system.world.run(4000)
-    with contextlib.nullcontext() if are_sentinels_paused else pytest.raises(BrokenRule, match=r"and a1 had it"):
+    with contextlib.nullcontext() if are_sentinels_paused else pytest.raises(BrokenRule, match=r"^needless loss:"):
         finish(load)

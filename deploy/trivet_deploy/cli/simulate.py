@@ -22,6 +22,7 @@ import click
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
+from trivet_deploy.simulation.excuses import Reason
 from trivet_deploy.simulation.seeds.plan import plan_of
 from trivet_deploy.simulation.seeds.run import Outcome, run_plan
 from trivet_deploy.simulation.seeds.shrinking import shrink
@@ -156,6 +157,8 @@ class _Total:
         self.failed: list[Outcome] = []
         self.faults: Counter[str] = Counter()
         self.steps: Counter[str] = Counter()
+        self.declined: Counter[str] = Counter()
+        self.excused: Counter[Reason] = Counter()
         self.requests = 0
         self.is_interrupted = False
         self._started_s = self._reported_s = time.monotonic()
@@ -164,6 +167,8 @@ class _Total:
         self.runs += 1
         self.faults += outcome.faults
         self.steps += outcome.steps
+        self.declined += outcome.declined
+        self.excused += outcome.excused
         self.requests += outcome.requests.total()
         if outcome.failure:
             self.failed.append(outcome)
@@ -186,12 +191,19 @@ def _print(console: Console, text: str, style: str | None = None) -> None:
 
 
 def _print_counts(console: Console, total: _Total) -> None:
-    _print(console, "Faults", "bold")
-    for kind, count in sorted(total.faults.items()):
-        _print(console, f"{count:7}  {kind}")
+    _print(console, "Faults that have struck, and that have declined because their moment did not allow them", "bold")
+    for kind in sorted(total.faults | total.declined):
+        _print(
+            console,
+            f"{total.faults[kind]:7} {total.declined[kind]:7}  {kind}",
+            None if total.faults[kind] else "yellow",
+        )
     _print(console, "Faults at each named step", "bold")
     for step in declared_steps():
         _print(console, f"{total.steps[step]:7}  {step}", None if total.steps[step] else "yellow")
+    _print(console, "Lost writes and other cases that the manual's page on failures excuses, by its numbers", "bold")
+    for reason in Reason:
+        _print(console, f"{total.excused[reason]:7}  {reason}")
 
 
 def _print_failures(console: Console, failed: list[Outcome], *, is_whole: bool) -> None:

@@ -1,16 +1,21 @@
-"""What an operator or a tool does to a simulated system. Each procedure tries again until it has succeeded."""
+"""What an operator does to a simulated system: the real commands (tools.py), each repeated until it has succeeded."""
 
-from collections.abc import Callable, Coroutine
+import itertools
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
+from trivet_deploy.admin.queries.runtime import Request
 from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_deploy.simulation.system import GROUP, System
+from trivet_deploy.simulation.tools import FAILURES, Tools
+from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, ErrorReply
 from trivet_wire.record.messages import sentinel_id
-from trivet_wire.reply_parsing import info_fields
 
 _WAIT_MS: Final = 100
-_MIGRATE_TIMEOUT_MS: Final = 700
+_RETRY_MS: Final = 500
+# After this time the operator interrupts a command, and runs it again.
+_PATIENCE_S: Final = 8
 
 
 class Operator:
@@ -19,6 +24,16 @@ class Operator:
     def __init__(self, system: System) -> None:
         self.system = system
         self.running: list[str] = []
+        # Why the last command has failed.
+        self.problem = ""
+        self._tools = Tools(system.operator)
+        self._tools.runtime.watchers.append(self._note_request)
+
+    def _note_request(self, address: Address, request: Request) -> None:
+        for node in (each for each in self.system.nodes if each.address == address.host):
+            self.system.note_request(node, request)
+            if tuple(request[:3]) == ("CONFIG", "SET", "replication-mode"):
+                node.settings["replication-mode"] = request[3]
 
     def start(self, procedure: Coroutine[Any, Any, None]) -> None:
         name = getattr(procedure, "__name__", "finish").replace("_", " ")
@@ -32,118 +47,98 @@ class Operator:
 
     def needs_all(self) -> bool:
         """Return whether a procedure runs that cannot end while a server is away."""
-        return any(name != "move keys" for name in self.running)
+        return any(name != "move slot" for name in self.running)
 
     async def _pause(self) -> None:
         await self.system.operator.sleep(_WAIT_MS)
 
-    async def _until(self, condition: Callable[[], object]) -> None:
-        while not condition():
-            await self._pause()
-
     async def _succeeds(self, server: SimulatedServer, *request: Argument) -> bool:
         return not isinstance(await self.system.request(server, *request), ErrorReply)
 
-    async def switch_mode(self, mode: str) -> None:
-        """Change `replication-mode` on all nodes, in the order of `trivet cluster replication`."""
-        system = self.system
-        system.mode = mode
-        for node in sorted(system.nodes, key=lambda node: node.is_primary == (mode == "sync")):
-            node.settings["replication-mode"] = mode
-            while not await self._succeeds(node, "CONFIG", "SET", "replication-mode", mode):
-                await self._pause()
-
-    async def wait_for_mode(self) -> None:
-        """Wait until the INFO of all primaries shows the mode of the system."""
-        for shard in self.system.shards:
-            while not await self._has_state(shard, "active" if self.system.mode == "sync" else None):
-                await self._pause()
-        self.system.world.note(f"the mode is {self.system.mode}", self.system.operator.name)
-
-    async def _has_state(self, shard: list[SimulatedNode], state: str | None) -> bool:
-        primaries = [node for node in shard if node.is_primary]
-        for node in primaries:
-            reply = await self.system.operator.call(node, "INFO", "replication")
-            info = info_fields(reply) if isinstance(reply, bytes) else {}
-            if (info.get("role"), info.get("sync_state")) != ("master", state):
-                return False
-        return len(primaries) != 0
-
-    async def move_keys(self, slot: int, sources: list[SimulatedNode], targets: list[SimulatedNode]) -> None:
-        """Move a slot key by key. After an error, wait until the nodes agree on its owner, as `rebalance` does."""
-        while True:
-            # A replica that has missed an earlier move can take the slot back to a third shard.
-            primaries = [primary_of(self._reachable(shard)) for shard in self.system.shards if shard is not targets]
-            owners = [node for node in primaries if node is not None and node.claims(slot)]
-            source = owners[0] if len(owners) == 1 else primary_of(self._reachable(sources))
-            target = primary_of(self._reachable(targets))
-            if source is None or target is None or not self._agree_on(slot, [source, target]):
-                await self._pause()
-            elif target.claims(slot) or await self._try_move(slot, source, target):
-                return
+    async def _attempt(self, command: Awaitable[object]) -> bool:
+        """Run a command once, and return whether it has succeeded."""
+        problem = "it takes too long"
+        with self._tools.runtime.move_on_after(_PATIENCE_S):
+            try:
+                await command
+            except FAILURES as error:
+                problem = str(error) or type(error).__name__
             else:
+                return True
+        self.problem = problem
+        self._tools.note(f"the command has failed: {problem}")
+        await self.system.operator.sleep(_RETRY_MS)
+        return False
+
+    async def _repeat(self, command: Callable[[SimulatedNode], Awaitable[object]], but: object = None) -> None:
+        """Run a command until it succeeds. It gets the node whose address the operator types: another one each time."""
+        for turn in itertools.count():
+            nodes = [node for node in self._reachable(self.system.nodes) if node is not but and node.is_ready]
+            members = [node for node in nodes if node.server.cluster is None or len(node.state.nodes) > 1] or nodes
+            if not members:
                 await self._pause()
+            elif await self._attempt(command(members[turn % len(members)])):
+                return
 
     def _reachable(self, nodes: list[SimulatedNode]) -> list[SimulatedNode]:
-        """An operator does not see the claim of a primary that is cut off from all."""
-        return [node for node in nodes if self.system.world.is_open(self.system.operator, node)]
+        return [node for node in nodes if node.is_running and self.system.world.is_open(self.system.operator, node)]
 
-    def _agree_on(self, slot: int, primaries: list[SimulatedNode]) -> bool:
-        owners = {node.state.myself.id for node in primaries if node.claims(slot)}
-        views = [{each.id for each in node.state.nodes.values() if each.slots >> slot & 1} for node in primaries]
-        return len(owners) == 1 and all(view == owners for view in views)
+    def _head_of(self, shard: list[SimulatedNode]) -> SimulatedNode:
+        """Return the node by which an operator names a shard."""
+        return primary_of(self._reachable(shard)) or shard[0]
 
-    async def _try_move(self, slot: int, source: SimulatedNode, target: SimulatedNode) -> bool:
-        set_slot = ("CLUSTER", "SETSLOT", slot)
-        source_id, target_id = source.state.myself.id, target.state.myself.id
-        for node, state, other in ((target, "IMPORTING", source_id), (source, "MIGRATING", target_id)):
-            if not await self._succeeds(node, *set_slot, state, other):
-                return False
-        migrate = ("MIGRATE", target.address, NODE_PORT, "", 0, _MIGRATE_TIMEOUT_MS, "REPLACE", "KEYS")
-        while keys := await self.system.operator.call(source, "CLUSTER", "GETKEYSINSLOT", slot, 2):
-            if isinstance(keys, ErrorReply) or not await self._succeeds(source, *migrate, *keys):
-                return False
-        for node in (target, source):
-            if not await self._succeeds(node, *set_slot, "NODE", target_id):
-                return False
-        return True
+    async def switch_mode(self, mode: str) -> None:
+        """`trivet cluster replication`, without its wait."""
+        self.system.change_mode(mode)
+        await self._repeat(lambda _: self._tools.switch_mode(self.system.nodes, mode))
 
-    def end_open_moves(self) -> None:
-        """Start to end the move of each slot that a primary marks as migrating. If no primary imports it, it stays."""
-        primaries = [node for shard in self.system.shards if (node := primary_of(self._reachable(shard)))]
-        for node in primaries:
-            for slot in node.state.table.migrating:
-                targets = [each for each in primaries if slot in each.state.table.importing]
-                if targets:
-                    self.start(self._finish_move(slot, node, targets[0]))
-                else:
-                    self.start(self._close_slot(node, slot))
+    async def wait_for_mode(self) -> None:
+        await self._repeat(lambda _: self._tools.wait_for_mode(self.system.nodes, self.system.mode))
+        self._tools.note(f"the mode is {self.system.mode}")
 
-    async def _finish_move(self, slot: int, source: SimulatedNode, target: SimulatedNode) -> None:
-        await self._try_move(slot, source, target)
+    async def move_slot(self, slot: int, targets: list[SimulatedNode], *, is_atomic: bool) -> None:
+        """Move a slot to a shard, as `trivet cluster rebalance` does."""
+        move = self._tools.move_slots
+        await self._repeat(lambda entry: move([slot], self._head_of(targets), entry, is_atomic=is_atomic))
 
-    async def _close_slot(self, node: SimulatedNode, slot: int) -> None:
-        await self._succeeds(node, "CLUSTER", "SETSLOT", slot, "STABLE")
+    def has_open_slots(self) -> bool:
+        """Return whether a primary marks a slot as migrating."""
+        return any(node.is_primary and node.state.table.migrating for node in self._reachable(self.system.nodes))
 
-    async def add_replica(self, node: SimulatedNode) -> None:
-        """Make a new node of a cluster a replica in its shard.
+    async def finish_moves(self) -> None:
+        await self._repeat(self._tools.finish_moves)
 
-        Like the tools, wait until all nodes know it. They never learn of it if the only one that has met it is lost.
-        """
-        others = [other for other in self.system.shard_of(node) if other is not node]
-        is_replica = False
-        while not (is_replica and all(node.state.myself.id in each.state.nodes for each in self.system.nodes)):
-            if (primary := primary_of(others)) is not None:
-                await self._succeeds(node, "CLUSTER", "MEET", primary.address, NODE_PORT)
-                await self._pause()
-                is_replica = is_replica or await self._succeeds(node, "CLUSTER", "REPLICATE", primary.state.myself.id)
-            await self._pause()
+    async def add_replica(self, node: SimulatedNode, shard: list[SimulatedNode]) -> None:
+        """`trivet cluster add-node --replica-of`, for a new node or a replica of another shard."""
+
+        async def add(entry: SimulatedNode) -> None:
+            # A failover can have given the node slots meanwhile.
+            if not (node.is_primary and node.state.myself.slots):
+                primary = self._head_of([each for each in shard if each is not node])
+                await self._tools.add_node(node, entry, replica_of=primary)
+
+        await self._repeat(add, but=node)
+
+    async def form(self) -> None:
+        """`trivet form`, which takes back a node that has lost its disk."""
+        await self._repeat(
+            lambda _: self._tools.form([[node] for node in self.system.nodes], timeout_s=_PATIENCE_S - 1)
+        )
+
+    async def forget(self, node_id: str) -> None:
+        """`trivet cluster remove-node` for a node that is gone. A node that has missed it is told when it is back."""
+        for turn in itertools.count():
+            knowing = [node for node in self.system.nodes if not node.is_ready or node_id in node.state.nodes]
+            if not knowing:
+                return
+            await self._attempt(self._tools.remove_node(node_id, knowing[turn % len(knowing)]))
 
     async def introduce_replica(self, node: SimulatedNode) -> None:
         """Outside a cluster, keep a new replica at the primary until the sentinels know it (docs/operation.md)."""
 
         def is_known(sentinel: SimulatedSentinel) -> bool:
-            return any(one.address.host == node.address for one in sentinel.state.groups[GROUP].nodes())
+            groups = sentinel.state.groups.values()
+            return any(one.address.host == node.address for group in groups for one in group.nodes())
 
         while not all(map(is_known, self.system.sentinels)):
             groups = [each.state.groups[GROUP] for each in self.system.sentinels]
@@ -153,21 +148,6 @@ class Operator:
                 await self._succeeds(node, "REPLICAOF", host, NODE_PORT)
                 await self._succeeds(node, "CONFIG", "REWRITE")
             await self._pause()
-
-    async def forget(self, node_id: str) -> None:
-        """Let all nodes of a cluster forget one that is gone. Its replicas must follow another one first."""
-        nodes = self.system.nodes
-        while knowing := [node for node in nodes if not node.is_ready or node_id in node.state.nodes]:
-            for node in knowing:
-                await self._succeeds(node, "CLUSTER", "FORGET", node_id)
-            await self._pause()
-
-    async def add_again(self, node: SimulatedNode, former_id: str) -> None:
-        """Make a node that has lost nodes.conf a replica in its shard again."""
-        others = [other for other in self.system.shard_of(node) if other is not node]
-        await self._until(lambda: node.is_ready and node.state.myself.id != former_id and primary_of(others))
-        await self.forget(former_id)
-        await self.add_replica(node)
 
     async def replace_voter(self, sentinel: SimulatedSentinel, former_id: str) -> None:
         """Give the vote of a sentinel that has lost its file to its successor."""

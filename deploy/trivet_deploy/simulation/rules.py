@@ -1,7 +1,8 @@
 """What must hold at every moment of a simulated system, whatever fails.
 
 - A primary votes once in an epoch.
-- No two nodes claim a slot in one epoch, unless one of them has got its epoch or the slot without votes.
+- No two nodes claim a slot in one epoch, unless one of them has taken over without votes in that epoch, or the slot is
+  moving to or from their shards.
 - No two nodes of a cluster serve a slot for long if they reach each other, or if one of them reaches no node.
 - The sentinels elect one leader for a group in an epoch. It promotes one node, which they all name for that epoch.
 """
@@ -11,8 +12,10 @@ import re
 from functools import partial
 from typing import Final
 
-from trivet_deploy.simulation.host.machine import BrokenRule, World
-from trivet_deploy.simulation.servers import SimulatedNode, SimulatedSentinel
+from trivet_deploy.simulation.excuses import Excuse, Reason
+from trivet_deploy.simulation.host.machine import BrokenRule
+from trivet_deploy.simulation.moves import Moves
+from trivet_deploy.simulation.servers import BUS_PORT, SimulatedNode, SimulatedSentinel
 from trivet_deploy.simulation.system import System
 from trivet_node.server.failover import recovery
 from trivet_sentinel.machine.state import FailoverState
@@ -20,6 +23,8 @@ from trivet_sentinel.machine.state import FailoverState
 _SAMPLE_MS: Final = 100
 # After a cut, TCP needs up to this time to repeat what it has lost.
 _REPEAT_MS: Final = 2000
+# The claims on a slot may take so long to agree after its move.
+_AFTER_MOVE_MS: Final = 5000
 _VOTE: Final = re.compile(r"Voted for (\w+) in epoch (\d+)")
 
 
@@ -37,11 +42,6 @@ def served(node: SimulatedNode) -> int:
     return node.state.myself.slots if node.state.healthy and not node.state.must_hold_writes() else 0
 
 
-def has_noted(world: World, *texts: str) -> bool:
-    """Return whether a line of the timeline contains one of the texts."""
-    return any(text in line.text for line in world.timeline for text in texts)
-
-
 class _Rules:
     def __init__(self, system: System) -> None:
         self._system = system
@@ -52,15 +52,19 @@ class _Rules:
         # For each node its process, and the number of lines of the timeline that were searched for its votes.
         self._searched: dict[SimulatedNode, tuple[object, int]] = {}
         self._served_twice_since_ms: dict[tuple[SimulatedNode, SimulatedNode], float] = {}
-        self._has_used_sync = False
+        self._moves = Moves(system)
+        # Who has taken over in which epoch without votes, and for each epoch the slots whose two claims are excused.
+        self._takeovers: set[tuple[SimulatedNode, int]] = set()
+        self._shared: dict[int, int] = {}
         self._sentinel_ids: dict[SimulatedSentinel, str] = {}
-        self._are_elections_sound = True
+        # The groups and epochs of forced failovers, and the last epoch in which a sentinel may vote again.
+        self._forced: set[tuple[str, int]] = set()
+        self._greatest_epoch = self._forgotten_epoch = 0
         for sentinel in system.sentinels:
             sentinel.watchers.append(partial(self._check_leader, sentinel))
 
     def sample(self) -> None:
         self._world.after(_SAMPLE_MS, self.sample)
-        self._has_used_sync |= self._system.mode == "sync"
         if self._system.shape.shards:
             for node in self._system.nodes:
                 if node not in self._watched:
@@ -86,15 +90,27 @@ class _Rules:
                 self._choose("votes", myself.id, int(vote[2]), vote[1])
         self._searched[node] = node.host, len(timeline)
         claims = self._claims.setdefault(myself.config_epoch, {})
-        if self._has_used_sync or not myself.is_voter() or claims.get(node) == myself.slots:
+        if self._system.was_sync or not myself.is_voter() or claims.get(node) == myself.slots:
             return
-        claims[node] = myself.slots
+        claims[node], epoch = myself.slots, myself.config_epoch
+        if node.state.takeover_epoch == epoch:
+            self._takeovers.add((node, epoch))
         for other, slots in claims.items():
-            is_tie = other is not node and slots & myself.slots
-            if is_tie and not has_noted(
-                self._world, f"TAKEOVER: becoming the primary in epoch {myself.config_epoch}", "SETSLOT", "MIGRATESLOTS"
-            ):
-                self._fail(f"two claims: {node} and {other} claim the same slots in epoch {myself.config_epoch}")
+            shared = slots & myself.slots & ~self._shared.get(epoch, 0) if other is not node else 0
+            if shared and (excuse := self._excuse_claims(node, other, epoch, shared)):
+                self._shared[epoch] = self._shared.get(epoch, 0) | shared
+                self._system.excuses.count((node, other, epoch), excuse)
+            elif shared:
+                self._fail(f"two claims: {node} and {other} claim the same slots in epoch {epoch}")
+
+    def _excuse_claims(self, node: SimulatedNode, other: SimulatedNode, epoch: int, shared: int) -> Excuse | None:
+        now_ms, names = self._world.now_ms, frozenset([node.name, other.name])
+        slots = shared if self._takeovers & {(node, epoch), (other, epoch)} else 0
+        for move in self._moves.all:
+            if names <= move.nodes and now_ms <= move.end_ms + _AFTER_MOVE_MS:
+                slots |= 1 << move.slot
+        excuse = Excuse(Reason.SHARED_EPOCH, names, slots, now_ms, now_ms)
+        return excuse if excuse.covers(node.name, shared, now_ms) else None
 
     def _check_service(self) -> None:
         now_ms, before = self._world.now_ms, self._served_twice_since_ms
@@ -110,8 +126,8 @@ class _Rules:
                 self._fail(f"served twice: {pair} serve the same slots since {since_ms:.0f} ms")
 
     def _meet(self, one: SimulatedNode, other: SimulatedNode) -> bool:
-        is_open = self._world.network.is_open
-        return is_open(one.address, other.address) and is_open(other.address, one.address)
+        network, routes = self._world.network, ((one.address, other.address), (other.address, one.address))
+        return all(network.is_open(*route) and not network.is_blocked(*route, BUS_PORT) for route in routes)
 
     def _is_alone(self, node: SimulatedNode) -> bool:
         is_open, others = self._world.network.is_open, [each for each in self._system.nodes if each is not node]
@@ -120,15 +136,22 @@ class _Rules:
     def _check_leader(self, sentinel: SimulatedSentinel) -> None:
         """A sentinel that has lost its file votes again, and SENTINEL FAILOVER needs no votes."""
         state = sentinel.state
-        self._are_elections_sound &= self._sentinel_ids.setdefault(sentinel, state.my_id) == state.my_id
+        if self._sentinel_ids.get(sentinel, state.my_id) != state.my_id:
+            self._forgotten_epoch = self._greatest_epoch
+        self._sentinel_ids[sentinel] = state.my_id
+        self._greatest_epoch = max(self._greatest_epoch, state.current_epoch)
+
+        def choose(kind: str, name: str, epoch: int, choice: str) -> None:
+            if epoch > self._forgotten_epoch and (name, epoch) not in self._forced:
+                self._choose(kind, name, epoch, choice)
+
         for name, group in state.groups.items():
             failover = group.failover
-            self._are_elections_sound &= failover is None or not failover.is_forced
-            if not self._are_elections_sound:
-                return
+            if failover is not None and failover.is_forced:
+                self._forced.add((name, failover.epoch))
             if failover is not None and failover.state is not FailoverState.WAIT_START:
-                self._choose("leaders", name, failover.epoch, sentinel.name)
-                if failover.promoted is not None and not self._has_used_sync:
-                    self._choose("promotions", name, failover.epoch, failover.promoted.address.host)
-            if not group.cluster and not self._has_used_sync:
-                self._choose("primaries", name, group.config_epoch, group.current_primary().address.host)
+                choose("leaders", name, failover.epoch, sentinel.name)
+                if failover.promoted is not None and not self._system.was_sync:
+                    choose("promotions", name, failover.epoch, failover.promoted.address.host)
+            if not group.cluster and not self._system.was_sync:
+                choose("primaries", name, group.config_epoch, group.current_primary().address.host)

@@ -22,6 +22,7 @@ from trivet_sentinel.shell.driver import SentinelDriver, run_sentinel
 from trivet_wire.config_text import file_text
 
 NODE_PORT: Final = 6379
+BUS_PORT: Final = NODE_PORT + 10_000
 SENTINEL_PORT: Final = 26379
 NODE_FILE: Final = "trivet.conf"
 SENTINEL_FILE: Final = "sentinel.conf"

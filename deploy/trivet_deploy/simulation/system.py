@@ -6,13 +6,14 @@ with System(seed, Shape(shards=2)) as system:
     system.expect(lambda: system.nodes[1].is_primary, "a failover")
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Self
 
 import attrs
 
 from trivet_deploy.simulation.clients import REPLY_LIMIT_MS, Activity, ClientMachine
-from trivet_deploy.simulation.host.machine import BrokenRule, Machine, World
+from trivet_deploy.simulation.excuses import Excuses
+from trivet_deploy.simulation.host.machine import JOB_S, BrokenRule, Machine, World
 from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_node.server.shutdown_state import NOT_REQUESTED
 from trivet_node.server.synchronous.info import in_sync_fields
@@ -42,9 +43,14 @@ class Shape:
     settings: Mapping[str, object] = attrs.field(factory=dict)
     sentinel_lines: tuple[str, ...] = ()
 
+    @property
+    def has_files(self) -> bool:
+        return bool(self.appendfsync or self.settings.get("save", True))
+
     def __str__(self) -> str:
         nodes = f"a cluster of {self.shards}" if self.shards else "one primary"
         storage = f"appendfsync {self.appendfsync}" if self.appendfsync else "snapshots only"
+        storage = storage if self.has_files else "no files"
         return f"{nodes}, {self.replicas} replicas, {self.sentinels} sentinels, {self.mode}, {storage}"
 
 
@@ -53,8 +59,12 @@ class System:
 
     def __init__(self, seed: int, shape: Shape) -> None:
         self.shape = shape
-        # An operator who changes the mode keeps this true.
         self.mode = shape.mode
+        # Whether each mode has been in use at some time.
+        self.was_sync, self.was_async = shape.mode == "sync", shape.mode == "async"
+        self.excuses = Excuses()
+        # When an operator has last told each node to take over without waiting for its primary.
+        self.forced_ms: dict[SimulatedServer, float] = {}
         self.world = World(seed)
         self.shards: list[list[SimulatedNode]] = [[] for _ in range(shape.shards or 1)]
         for index, shard in enumerate(self.shards):
@@ -121,6 +131,29 @@ class System:
     def shard_of(self, node: SimulatedNode) -> list[SimulatedNode]:
         return next(shard for shard in self.shards if node in shard)
 
+    def node_with_id(self, node_id: str) -> SimulatedNode | None:
+        return next((node for node in self.nodes if node.has_run and node.state.myself.id == node_id), None)
+
+    def regroup(self, node: SimulatedNode) -> bool:
+        """Put a replica into the shard of its primary. Return whether that is another one."""
+        primary = self.node_with_id(node.state.myself.primary_id) if len(self.shards) > 1 else None
+        shard = self.shard_of(node)
+        if primary is None or primary in shard or len(shard) == 1:
+            return False
+        shard.remove(node)
+        self.shard_of(primary).append(node)
+        return True
+
+    def change_mode(self, mode: str) -> None:
+        """Note that an operator begins to switch `replication-mode`."""
+        self.mode = mode
+        self.was_sync = self.was_async = True
+
+    def note_request(self, server: SimulatedServer, request: Sequence[Argument]) -> None:
+        """Note that an operator sends a request."""
+        if tuple(request) in (("CLUSTER", "FAILOVER", "FORCE"), ("CLUSTER", "FAILOVER", "TAKEOVER")):
+            self.forced_ms[server] = self.world.now_ms
+
     def others(self, *machines: Machine) -> list[Machine]:
         """Return all machines but these and the operator's."""
         return [each for each in self.world.machines if each not in machines and each is not self.operator]
@@ -140,6 +173,7 @@ class System:
 
     async def request(self, server: SimulatedServer, *request: Argument, limit_ms: float = REPLY_LIMIT_MS) -> Reply:
         """Do the same as ask() in a coroutine of the operator, and return the reply."""
+        self.note_request(server, request)
         reply = await self.operator.call(server, *request, limit_ms=limit_ms)
         words = " ".join(word.decode(errors="replace") if isinstance(word, bytes) else str(word) for word in request)
         self.world.note(f"{server.name} {words:.100}: {reply!r:.120}", self.operator.name)
@@ -195,7 +229,7 @@ class System:
             server.resume()
             server.start()
         for node in self.nodes:
-            node.script_ms = 0
+            node.script_ms, node.job_s = 0, JOB_S
 
     def wait_until_whole(self, *, without: frozenset[Machine] = frozenset()) -> None:
         """Run until there is no defect(). Raises BrokenRule."""

@@ -8,10 +8,9 @@ from trivet_deploy.simulation.system import Shape
 def test_a_primary_knows_the_node_that_has_just_replaced_its_replica(simulate) -> None:
     stage = Stage(simulate(Shape(shards=1)))
     system, primary, replica = stage.system, stage.primary, stage.replica
-    former_id = replica.state.myself.id
     replica.storage.wipe()
     stage.restart(replica)
-    system.operator.complete(Operator(system).add_again(replica, former_id))
+    system.operator.complete(Operator(system).form())
     system.wait_until_whole()
     primary.lose_power(loses_all_unsynced=True)
     stage.write(replica)

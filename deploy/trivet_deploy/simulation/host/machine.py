@@ -14,6 +14,7 @@ from trivet_deploy.simulation.host.scheduler import Scheduler, Timer
 from trivet_deploy.simulation.host.sockets import Interface
 from trivet_wire.units import US_PER_MS
 
+JOB_S: Final[tuple[float, float]] = (0.005, 0.15)
 _CHECK_EVERY_MS: Final = 10
 
 
@@ -117,7 +118,7 @@ class Machine:
         # A job takes so long for each piece of its input. Meanwhile, clients can change the keys of a snapshot.
         self.job_piece_ms = 0.0
         # The least and the most time that a job takes after the end of its input.
-        self.job_s = (0.005, 0.15)
+        self.job_s = JOB_S
         # The host of the running process; None if there is none.
         self.host: SimulatedHost | None = None
         # Of the last process that has ended by itself.
@@ -183,6 +184,14 @@ class Machine:
         self.has_power = False
         self.world.network.set_power(self.address, False)
         self.storage.lose_unsynced(None if loses_all_unsynced else self._random)
+
+    def exchange_addresses(self, other: "Machine") -> None:
+        """End the processes of two machines, and give each the address of the other."""
+        for machine in (self, other):
+            machine.kill()
+            machine.power_on()
+        self.address, other.address = other.address, self.address
+        self.interface, other.interface = other.interface, self.interface
 
     def pause(self) -> None:
         """Stop the process as SIGSTOP does. The machine still accepts connections and bytes for it."""

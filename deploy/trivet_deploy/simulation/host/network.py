@@ -12,9 +12,12 @@ from random import Random
 from typing import Final
 
 from trivet_deploy.simulation.host.scheduler import Scheduler
+from trivet_wire.units import US_PER_MS
 
 # TCP repeats lost data after a time that doubles with each try.
 _REPEAT_MAX_US: Final = 2_000_000
+
+Route = tuple[str, str, int]
 
 
 class Signal(Enum):
@@ -36,13 +39,26 @@ class Network:
         # The addresses of the machines that have power.
         self._powered: set[str] = set()
         self._cuts: Counter[tuple[str, str]] = Counter()
+        # The connections that a firewall drops: the addresses of the client and of the server, and the server's port.
+        self._blocks: list[frozenset[Route]] = []
+        # What each piece to or from an address takes in addition.
+        self.delays_us: dict[str, int] = {}
         self._stalled: dict[Pipe, int] = {}
 
     def is_open(self, source: str, target: str) -> bool:
         return target in self._powered and (source, target) not in self._cuts
 
-    def has_cut(self, address: str) -> bool:
-        return any(address in pair for pair in self._cuts)
+    def lets_pass(self, pipe: "Pipe") -> bool:
+        is_blocked = self._blocks and any(pipe.route in routes for routes in self._blocks)
+        return not is_blocked and self.is_open(pipe.source, pipe.target)
+
+    def is_blocked(self, client: str, server: str, port: int) -> bool:
+        return any((client, server, port) in routes for routes in self._blocks)
+
+    def is_impaired(self, address: str) -> bool:
+        """Return whether a cut, a block or a delay concerns an address."""
+        is_blocked = any(address in route for routes in self._blocks for route in routes)
+        return is_blocked or address in self.delays_us or any(address in pair for pair in self._cuts)
 
     def set_power(self, address: str, is_on: bool) -> None:
         if is_on:
@@ -65,9 +81,25 @@ class Network:
 
         return end
 
+    def block(self, pairs: Iterable[tuple[str, str]], port: int) -> Callable[[], None]:
+        """Stall the connections from the first address of each pair to a port of the second. Return what ends that."""
+        own = frozenset((client, server, port) for client, server in pairs)
+        self._blocks.append(own)
+
+        def end() -> None:
+            self._blocks = [each for each in self._blocks if each is not own]
+            self._repeat()
+
+        return end
+
+    def delay(self, address: str, delay_ms: float) -> Callable[[], object]:
+        """Let each piece to and from an address take longer. Return a function that ends this."""
+        self.delays_us[address] = int(delay_ms * US_PER_MS)
+        return lambda: self.delays_us.pop(address, None)
+
     def heal(self) -> None:
-        """End all cuts."""
-        self._cuts = Counter()
+        """End all cuts, blocks and delays."""
+        self._cuts, self._blocks, self.delays_us = Counter(), [], {}
         self._repeat()
 
     def stall(self, pipe: "Pipe") -> None:
@@ -75,18 +107,19 @@ class Network:
 
     def _repeat(self) -> None:
         for pipe, since_us in list(self._stalled.items()):
-            if self.is_open(pipe.source, pipe.target):
+            if self.lets_pass(pipe):
                 del self._stalled[pipe]
                 longest_us = min(self.scheduler.now_us - since_us, _REPEAT_MAX_US)
                 self.scheduler.call_later(int(longest_us * self.random.random() ** 3), pipe.deliver)
 
 
 class Pipe:
-    """One direction of a connection. `receive` gets what arrives."""
+    """One direction of a connection. `receive` gets what arrives. Both directions have the same `route`."""
 
     def __init__(self, network: Network, source: str, target: str, receive: Callable[[bytes | Signal], None]) -> None:
         self.source = source
         self.target = target
+        self.route: Route | None = None
         self.size_bytes = 0
         # All that was ever sent.
         self.total_bytes = 0
@@ -110,6 +143,8 @@ class Pipe:
     def _add(self, piece: bytes | Signal) -> None:
         network = self._network
         delay_us = network.least_latency_us + int(network.random.random() * network.latency_us)
+        if network.delays_us:
+            delay_us += network.delays_us.get(self.source, 0) + network.delays_us.get(self.target, 0)
         self._pieces.append((network.scheduler.now_us + delay_us, piece))
         if not self._is_moving:
             self._is_moving = True
@@ -117,7 +152,7 @@ class Pipe:
 
     def deliver(self) -> None:
         network, pieces = self._network, self._pieces
-        if pieces and not network.is_open(self.source, self.target):
+        if pieces and not network.lets_pass(self):
             network.stall(self)
             return
         while pieces and pieces[0][0] <= network.scheduler.now_us:
@@ -133,7 +168,7 @@ class Pipe:
         """Lose what is under way, from a random byte on."""
         network = self._network
         data = b"".join(piece for _, piece in self._pieces if isinstance(piece, bytes))
-        kept = data[: network.random.randint(0, len(data))] if network.is_open(self.source, self.target) else b""
+        kept = data[: network.random.randint(0, len(data))] if network.lets_pass(self) else b""
         self.clear()
         if kept:
             self.send(kept)

@@ -57,6 +57,7 @@ class Interface:
         own, other = Socket(self, source, peer), Socket(far, peer, source)
         own.attach(other)
         other.attach(own)
+        own.output.route = other.output.route = source[0], *peer
         own.open()
         own.output.send(Signal.CONNECT)
         return own
@@ -234,7 +235,7 @@ class Socket(_Base):
             self.output.clear()
         elif self._input or self._resets_on_close:
             # As Linux does, which also drops what it has not sent yet.
-            if not self._interface.network.is_open(self._address[0], self._peer[0]):
+            if not self._interface.network.lets_pass(self.output):
                 self.output.clear()
             self.output.send(Signal.RESET)
         else:

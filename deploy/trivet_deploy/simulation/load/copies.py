@@ -1,10 +1,11 @@
 """Compares the data of the nodes, which it reads from their memory."""
 
+from trivet_deploy.simulation.excuses import Excuse, Reason
 from trivet_deploy.simulation.host.machine import BrokenRule
-from trivet_deploy.simulation.rules import has_noted
 from trivet_deploy.simulation.servers import SimulatedNode
 from trivet_deploy.simulation.system import HEALED_LIMIT_MS, System
 from trivet_node.commands.debug.digest import keyspace_digest
+from trivet_node.server.state import Server
 from trivet_node.values.stream_groups import Group, PendingCursor
 from trivet_node.values.streams import Stream
 from trivet_node.values.strings import string_bytes
@@ -13,8 +14,11 @@ from trivet_wire.slots import key_slot
 
 def log_of(node: SimulatedNode, key: str) -> str:
     """Return a string of a node; empty if the node has none."""
-    value = node.server.keyspace.database(0).find_raw(key.encode()) if node.is_ready else None
-    return (string_bytes(value) or b"").decode()
+    return log_in(node.server, key) if node.is_ready else ""
+
+
+def log_in(server: Server, key: str) -> str:
+    return (string_bytes(server.keyspace.database(0).find_raw(key.encode())) or b"").decode()
 
 
 def check_copies(system: System, nodes: list[SimulatedNode]) -> None:
@@ -39,10 +43,13 @@ def _may_have(system: System, node: SimulatedNode, key: bytes, nodes: list[Simul
         return True
     if slot not in node.state.table.importing:
         return False
-    was_async = system.shape.mode == "async" or has_noted(system.world, "CONFIG SET replication-mode async")
-    is_inherited = not node.state.table.own_imports >> slot & 1
-    is_exported = any(each.claims(slot) and slot in each.state.table.migrating for each in nodes)
-    return is_exported or (is_inherited and was_async)
+    if any(each.claims(slot) and slot in each.state.table.migrating for each in nodes):
+        return True
+    if node.state.table.own_imports >> slot & 1 or not system.was_async:
+        return False
+    now_ms = system.world.now_ms
+    system.excuses.count((node, slot), Excuse(Reason.OPEN_IMPORT, frozenset([node.name]), 1 << slot, now_ms, now_ms))
+    return True
 
 
 def _compare(system: System, replica: SimulatedNode, primary: SimulatedNode) -> None:

@@ -5,7 +5,7 @@ After each acknowledged write, the key is read on all other such nodes.
 
 import itertools
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from random import Random
 from typing import Final
@@ -14,6 +14,7 @@ from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.simulation.clients import ClientMachine
 from trivet_deploy.simulation.host.machine import BrokenRule, Machine
 from trivet_deploy.simulation.host.scheduler import Timer
+from trivet_deploy.simulation.load.conditions import Conditions
 from trivet_deploy.simulation.load.copies import check_copies
 from trivet_deploy.simulation.load.history import FIRST_VALUE, WRITES, History, check_expiry, describe
 from trivet_deploy.simulation.load.links import Links
@@ -62,7 +63,8 @@ class Load:
         names = list(workloads) or choose_workloads(self._random, system.shape)
         self.workloads = [WORKLOADS[name] for name in names if name in WORKLOADS]
         self._links = Links(self.machine)
-        self._losses = Losses(system)
+        self.conditions = Conditions(system)
+        self.losses = Losses(system, self.conditions)
         self._reader = SentinelReader(system, self._links, lambda: self.history)
         if _READER in names:
             self.machine.begin(self._reader.run(self._random, partial(self.counts.update, [_READER])))
@@ -122,8 +124,8 @@ class Load:
         value = None if template == DELETE else value
         operation = Operation(node.name, kind, key, slot, value, self._now_s())
         self.history.add(operation, workload.check)
-        if workload.name == "log" and not self.history.has_promise:
-            self._losses.logs[key] = slot
+        if workload.name == "log" and is_write and not self.history.has_promise:
+            self.losses.add(operation)
         self._waiting[node, is_write] += 1
         self.machine.begin(self._run(node, workload, operation, template))
         return operation
@@ -164,6 +166,7 @@ class Load:
             async with self._links.borrow(node) as link:
                 link.is_asking, link.value = asks > 0, str(operation.argument or "").encode()
                 operation.worker = node.name
+                self.losses.note_receiver(operation, node)
                 try:
                     operation.result = await workload.run(link, operation, template)
                     return
@@ -178,16 +181,21 @@ class Load:
     def check(self, without: frozenset[Machine] = frozenset()) -> None:
         """Check a whole system: all keys are served, what clients have seen, and the replicas. Raises BrokenRule."""
         self.stop()
+        self.wait_until_served(without)
+        self.check_histories()
+        nodes = [node for node in self.system.nodes if node not in without]
+        check_copies(self.system, nodes)
+        self.losses.check(nodes)
+        self._reader.check(without)
+
+    def wait_until_served(self, without: frozenset[Machine], meanwhile: Callable[[], object] = lambda: None) -> None:
+        """Run until all keys are served. The nodes `without` may still claim slots that another one serves."""
         end_ms = self.world.now_ms + HEALED_LIMIT_MS
         while defect := self._unserved(without):
             if self.world.now_ms > end_ms:
                 raise BrokenRule(f"not served: {defect}")
+            meanwhile()
             self.world.run(200)
-        self.check_histories()
-        nodes = [node for node in self.system.nodes if node not in without]
-        check_copies(self.system, nodes)
-        self._losses.check(self.histories, nodes)
-        self._reader.check(without)
 
     def check_histories(self) -> None:
         if torn := [line for line in self.world.timeline if TORN in line.text]:
@@ -201,7 +209,7 @@ class Load:
         for is_write in (False, True, False):
             sent: list[Operation] = []
             for slot in self.slots:
-                nodes = [node for node in self.primaries(slot) if node not in without]
+                nodes = [node for node in self.primaries(slot) if node not in without] or self.primaries(slot)
                 if len(nodes) != 1:
                     return f"slot {slot} has the primaries {nodes}"
                 sent += [self.send(nodes[0], workload, slot, is_write=is_write) for workload in workloads]

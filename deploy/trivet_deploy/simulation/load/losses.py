@@ -1,172 +1,316 @@
-"""Which acknowledged writes may be lost without the promise of `replication-mode sync`: see docs/failures.md.
+"""Which acknowledged writes may be lost without the promise of `replication-mode sync`.
 
-A node is disturbed while it does not run, is cut off from a server, or has a bad disk or slow scripts, and for some
-time after that or after a change of its role. Outside a cluster only sentinels tell a primary that it was replaced, so
-such a primary stays disturbed if a sentinel fails meanwhile. A write to the plain log must not be lost in two cases:
+Each lost write to the plain log needs an excuse (excuses.py). Only these events grant one:
 
-- No node has been disturbed since the write began.
-- A node began to serve the slot without the write, although an undisturbed node of its shard had had it for some time.
-  An operator who names the new primary may cause that, and so may a move of the slot. A node that only goes on after a
-  pause is not judged again for older writes, nor one that restarts for those that it lacked at its promotion.
+    event                                       the writes that it excuses                            reason
+    a replica that has followed its shard is    those that it lacks, unless a settled node has them   LAG
+    promoted after a fault                      those of a replica that the leader does not know      UNKNOWN_REPLICA
+                                                the later ones of a primary that has not settled      REPLACED
+                                                the same, if that primary has restarted               RETURNED
+    an operator forces a promotion              all of these                                          FORCED
+    a promoted node is replaced after a fault,  its own                                               UNHEARD
+    and the others have never heard of it
+    a node restarts without writes that its     those that no other node has                          UNSAVED
+    disk did not need to have yet               those that only nodes with a fault have               OLDER_PRIMARY
+    a node loses its files                      those that no other node has                          LOST_DISK
+                                                its next ones, until its shard has settled            EMPTY_PRIMARY
+    a primary is replaced or restarts while a   those to that slot until the move has ended           KEY_MOVE
+    slot moves key by key
+
+So nothing excuses the promotion of a node that has restarted, is empty or has the data of another shard, and nothing
+excuses a handover without a fault. conditions.py says what a fault is, and when a node is settled.
 """
 
+import itertools
+import math
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Final
 
 import attrs
 
-from trivet_deploy.histories.operations import Kind, Operation
+from trivet_deploy.histories.operations import Operation
+from trivet_deploy.simulation.excuses import Excuse, Reason
 from trivet_deploy.simulation.host.machine import BrokenRule, Machine
-from trivet_deploy.simulation.load.copies import log_of
-from trivet_deploy.simulation.load.history import History, describe, entries
-from trivet_deploy.simulation.rules import has_noted, served
+from trivet_deploy.simulation.load.conditions import SETTLED_MS, Conditions
+from trivet_deploy.simulation.load.copies import log_in
+from trivet_deploy.simulation.load.history import describe, entries
+from trivet_deploy.simulation.moves import Move, Moves
+from trivet_deploy.simulation.rules import served
 from trivet_deploy.simulation.servers import SimulatedNode
 from trivet_deploy.simulation.system import System
 from trivet_node.replication.role import Cause
 from trivet_node.server.failover.roles import PROMOTED
+from trivet_node.server.state import Server
 from trivet_wire.units import MS_PER_S
 
 _SAMPLE_MS: Final = 50
-_SETTLED_MS: Final = 2000
 _REPLICATION_LAG_MS: Final = 500
+# An election, or an operator's command, can take effect so long after its cause.
+_AFTERMATH_MS: Final = 8000
+# What `appendfsync everysec` may lose on a disk that works.
+_UNSYNCED_MS: Final = 2000
+_LOSSES: Final = frozenset(Reason) - {Reason.OPEN_IMPORT, Reason.SHARED_EPOCH}
 
 
-@attrs.frozen
-class _PassedOver:
-    """At `time_ms`, `primary` began to serve without a value that `holder` had. `earlier_ms` is its previous start.
+@attrs.define
+class _Life:
+    """The last process of a node that has loaded its data. `seen_ms` is when it was last seen running."""
 
-    `never_had` says that the primary has restarted since its promotion, at which it did not have the value.
-    """
+    server: Server
+    boot_id: str
+    seen_ms: float
+    has_files: bool = True
+    has_had_bad_disk: bool = False
 
-    value: str
-    primary: SimulatedNode
-    holder: SimulatedNode
+
+@attrs.define
+class _Replacement:
+    """Since `time_ms`, another node has the shard's data. At that time, this one had the process `host`."""
+
+    reason: Reason
     time_ms: float
-    earlier_ms: float
-    never_had: bool
-
-    def was_needless(self, write: Operation) -> bool:
-        if self.value != str(write.argument) or (self.never_had and write.worker != self.primary.name):
-            return False
-        return self.earlier_ms <= write.acknowledged_s * MS_PER_S < self.time_ms - _REPLICATION_LAG_MS
+    host: object
+    excuse: Excuse | None = None
 
 
 class Losses:
-    """`logs` has the slot of each plain log that is written without the promise."""
-
-    def __init__(self, system: System) -> None:
-        self.logs: dict[str, int] = {}
+    def __init__(self, system: System, conditions: Conditions) -> None:
         self._system = system
         self._world = system.world
-        self._disturbed_ms: dict[SimulatedNode, float] = {}
-        self._lives = {node: (node.host, node.is_primary) for node in system.nodes}
-        self._servers: dict[tuple[SimulatedNode, str], bool] = {}
-        # When each process has last begun to serve each log.
-        self._began_ms: dict[tuple[object, str], float] = {}
-        # For the node of each shard that was promoted last: its process and its logs at that time.
-        self._promotions: dict[SimulatedNode, tuple[object, dict[str, str]]] = {}
-        # A promotion outdates the earlier ones only if it lasts: a node that is killed at once restarts as a replica.
-        self._just_promoted: list[SimulatedNode] = []
-        self._passed_over: list[_PassedOver] = []
-        # The replaced primaries that a sentinel may have been unable to correct.
-        self._uncorrected: set[SimulatedNode] = set()
+        self._excuses = system.excuses
+        self._conditions = conditions
+        self._moves = Moves(system)
+        # For each slot: the writes in the order of their starts, and their keys.
+        self._writes: dict[int, list[Operation]] = {}
+        self._keys: dict[str, int] = {}
+        self._lives: dict[SimulatedNode, _Life] = {}
+        self._watched: set[SimulatedNode] = set()
+        self._replaced: dict[SimulatedNode, _Replacement] = {}
+        # When each node was promoted, until the others have heard of it.
+        self._unheard_ms: dict[SimulatedNode, float] = {}
+        # The values that a primary has lost in a restart, until it serves again.
+        self._forgotten: dict[SimulatedNode, set[str]] = {}
+        self._interrupted: dict[Move, Excuse] = {}
         self._world.step_watchers.append(self._note_promotion)
         self._sample()
 
-    def _note_promotion(self, node: Machine, step: str) -> None:
-        if step == PROMOTED and isinstance(node, SimulatedNode) and node.server.role.cause is not Cause.RECOVERY:
-            self._promotions[node] = node.host, {key: log_of(node, key) for key in self.logs}
-            self._just_promoted.append(node)
+    def add(self, write: Operation) -> None:
+        """Let check() demand a write to a plain log, if it gets acknowledged."""
+        self._writes.setdefault(write.slot, []).append(write)
+        self._keys[write.key] = write.slot
 
-    def _forget_earlier_promotions(self) -> None:
-        for node in [each for each in self._just_promoted if each.is_ready]:
-            self._just_promoted.remove(node)
-            for other in self._system.shard_of(node) if node.is_primary else ():
-                if other is not node and other not in self._just_promoted:
-                    self._promotions.pop(other, None)
+    def note_receiver(self, write: Operation, node: SimulatedNode) -> None:
+        """A write is sent to this node now."""
+        replaced = self._replaced.get(node)
+        if replaced is None or write.argument is None or write.key not in self._keys:
+            return
+        # An empty primary learns of its loss only from a replica.
+        waiting = self._system.shard_of(node) if replaced.reason is Reason.EMPTY_PRIMARY else [node]
+        if all(map(self._conditions.is_settled, waiting)) and self._world.now_ms > replaced.time_ms + SETTLED_MS:
+            replaced.excuse = None
+            return
+        is_restarted = replaced.reason is not Reason.EMPTY_PRIMARY and replaced.host is not node.host
+        has_returned = is_restarted and not self._system.shape.shards
+        reason, time_ms = Reason.RETURNED if has_returned else replaced.reason, _start_ms(write)
+        if replaced.excuse is None or replaced.excuse.reason is not reason:
+            replaced.excuse = self._excuses.grant(Excuse(reason, frozenset([node.name]), 0, time_ms, time_ms))
+        excuse = replaced.excuse
+        excuse.slots |= 1 << write.slot
+        excuse.start_ms, excuse.end_ms = min(excuse.start_ms, time_ms), max(excuse.end_ms, time_ms)
+
+    def note_lost_files(self, node: SimulatedNode) -> None:
+        """Call this when the node's process has ended."""
+        lost = self._values(node)
+        self._lives[node].has_files = False
+        if not self._system.shape.shards:
+            self._replaced[node] = _Replacement(Reason.EMPTY_PRIMARY, self._world.now_ms, None)
+        self._grant(Reason.LOST_DISK, node, lost - self._values(*self._system.nodes))
+        self._interrupt_moves(node, self._world.now_ms)
+
+    def check(self, nodes: list[SimulatedNode]) -> None:
+        """Raises BrokenRule."""
+        for node in [each for each in self._unheard_ms if each not in nodes]:
+            self._excuse_unheard(node)
+        for slot, writes in self._writes.items():
+            kept = self._values(*(node for node in nodes if node.claims(slot)))
+            for write in writes:
+                if write.succeeded and write.argument not in kept:
+                    if (excuse := self._excuse_of(write)) is None:
+                        raise BrokenRule(f"needless loss: nothing excuses {describe(write)}")
+                    self._excuses.count(write.argument, excuse)
+
+    def _excuse_of(self, write: Operation) -> Excuse | None:
+        return self._excuses.find(write.worker, 1 << write.slot, _start_ms(write), _LOSSES)
+
+    def _values(self, *nodes: SimulatedNode) -> set[str]:
+        """Return the values that some nodes have. Those that are down count with what they had last."""
+        servers = [life.server for node in nodes if (life := self._lives.get(node)) and life.has_files]
+        return {value for server in servers for key in self._keys for value in entries(log_in(server, key))}
+
+    def _select(self, condition: Callable[[Operation], object]) -> set[str]:
+        return {str(each.argument) for writes in self._writes.values() for each in writes if condition(each)}
+
+    def _grant(self, reason: Reason, node: SimulatedNode, values: set[str]) -> None:
+        """Excuse the loss of some values in a node's shard: one excuse for each unbroken run of them."""
+        shard = {each.name for each in self._system.shard_of(node)}
+        for slot, writes in self._writes.items() if values else ():
+            for is_meant, group in itertools.groupby(writes, lambda write: write.argument in values):
+                if is_meant:
+                    run = list(group)
+                    nodes = frozenset(shard | {write.worker for write in run})
+                    self._excuses.grant(Excuse(reason, nodes, 1 << slot, _start_ms(run[0]), _start_ms(run[-1])))
 
     def _sample(self) -> None:
         self._world.after(_SAMPLE_MS, self._sample)
-        nodes = self._system.nodes if self.logs else []
-        self._forget_earlier_promotions()
-        self._note_uncorrected(nodes)
-        for node in nodes:
-            life, self._lives[node] = self._lives.get(node), (node.host, node.is_primary)
-            if life != self._lives[node] or self._has_fault(node) or node in self._uncorrected:
-                self._disturbed_ms[node] = self._world.now_ms
-        for node in nodes:
-            for key, slot in self.logs.items():
-                serves = served(node) >> slot & 1 != 0
-                if serves and not self._servers.get((node, key), True):
-                    self._compare(node, key)
-                elif self._passed_over and node.is_ready and not node.is_primary:
-                    self._excuse(node, key)
-                self._servers[node, key] = serves
+        for node in self._system.nodes:
+            if node not in self._watched:
+                self._watched.add(node)
+                node.watchers.append(partial(self._note_life, node))
+                self._note_life(node)
+        for node in list(self._unheard_ms):
+            if self._is_heard(node):
+                del self._unheard_ms[node]
+            elif node.is_ready and not node.is_primary and not node.server.role.is_recovering():
+                self._excuse_unheard(node)
+        for node in [each for each in self._forgotten if served(each)]:
+            lost = self._forgotten.pop(node) - self._values(node)
+            self._grant(Reason.OLDER_PRIMARY, node, lost - self._values(*self._settled_nodes()))
+        for node in [each for each in self._replaced if each.is_primary and self._conditions.has_copy(each)]:
+            if all(each is node or (each.is_ready and not each.is_primary) for each in self._system.shard_of(node)):
+                del self._replaced[node]
+        for move, excuse in self._interrupted.items():
+            excuse.nodes, excuse.end_ms = move.nodes, max(excuse.end_ms, move.end_ms + SETTLED_MS)
 
-    def _note_uncorrected(self, nodes: list[SimulatedNode]) -> None:
-        sentinels = self._system.sentinels
-        if self._system.shape.shards or not nodes:
+    def _settled_nodes(self) -> list[SimulatedNode]:
+        return [node for node in self._system.nodes if self._conditions.is_settled(node)]
+
+    def _has_cause(self, node: SimulatedNode, time_ms: float) -> bool:
+        """Return whether a fault can explain a failover in a node's shard at some time."""
+        servers = [*self._system.shard_of(node), *self._system.sentinels]
+        return self._conditions.has_had_fault(servers, time_ms - _AFTERMATH_MS)
+
+    def _was_forced(self, node: SimulatedNode, time_ms: float) -> bool:
+        return self._system.forced_ms.get(node, -math.inf) > time_ms - _AFTERMATH_MS
+
+    # Promotions.
+
+    def _note_promotion(self, node: Machine, step: str) -> None:
+        if step != PROMOTED or not isinstance(node, SimulatedNode) or node.server.role.cause is Cause.RECOVERY:
             return
-        groups = [group for each in sentinels for group in each.state.groups.values()]
-        latest = max(groups, key=lambda group: group.config_epoch, default=None)
-        if latest is None:
+        if node not in self._system.nodes:
             return
-        named = latest.current_primary().address.host
-        disturbed = [node for node in nodes if node.has_run and not self._is_settled(node)]
-        replaced = {node for node in disturbed if node.server.role.is_primary and node.address != named}
-        has_fault = any(not each.is_running or self._world.network.has_cut(each.address) for each in sentinels)
-        self._uncorrected = replaced if has_fault else replaced & self._uncorrected
-
-    def _is_settled(self, node: SimulatedNode) -> bool:
-        return self._world.now_ms - self._disturbed_ms.get(node, -_SETTLED_MS) >= _SETTLED_MS
-
-    def _has_fault(self, node: SimulatedNode) -> bool:
-        disk = node.storage
-        if not (node.is_running and node.is_ready) or node.script_ms or disk.write_error or disk.sync_error:
-            return True
-        return disk.sync_ms > _SAMPLE_MS or self._world.network.has_cut(node.address)
-
-    def _compare(self, node: SimulatedNode, key: str) -> None:
-        now_ms, own = self._world.now_ms, log_of(node, key)
-        earlier_ms, self._began_ms[node.host, key] = self._began_ms.get((node.host, key), 0), now_ms
-        process, logs = self._promotions.get(node, (node.host, {}))
+        now_ms = self._world.now_ms
+        self._note_life(node)
+        self._replaced.pop(node, None)
+        self._unheard_ms[node] = now_ms
+        if self._was_forced(node, now_ms):
+            reason = Reason.FORCED
+            self._grant(reason, node, self._lacking(node))
+        elif self._has_cause(node, now_ms):
+            reason = Reason.REPLACED
+            if self._conditions.has_followed(node):
+                self._excuse_lag(node)
+        else:
+            return
+        self._interrupt_moves(node, self._conditions.in_step_ms(node))
         for other in self._system.shard_of(node):
-            if self._is_settled(other) and not self._is_unannounced(other) and not self._is_unknown(other):
-                for value in entries(log_of(other, key)):
-                    if value not in own:
-                        never_had = process is not node.host and key in logs and value not in logs[key]
-                        self._passed_over.append(_PassedOver(value, node, other, now_ms, earlier_ms, never_had))
+            if other is not node:
+                self._replaced[other] = _Replacement(reason, now_ms, other.host)
 
-    def _is_unannounced(self, node: SimulatedNode) -> bool:
-        """Return whether a sentinel's promotion has arrived after its failover had ended: see docs/failures.md."""
-        if not (node.is_primary and node.server.role.cause is Cause.REPLICAOF and self._system.sentinels):
-            return False
-        groups = [group for each in self._system.sentinels for group in each.state.groups.values()]
-        return all(group.current_primary().address.host != node.address for group in groups)
+    def _lacking(self, node: SimulatedNode) -> set[str]:
+        """Return the values that were written to a node's shard, or have moved there, and that this node lacks."""
+        shard = self._system.shard_of(node)
+        names, slots = {each.name for each in shard}, 0
+        for server in (self._lives[each].server for each in shard if each in self._lives):
+            slots |= -1 if server.cluster is None else server.cluster.state.myself.slots
+        written = self._select(lambda write: write.worker in names and slots >> write.slot & 1)
+        return (written | self._values(*shard)) - self._values(node)
 
-    def _is_unknown(self, node: SimulatedNode) -> bool:
-        """Return whether the primary has failed before a sentinel has learned of this replica: see docs/failures.md."""
-        groups = [group for each in self._system.sentinels for group in each.state.groups.values()]
-        hosts = [{each.address.host for each in group.nodes()} for group in groups if not group.cluster]
-        return any(node.address not in known for known in hosts)
+    def _excuse_lag(self, node: SimulatedNode) -> None:
+        def acknowledged_before(time_ms: float) -> set[str]:
+            return self._select(lambda write: write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS)
 
-    def _excuse(self, node: SimulatedNode, key: str) -> None:
-        """A replaced primary that has returned and is a replica now has not lost what the other node still has."""
-        for each in list(self._passed_over):
-            if each.primary is node and each.holder.is_primary and each.value in entries(log_of(each.holder, key)):
-                self._passed_over.remove(each)
+        lacking = self._lacking(node) - acknowledged_before(self._conditions.in_step_ms(node))
+        settled = self._settled_nodes()
+        passed_over = self._values(*settled) & acknowledged_before(self._world.now_ms)
+        self._grant(Reason.LAG, node, lacking - passed_over)
+        unknown = self._unknown_to_leader(node, settled)
+        known = self._values(*(each for each in settled if each not in unknown))
+        self._grant(Reason.UNKNOWN_REPLICA, node, (lacking & passed_over) - known)
 
-    def check(self, histories: list[History], nodes: list[SimulatedNode]) -> None:
-        """Raises BrokenRule."""
-        calm_ms = max(self._disturbed_ms.values(), default=-_SETTLED_MS) + _SETTLED_MS
-        has_excuse = has_noted(self._world, " FAILOVER FORCE", " FAILOVER TAKEOVER:", "MIGRATE", "loses its")
-        for key, slot in self.logs.items():
-            kept = "".join(log_of(node, key) for node in nodes if node.claims(slot))
-            for write in (each for history in histories for each in history.operations.get(key, ())):
-                if write.kind != Kind.APPEND or not write.succeeded or f"{write.argument}," in kept:
-                    continue
-                if write.started_s * MS_PER_S > calm_ms:
-                    raise BrokenRule(f"needless loss: no node was disturbed after {describe(write)}")
-                for each in () if has_excuse else self._passed_over:
-                    if each.was_needless(write):
-                        text = f"{each.primary} began to serve without it, and {each.holder} had it"
-                        raise BrokenRule(f"needless loss: {describe(write)}; {text}")
+    def _unknown_to_leader(self, promoted: SimulatedNode, nodes: Iterable[SimulatedNode]) -> list[SimulatedNode]:
+        """Outside a cluster, return those of some nodes that the sentinel which has promoted a node does not know."""
+        for group in (group for each in self._system.sentinels for group in each.state.groups.values()):
+            choice = group.failover.promoted if group.failover and not group.cluster else None
+            if choice is not None and choice.address.host == promoted.address:
+                known = {each.address.host for each in group.nodes()}
+                return [node for node in nodes if node.address not in known]
+        return []
+
+    def _is_heard(self, node: SimulatedNode) -> bool:
+        """Return whether so many know of a promotion that the former primary cannot outdate it."""
+        system = self._system
+        if not system.shape.shards:
+            groups = [group for each in system.sentinels for group in each.state.groups.values()]
+            return 2 * sum(each.primary.address.host == node.address for each in groups) > len(system.sentinels)
+        myself = node.state.myself
+        shard = system.shard_of(node)
+        others = [each for each in system.nodes if each not in shard or len(system.shards) == 1]
+        views = [each.state.nodes.get(myself.id) for each in others if each.has_run and each.server.role.is_primary]
+        return myself.slots != 0 and all(
+            view and view.slots and view.config_epoch >= myself.config_epoch for view in views
+        )
+
+    def _excuse_unheard(self, node: SimulatedNode) -> None:
+        time_ms = self._unheard_ms.pop(node)
+        is_forced = self._was_forced(node, time_ms)
+        if node in self._system.nodes and (is_forced or self._has_cause(node, time_ms)):
+            own = self._select(lambda each: each.worker == node.name and each.acknowledged_s * MS_PER_S >= time_ms)
+            self._grant(Reason.FORCED if is_forced else Reason.UNHEARD, node, own)
+
+    def _interrupt_moves(self, node: SimulatedNode, known_ms: float) -> None:
+        """A node leads its shard, and may know nothing of what has happened since `known_ms`."""
+        for move in self._moves.all:
+            if not move.is_atomic and node.name in move.nodes and move.end_ms > known_ms - _REPLICATION_LAG_MS:
+                excuse = Excuse(Reason.KEY_MOVE, move.nodes, 1 << move.slot, 0, self._world.now_ms + SETTLED_MS)
+                self._interrupted[move] = self._excuses.grant(excuse)
+
+    # Restarts.
+
+    def _note_life(self, node: SimulatedNode) -> None:
+        if not node.is_ready:
+            return
+        life, now_ms = self._lives.get(node), self._world.now_ms
+        if life is not None and life.server is node.server:
+            life.seen_ms, disk = now_ms, node.storage
+            life.has_had_bad_disk |= bool(disk.write_error or disk.sync_error or disk.sync_ms)
+            return
+        before = self._values(node)
+        self._lives[node] = _Life(node.server, node.boot_id, now_ms)
+        self._forgotten.setdefault(node, set())
+        if life is None or node not in self._system.nodes:
+            return
+        saved_ms = self._saved_ms(node, life)
+        lost = (before - self._values(node)) & self._select(lambda write: write.acknowledged_s * MS_PER_S >= saved_ms)
+        self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
+        self._forgotten[node] |= lost
+        if node.is_primary:
+            self._interrupt_moves(node, min(saved_ms, life.seen_ms - SETTLED_MS))
+
+    def _saved_ms(self, node: SimulatedNode, life: _Life) -> float:
+        """Return the time before which the files of an ended process must have each write that it had."""
+        mode = self._system.shape.appendfsync
+        if not mode or life.server.role.is_replica or life.server.aof.has_gap():
+            return -math.inf
+        if mode == "always":
+            return math.inf
+        if life.has_had_bad_disk:
+            return -math.inf
+        if life.boot_id == node.boot_id:
+            return math.inf
+        return life.seen_ms - _UNSYNCED_MS if mode == "everysec" else -math.inf
+
+
+def _start_ms(write: Operation) -> float:
+    return write.started_s * MS_PER_S

@@ -3,6 +3,7 @@
     plan.py        from a seed to a shape and a list of faults
     faults.py      what each kind of fault does
     actions.py     what operators do meanwhile
+    day.py         the slower faults of an operator's ordinary day
     strike.py      what one fault works with
     promise.py     how far faults may go, so that the system must still keep its promises
     run.py         carries out a plan, and checks the system

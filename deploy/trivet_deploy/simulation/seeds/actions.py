@@ -1,17 +1,25 @@
 """What operators do while faults strike. Each returns whether it was possible."""
 
+from typing import Final
+
 from trivet_deploy.simulation.host.machine import BrokenRule, Machine
 from trivet_deploy.simulation.operator import primary_of
+from trivet_deploy.simulation.seeds.promise import LOST_FILES
 from trivet_deploy.simulation.seeds.strike import Scene, Strike
 from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode
 from trivet_deploy.simulation.system import DOWN_AFTER_MS
 from trivet_node.server.synchronous.machine.machine import MODE_ENDED
+
+# After these, a switch of the mode could begin with a primary that lacks data.
+_DAMAGE: Final = frozenset([*LOST_FILES, "power failure", "restart of everything"])
 
 
 def failover(strike: Strike) -> bool:
     """A command for a failover, on one node or on all nodes of a shard at once."""
     system, random = strike.system, strike.random
     shard = system.shard_of(strike.node)
+    if not strike.peers or not (system.shape.shards or system.sentinels):
+        return False
     for node in random.choice(([random.choice(shard)], shard)) if strike.scene.promise.holds else strike.peers[:1]:
         if system.shape.shards:
             system.ask(node, "CLUSTER", "FAILOVER", *random.choice(([], [], ["FORCE"], ["TAKEOVER"])))
@@ -25,9 +33,18 @@ def failover(strike: Strike) -> bool:
 
 
 def handover(strike: Strike) -> bool:
-    """FAILOVER outside a cluster, with no other command that could overtake it."""
+    """FAILOVER outside a cluster, to the best replica or to any. In a cluster, CLUSTER FAILOVER."""
     primaries = [node for node in strike.system.shard_of(strike.node) if node.is_primary]
-    strike.system.ask((primaries or [strike.node])[0], "FAILOVER", "TIMEOUT", DOWN_AFTER_MS)
+    system, primary = strike.system, (primaries or [strike.node])[0]
+    replicas = [node for node in system.shard_of(primary) if node is not primary]
+    if not replicas or not (system.shape.shards or system.sentinels):
+        return False
+    replica = strike.random.choice(replicas)
+    if system.shape.shards:
+        system.ask(replica, "CLUSTER", "FAILOVER")
+    else:
+        target = strike.random.choice(((), ("TO", replica.address, NODE_PORT)))
+        system.ask(primary, "FAILOVER", *target, "TIMEOUT", DOWN_AFTER_MS)
     return True
 
 
@@ -54,7 +71,7 @@ def sentinel_reset(strike: Strike) -> bool:
 def mode_switch(strike: Strike) -> bool:
     scene, shape = strike.scene, strike.system.shape
     is_possible = shape.sentinels and shape.appendfsync and not scene.promise.has_lost_sentinel
-    if not is_possible or scene.operator.running or not scene.struck.isdisjoint({"lost files", "power failure"}):
+    if not is_possible or scene.operator.running or scene.handicaps or not scene.struck.isdisjoint(_DAMAGE):
         return False
     scene.promise.has_switched = True
     modes = ["sync"] if scene.system.mode == "async" else strike.random.choice((["async"], *[["async", "sync"]] * 2))
@@ -97,7 +114,11 @@ def slot_move(strike: Strike) -> bool:
     if move is None:
         return False
     slot, source, target = move
-    strike.system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.state.myself.id)
+    if strike.random.random() < 0.3:
+        operator = strike.scene.operator
+        operator.start(operator.move_slot(slot, strike.system.shard_of(target), is_atomic=True))
+    else:
+        strike.system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.state.myself.id)
     return True
 
 
@@ -105,9 +126,9 @@ def key_move(strike: Strike) -> bool:
     move = _choose_move(strike)
     if move is None or any(node.server.slot_exports for node in strike.system.nodes if node.is_ready):
         return False
-    slot, source, target = move
-    operator, system = strike.scene.operator, strike.system
-    operator.start(operator.move_keys(slot, system.shard_of(source), system.shard_of(target)))
+    slot, _, target = move
+    operator = strike.scene.operator
+    operator.start(operator.move_slot(slot, strike.system.shard_of(target), is_atomic=False))
     return True
 
 
@@ -127,15 +148,16 @@ def _choose_move(strike: Strike) -> tuple[int, SimulatedNode, SimulatedNode] | N
 
 def new_replica(strike: Strike) -> bool:
     scene, system = strike.scene, strike.system
-    if scene.operator.running or "new replica" in scene.struck:
+    if scene.operator.running or scene.handicaps or "new replica" in scene.struck:
         return False
     shard = system.shard_of(strike.node)
     primary = next((each for each in shard if each.is_primary), shard[0])
     node = system.add_node(shard)
+    node.job_s = primary.job_s
     node.start()
     strike.tell("joins", node)
     if system.shape.shards:
-        scene.operator.start(scene.operator.add_replica(node))
+        scene.operator.start(scene.operator.add_replica(node, shard))
     else:
         node.lines = [f"replicaof {primary.address} {NODE_PORT}"]
         scene.operator.start(scene.operator.introduce_replica(node))
@@ -148,7 +170,7 @@ def removed_replica(strike: Strike) -> bool:
     shard = system.shard_of(strike.node)
     node = shard[-1]
     is_spare = len(shard) > 2 and all(each.is_running and each.is_ready for each in shard) and not node.is_primary
-    if not is_spare or scene.operator.running or system.defect():
+    if not is_spare or scene.operator.running or scene.handicaps or system.defect():
         return False
     if system.mode == "sync" and not scene.promise.allow_damage(node):
         return False

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Final
 
 from trivet_deploy.simulation.host.machine import Machine
+from trivet_deploy.simulation.seeds.promise import LOST_FILES
 from trivet_deploy.simulation.seeds.strike import Strike
 from trivet_deploy.simulation.servers import SimulatedNode, SimulatedServer
 from trivet_deploy.simulation.system import DOWN_AFTER_MS
@@ -76,7 +77,7 @@ def partition(strike: Strike) -> bool:
     some = random.sample(others, random.randint(1, len(others) - 1))
     strangers = [node for node in system.nodes if node not in system.shard_of(strike.node)]
     choices: list[list[list[Machine]]] = [[[victim], [*far]] for far in (some, system.sentinels, strangers) if far]
-    choices += [[[strike.node], [*strike.peers]], [system.others(*some), some], [[victim], others]]
+    choices += [[[strike.node], [*(strike.peers or others)]], [system.others(*some), some], [[victim], others]]
     near, far = random.sample(random.choice(choices), 2)
     both_ways = random.random() < 0.5
     text = f"nothing passes {'between' if both_ways else 'from'} {near} {'and' if both_ways else 'to'} {far}"
@@ -125,7 +126,7 @@ def power_failure(strike: Strike) -> bool:
 def shard_power_failure(strike: Strike) -> bool:
     """This goes beyond the promise, unless each write is synced. The shard must heal all the same."""
     scene = strike.scene
-    if scene.operator.running or not scene.struck.isdisjoint({"lost files", "slot move", "key move"}):
+    if scene.operator.running or not scene.struck.isdisjoint({*LOST_FILES, "slot move", "key move"}):
         return False
     if strike.system.shape.appendfsync != "always" and scene.promise.has_removed_member(strike.node):
         # The shard would rightly wait for that member, until an operator accepts the loss.
@@ -146,9 +147,8 @@ def lost_files(strike: Strike) -> bool:
     what = strike.random.choice(("disk", "disk", "data", "newer data", "state file"))
     node.kill()
     if what == "disk" and not scene.operator.running:
-        node.storage.wipe()
-        if strike.system.shape.shards:
-            scene.operator.start(scene.operator.add_again(node, node.state.myself.id))
+        wipe(strike, node)
+        take_back(strike)
     else:
         node.storage.remove(_STATE_FILE if what == "state file" else _AOF_DIRECTORY)
         for path, data in scene.backups.get(node, {}).items() if what == "newer data" else ():
@@ -157,9 +157,23 @@ def lost_files(strike: Strike) -> bool:
     return strike.lasts(f"is killed, and loses its {what}", node.start, node)
 
 
+def wipe(strike: Strike, node: SimulatedNode) -> None:
+    node.kill()
+    node.storage.wipe()
+    strike.scene.load.conditions.note_lost_files(node)
+    strike.scene.load.losses.note_lost_files(node)
+
+
+def take_back(strike: Strike) -> None:
+    if strike.system.shape.shards:
+        strike.scene.operator.start(strike.scene.operator.form())
+
+
 def lost_sentinel_file(strike: Strike) -> bool:
     scene = strike.scene
     if scene.promise.has_lost_sentinel or not strike.system.sentinels or scene.promise.has_switched:
+        return False
+    if "taken address" in scene.struck:
         return False
     scene.promise.has_lost_sentinel = True
     sentinel = strike.random.choice(strike.system.sentinels)
@@ -180,10 +194,10 @@ def bad_disk(strike: Strike) -> bool:
     if may_lose_writes and not strike.scene.promise.allow_damage(strike.node):
         return False
     setattr(victim.storage, name, value)
-    return strike.lasts(f"has a disk with {name} {value}", partial(_repair_disk, victim, name))
+    return strike.lasts(f"has a disk with {name} {value}", partial(repair_disk, victim, name))
 
 
-def _repair_disk(server: SimulatedServer, name: str) -> None:
+def repair_disk(server: SimulatedServer, name: str) -> None:
     setattr(server.storage, name, 0)
     if server.exit_status is not None:
         server.start()

@@ -2,6 +2,9 @@
 
 A plan has a theme, which is one protocol. It starts that protocol, aims some faults at its named steps, and adds other
 faults at random times. Each fault has its own seed, so it stays much the same when another one is left out.
+
+Every third seed is an operator's day instead: a few chores and mishaps that follow each other in one shard, with fewer
+faults around them. It lasts until the servers that it has stopped are back.
 """
 
 from collections.abc import Callable, Sequence
@@ -11,7 +14,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.simulation.load.driver import choose_workloads
-from trivet_deploy.simulation.seeds import actions, faults
+from trivet_deploy.simulation.seeds import actions, day, faults
 from trivet_deploy.simulation.seeds.strike import Strike
 from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
 from trivet_wire.host.steps import declared_steps
@@ -89,6 +92,49 @@ THEMES: Final = (
 )
 
 
+# The least and the most time from one event of a day to the next.
+_AT_ONCE: Final = (20, 700)
+_SOON: Final = (500, 2500)
+_LATER: Final = (5000, 7000)
+_ALONE: Final = Shape(sentinels=0, mode="async")
+_THREE_ASYNC: Final = Shape(shards=3, mode="async")
+_CLUSTERS: Final = (_SHARDS_ASYNC, _SHARDS_ASYNC, _THREE_ASYNC, _VOTING, _SHARDS_SYNC)
+_ANY: Final = (*_CLUSTERS, _ONE_ASYNC, _ONE_ASYNC, _ONE_SYNC, _ALONE)
+_MISHAPS: Final = (day.outage, day.empty_disk, day.restart_of_everything, day.taken_address, day.full_disk)
+_CHORES: Final = (actions.new_replica, day.other_shard, actions.handover, actions.slot_move, actions.removed_replica)
+_HANDOVERS: Final = (actions.handover, actions.sentinel_failover)
+
+
+@attrs.frozen
+class Day:
+    """Each of its `events` is a time after the previous one, and a choice of faults. `replicas` is a choice, too."""
+
+    weight: int
+    shapes: Sequence[Shape]
+    events: Sequence[tuple[tuple[int, int], Sequence[Effect]]]
+    replicas: Sequence[int] = (1, 1, 2)
+
+
+DAYS: Final = (
+    Day(2, _CLUSTERS, [(_AT_ONCE, [day.slow_copies]), (_SOON, [day.other_shard]), (_AT_ONCE, [day.outage])]),
+    Day(2, _ANY, [(_AT_ONCE, [day.slow_copies]), (_SOON, [actions.new_replica]), (_SOON, [day.outage])], (0, 0, 1)),
+    Day(1, _ANY, [(_AT_ONCE, [day.slow_copies]), (_SOON, [day.empty_replica]), (_SOON, [day.outage])]),
+    Day(3, _ANY, [(_AT_ONCE, [day.absent_replica, actions.handover]), (_SOON, [day.restart_of_everything])]),
+    Day(3, _ANY, [(_SOON, [day.empty_disk])]),
+    Day(2, (*_CLUSTERS, Shape(shards=3)), [(_SOON, [day.blocked_bus_port])]),
+    Day(1, (*_ANY, *[_VOTING] * 4), [(_SOON, [day.full_disk])]),
+    Day(2, _ANY, [(_SOON, [day.taken_address])], (1, 2)),
+    Day(1, (*_CLUSTERS, *[_SHARDS_SYNC] * 3), [(_AT_ONCE, [day.distant_replica]), *[(_SOON, [actions.slot_move])] * 2]),
+    Day(2, (*_CLUSTERS, *[_ONE_ASYNC] * 6), [(_SOON, _HANDOVERS), *[(_AT_ONCE, _HANDOVERS)] * 2], (2,)),
+    Day(
+        1,
+        (Shape(shards=1), Shape(shards=1, mode="async"), _ONE_ASYNC),
+        [(_AT_ONCE, [day.absent_replica]), (_AT_ONCE, [actions.new_replica]), (_LATER, [day.outage])],
+    ),
+    Day(3, _ANY, [(_SOON, _CHORES + _MISHAPS)] * 3),
+)
+
+
 @attrs.frozen
 class Fault:
     """It strikes at `time_ms`, or when a process reaches `step` for the time that `occurrence` counts from 0."""
@@ -101,6 +147,8 @@ class Fault:
     is_permanent: bool = False
     # Whether it prefers a primary.
     is_cause: bool = False
+    # Whether it belongs to the events of a day, which all concern the first shard.
+    is_chore: bool = False
 
     @property
     def kind(self) -> str:
@@ -121,10 +169,36 @@ class Plan:
     faults: tuple[Fault, ...]
     latency_us: int
     split_chance: float
+    duration_ms: int = FAULTS_MS
 
 
 def plan_of(seed: int) -> Plan:
     random = Random(f"{seed} plan")
+    return _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
+
+
+def _plan_day(seed: int, random: Random) -> Plan:
+    (theme,) = random.choices(DAYS, [each.weight for each in DAYS])
+    shape = random.choice(theme.shapes)
+    storage = random.choice(("everysec", "everysec", "always", *([""] * (shape.mode == "async"))))
+    settings = {"save": ""} if not storage and random.random() < 0.5 else {}
+    shape = attrs.evolve(shape, replicas=random.choice(theme.replicas), appendfsync=storage, settings=settings)
+    chosen, time_ms = [], 500
+    for pause_ms, effects in theme.events:
+        time_ms += random.randint(*pause_ms)
+        fault = Fault(random.choice(effects), random.getrandbits(32), time_ms, is_permanent=random.random() < 0.6)
+        chosen.append(attrs.evolve(fault, is_cause=True, is_chore=True))
+    duration_ms = time_ms + 2 * DOWN_AFTER_MS
+    for effect in random.choices(
+        list(_WEIGHTS), [each for each, _ in _WEIGHTS.values()], k=random.choice((0, 0, 1, 2))
+    ):
+        chosen.append(Fault(effect, random.getrandbits(32), random.randrange(duration_ms)))
+    chosen.sort(key=lambda fault: fault.time_ms)
+    latency_us = random.choice((500, 2000, 10_000))
+    return Plan(seed, shape, choose_workloads(random, shape), tuple(chosen), latency_us, 0, duration_ms)
+
+
+def _plan_protocol(seed: int, random: Random) -> Plan:
     (theme,) = random.choices(THEMES, [each.weight for each in THEMES])
     shape = random.choice(theme.shapes)
     storage = ("everysec", "everysec", "always", "no", *([""] * 2 if shape.mode == "async" else []))

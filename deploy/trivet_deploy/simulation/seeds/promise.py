@@ -1,16 +1,24 @@
 """How far faults may go: the data of one member of each shard, and the files of most sentinels, must survive."""
 
+from collections.abc import Set
+from typing import Final
+
 from trivet_deploy.simulation.host.machine import Machine
+from trivet_deploy.simulation.load.conditions import Conditions
 from trivet_deploy.simulation.servers import SimulatedNode, SimulatedSentinel
 from trivet_deploy.simulation.system import System
 from trivet_wire.record.messages import Record, version_of
+
+# The kinds of faults that take the data of its shard from a node.
+LOST_FILES: Final = ("lost files", "empty disk", "empty replica", "other shard")
 
 
 class Promise:
     """`holds` says whether acknowledged writes must survive now. `gone` are the machines that will not return."""
 
-    def __init__(self, system: System) -> None:
+    def __init__(self, system: System, conditions: Conditions) -> None:
         self.system = system
+        self._conditions = conditions
         self.holds = system.mode == "sync"
         self.has_switched = False
         self.has_lost_sentinel = False
@@ -32,6 +40,13 @@ class Promise:
         self._damaged.add(own)
         return True
 
+    def allow_loss_of_files(self, node: SimulatedNode, struck: Set[str]) -> bool:
+        """Do the same in any mode, for all of a node's data. `struck` are the kinds of faults so far."""
+        if self.system.was_sync:
+            return "shard power failure" not in struck and self.allow_damage(node)
+        others = [each for each in self.system.shard_of(node) if each is not node]
+        return node.is_ready and any(map(self._conditions.has_copy, others))
+
     def note_removal(self, node: SimulatedNode) -> None:
         self._removed.add(_data_id(node))
 
@@ -45,7 +60,7 @@ class Promise:
         if isinstance(machine, SimulatedSentinel):
             return not self.has_lost_sentinel and self.gone.isdisjoint(system.sentinels)
         assert isinstance(machine, SimulatedNode)
-        if self.has_switched or machine not in system.nodes:
+        if self.has_switched or machine not in system.nodes or not (system.shape.shards or system.sentinels):
             return False
         if self.has_lost_sentinel and machine is system.nodes[0]:
             # The new file of that sentinel names only this node. An operator would have to name another one.
@@ -54,15 +69,10 @@ class Promise:
         if system.mode == "sync":
             left = {_data_id(node) for node in others if node.is_ready} - self._damaged
             return all(members & left for members in self._possible_members(machine))
+        # A replica that is about to restart will have only the data of its files, which may be old.
+        others = [node for node in others if node.host not in self.terminated]
         # Without sentinels, most primaries must be left to vote.
-        is_first = self.gone.isdisjoint(system.nodes)
-        if system.shape.shards and not system.sentinels:
-            # A primary with an older claim becomes a replica that has never synchronized. That one does not stand.
-            epoch = machine.state.myself.config_epoch
-            others = [node for node in others if not (node.is_primary and node.state.myself.config_epoch <= epoch)]
-            # Nor does a replica that is about to restart.
-            others = [node for node in others if node.host not in self.terminated]
-        return is_first and any(node.is_ready and _has_data(node) for node in others)
+        return self.gone.isdisjoint(system.nodes) and any(map(self._conditions.can_lead, others))
 
     def _possible_members(self, node: SimulatedNode) -> list[set[str]]:
         """Return the data IDs in the latest decided configuration of a shard, and in each that may follow it."""
@@ -78,9 +88,3 @@ class Promise:
 
 def _data_id(node: SimulatedNode) -> str:
     return node.server.synchronous.in_sync.myself.data_id
-
-
-def _has_data(node: SimulatedNode) -> bool:
-    """Return whether a node is a primary, or a replica that has followed one since its start."""
-    link = node.server.role.link
-    return link is None or link.client is not None or link.down_since_ms != 0

@@ -1,6 +1,7 @@
 """Carries out a plan: forms the system, lets the faults strike under load, ends them, and checks everything."""
 
 import hashlib
+import math
 import re
 import traceback
 from collections import Counter
@@ -10,13 +11,14 @@ from typing import Final
 
 import attrs
 
+from trivet_deploy.simulation.excuses import Reason
 from trivet_deploy.simulation.host.machine import BrokenRule, Line, Machine
 from trivet_deploy.simulation.load import Load
 from trivet_deploy.simulation.operator import Operator
 from trivet_deploy.simulation.rules import watch_rules
-from trivet_deploy.simulation.seeds.plan import FAULTS_MS, Fault, Plan
+from trivet_deploy.simulation.seeds.plan import Fault, Plan
 from trivet_deploy.simulation.seeds.promise import Promise
-from trivet_deploy.simulation.seeds.strike import Scene, Strike
+from trivet_deploy.simulation.seeds.strike import Imposition, Scene, Strike
 from trivet_deploy.simulation.servers import SimulatedNode, SimulatedServer
 from trivet_deploy.simulation.system import HEALED_LIMIT_MS, System
 
@@ -37,6 +39,9 @@ class Outcome:
     faults: Counter[str] = attrs.field(factory=Counter)
     steps: Counter[str] = attrs.field(factory=Counter)
     requests: Counter[str] = attrs.field(factory=Counter)
+    # How often each kind of fault was impossible at its moment, and how many cases each reason has excused.
+    declined: Counter[str] = attrs.field(factory=Counter)
+    excused: Counter[Reason] = attrs.field(factory=Counter)
 
     @property
     def kind(self) -> str:
@@ -60,6 +65,7 @@ def run_plan(plan: Plan) -> Outcome:
             cause = error.__cause__ if isinstance(error, BrokenRule) else error
             outcome.details = "".join(traceback.format_exception(cause)) if cause else ""
             system.world.note(outcome.failure, "FAILURE")
+        outcome.excused = system.excuses.counts()
     return outcome
 
 
@@ -76,7 +82,7 @@ class _Run:
         load.start()
         system.world.run(_WARM_UP_MS)
         backups = {node: node.storage.files() for node in system.nodes}
-        self._scene = Scene(system, load, Operator(system), Promise(system), backups)
+        self._scene = Scene(system, load, Operator(system), Promise(system, load.conditions), backups)
 
     def play(self) -> None:
         plan, world, scene = self._outcome.plan, self._world, self._scene
@@ -87,12 +93,16 @@ class _Run:
             world.after(fault.time_ms, partial(self._strike, fault, None)) for fault in plan.faults if not fault.step
         ]
         world.step_watchers.append(self._aim)
-        world.run(FAULTS_MS)
+        scene.end_ms = world.now_ms + plan.duration_ms
+        while world.now_ms < scene.end_ms:
+            world.run(math.ceil(scene.end_ms - world.now_ms))
         world.step_watchers.remove(self._aim)
         for timer in scene.timers:
             timer.cancel()
         world.network.latency_us = calm_us
-        for machine in scene.unhealed:
+        for node, impose in scene.handicaps:
+            self._check_service(node, impose)
+        for machine in () if scene.handicaps else scene.unhealed:
             is_away = not machine.is_running or not all(world.is_open(machine, each) for each in self._system.servers)
             if is_away and not scene.operator.needs_all() and scene.promise.may_lose(machine):
                 scene.promise.gone.add(machine)
@@ -112,7 +122,7 @@ class _Run:
     def _strike(self, fault: Fault, actor: SimulatedServer | None) -> bool:
         """Let a fault strike. At a step, the victim is mostly the `actor` that has reached it."""
         system, random = self._system, Random(fault.seed)
-        shard = random.choice(system.shards[:1] + system.shards[:2])
+        shard = random.choice(system.shards[:1] + system.shards[: 0 if fault.is_chore else 2])
         primaries = [node for node in shard if node.is_primary]
         node = random.choice((primaries or shard) if fault.is_cause and random.random() < 0.8 else shard + primaries)
         victim: SimulatedServer = node
@@ -124,8 +134,30 @@ class _Run:
         has_struck = fault.effect(Strike(self._scene, random, victim, node, fault.is_permanent))
         if has_struck:
             self._scene.struck.add(fault.kind)
-            self._outcome.faults[fault.kind] += 1
+        (self._outcome.faults if has_struck else self._outcome.declined)[fault.kind] += 1
         return has_struck
+
+    def _supervise(self, but: frozenset[Machine]) -> None:
+        """Start each server again that has ended, for example after SIGTERM."""
+        for server in self._system.servers:
+            if server not in but:
+                server.start()
+
+    def _check_service(self, node: SimulatedNode, impose: Imposition) -> None:
+        """End all faults but one. If the system can do without its node, it must serve all slots and end all moves."""
+        system, scene = self._system, self._scene
+        is_spare = not scene.operator.running and scene.promise.may_lose(node)
+        system.heal()
+        end = impose()
+        if is_spare:
+            self._world.note("keeps its fault", node.name, "fault")
+            self._world.run(_AFTER_FAULTS_MS)
+            scene.load.stop()
+            scene.load.wait_until_served(frozenset([node]), partial(self._supervise, frozenset([node])))
+            others = [each for each in system.nodes if each is not node]
+            system.expect(lambda: not any(each.server.slot_exports for each in others), "the end of the slot moves")
+            scene.load.start()
+        end()
 
     def _heal_and_check(self, gone: frozenset[Machine]) -> None:
         system, scene = self._system, self._scene
@@ -134,17 +166,16 @@ class _Run:
         scene.load.stop()
 
         def has_settled() -> bool:
-            # A supervisor starts a server again that has ended, for example after SIGTERM.
-            for server in system.servers:
-                if server not in gone:
-                    server.start()
+            self._supervise(gone)
             if scene.operator.running or system.defect(gone):
                 return False
-            if system.shape.shards and (system.mode == "async" or scene.promise.has_switched):
+            if system.shape.shards and system.was_async and scene.operator.has_open_slots():
                 # A replica that has missed the end of a move takes the slot back with its mark: see docs/failures.md.
-                scene.operator.end_open_moves()
+                scene.operator.start(scene.operator.finish_moves())
             return not scene.operator.running
 
         if not self._world.run_until(has_settled, HEALED_LIMIT_MS, 100):
-            raise BrokenRule(f"not healed: {system.defect(gone) or f'the operator cannot {scene.operator.running[0]}'}")
+            operator = scene.operator
+            stuck = [f"the operator cannot {name}: {operator.problem}" for name in operator.running]
+            raise BrokenRule(f"not healed: {'; '.join(filter(None, [system.defect(gone), *stuck]))}")
         scene.load.check(gone)

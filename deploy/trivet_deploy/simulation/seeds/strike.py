@@ -16,6 +16,11 @@ from trivet_deploy.simulation.system import System
 
 # A fault ends soon, at about the time when others react to it, or late.
 _DURATIONS_MS: Final = ((5, 400), (900, 1600), (1600, 4000))
+# A server that stays away can also outlast the time for which others wait for it.
+_LONG_DURATIONS_MS: Final = ((1600, 4000), (7000, 9000), (9000, 16_000))
+
+# It begins a fault, and returns a function that ends it.
+Imposition = Callable[[], Callable[[], object]]
 
 
 @attrs.define
@@ -33,6 +38,10 @@ class Scene:
     struck: set[str] = attrs.field(factory=set)
     # The machines of faults that need not end.
     unhealed: list[Machine] = attrs.field(factory=list)
+    # The faults that leave a node running, and that no operator ends before all slots are served.
+    handicaps: list[tuple[SimulatedNode, Imposition]] = attrs.field(factory=list)
+    # When the faults end.
+    end_ms: float = 0
 
 
 @attrs.frozen
@@ -68,6 +77,24 @@ class Strike:
         duration_ms = duration_ms or self.duration_ms()
         self.tell(f"{text}, for {duration_ms} ms", machine)
         self.later(duration_ms, end)
+        return True
+
+    def lasts_long(self, text: str, end: Callable[[], object], machine: Machine) -> bool:
+        """Do the same for a fault that may need more time than the plan has."""
+        duration_ms = self.random.randint(*self.random.choice(_LONG_DURATIONS_MS))
+        self.scene.end_ms = max(self.scene.end_ms, self.system.world.now_ms + duration_ms)
+        return self.lasts(text, end, machine, duration_ms)
+
+    def stays(self, node: SimulatedNode, impose: Imposition) -> None:
+        self.scene.handicaps.append((node, impose))
+
+    def handicap(self, text: str, node: SimulatedNode, impose: Imposition) -> bool:
+        """Begin a fault that leaves a node running. The system must serve all slots in spite of a permanent one."""
+        end = impose()
+        if not self.is_permanent:
+            return self.lasts_long(text, end, node)
+        self.tell(f"{text}, for good", node)
+        self.stays(node, impose)
         return True
 
     def may_last_for_ever(self, text: str, end: Callable[[], object]) -> bool:
