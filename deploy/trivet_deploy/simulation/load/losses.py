@@ -232,7 +232,10 @@ class Losses:
             return self._select(lambda write: write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS)
 
         lacking = self._lacking(node) - acknowledged_before(self._conditions.in_step_ms(node))
-        settled = self._settled_nodes()
+        # An operator who gives a replica a better priority accepts that it may have less data.
+        priority = node.server.config.replica_priority
+        rivals = self._settled_nodes()
+        settled = [each for each in rivals if each.is_primary or each.server.config.replica_priority <= priority]
         passed_over = self._values(*settled) & acknowledged_before(self._world.now_ms)
         self._grant(Reason.LAG, node, lacking - passed_over)
         unknown = self._unknown_to_leader(node, settled)

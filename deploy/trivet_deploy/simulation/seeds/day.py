@@ -31,6 +31,14 @@ def slow_copies(strike: Strike) -> bool:
     return True
 
 
+def priorities(strike: Strike) -> bool:
+    """The operator prefers some replicas to others."""
+    for node in strike.system.shard_of(strike.node):
+        node.settings["replica-priority"] = priority = strike.random.randint(1, 200)
+        strike.system.ask(node, "CONFIG", "SET", "replica-priority", priority)
+    return True
+
+
 # Servers that stay away.
 
 
@@ -120,7 +128,7 @@ def _empty(strike: Strike, node: SimulatedNode) -> bool:
         strike.stays(node, lambda: partial(faults.take_back, strike))
     else:
         faults.take_back(strike)
-    duration_ms = strike.random.choice((20, strike.duration_ms()))
+    duration_ms = strike.random.choice((20, 20, strike.duration_ms()))
     return strike.lasts("is killed, and loses its disk", node.start, node, duration_ms)
 
 

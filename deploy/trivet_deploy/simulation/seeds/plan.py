@@ -125,7 +125,12 @@ DAYS: Final = (
     Day(1, (*_ANY, *[_VOTING] * 4), [(_SOON, [day.full_disk])]),
     Day(2, _ANY, [(_SOON, [day.taken_address])], (1, 2)),
     Day(1, (*_CLUSTERS, *[_SHARDS_SYNC] * 3), [(_AT_ONCE, [day.distant_replica]), *[(_SOON, [actions.slot_move])] * 2]),
-    Day(2, (*_CLUSTERS, *[_ONE_ASYNC] * 6), [(_SOON, _HANDOVERS), *[(_AT_ONCE, _HANDOVERS)] * 2], (2,)),
+    Day(
+        2,
+        (*_CLUSTERS, *[_ONE_ASYNC] * 6),
+        [(_AT_ONCE, [day.priorities]), (_SOON, [actions.handover]), *[(_AT_ONCE, _HANDOVERS)] * 2],
+        (2,),
+    ),
     Day(
         1,
         (Shape(shards=1), Shape(shards=1, mode="async"), _ONE_ASYNC),
