@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from tests.simulation.operating import KEY, configure, demand
+from tests.simulation.operating import KEY, Counter, configure, demand
 from trivet_deploy.simulation.system import Shape
 
 VOTING = Shape(shards=3, sentinels=0, mode="async")
@@ -42,3 +42,41 @@ def test_a_replica_does_not_take_over_from_a_full_disk(simulate, reason):
     assert not system.world.run_until(lambda: replica.is_primary, 4000)
     system.heal()
     system.expect(lambda: isinstance(system.call(primary, "INCR", KEY), int), "a write")
+
+
+def block_bus(system, node):
+    others = [each.address for each in system.nodes if each is not node]
+    pairs = [pair for other in others for pair in ((other, node.address), (node.address, other))]
+    return system.world.network.block(pairs, node.state.myself.bus_port)
+
+
+@pytest.mark.parametrize("coverage", ["yes", "no"])
+@pytest.mark.parametrize("mode", ["async", "sync"])
+def test_sentinels_replace_a_primary_whose_bus_port_is_blocked(simulate, mode, coverage):
+    system = simulate(Shape(shards=3, mode=mode, settings={"cluster-require-full-coverage": coverage}))
+    # The sentinels ask this primary for the shards.
+    primary, replica = system.shards[0]
+    counter = Counter(system, primary)
+    unblock = block_bus(system, primary)
+    system.expect(lambda: replica.is_primary and replica.state.healthy, "the failover", 9000)
+    assert system.call(replica, "INCR", KEY) == counter.acknowledged[-1] + 1
+    system.world.run(6000)
+    assert [shard[0].is_primary for shard in system.shards[1:]] == [True, True]
+    assert replica.is_primary
+    unblock()
+    system.wait_until_whole()
+    assert int(system.call(replica, "GET", KEY)) == counter.acknowledged[-1] + 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("trouble", ["most shards are down", "the whole shard is blocked"])
+def test_sentinels_keep_a_primary_whose_replica_could_not_serve_either(simulate, trouble):
+    system = simulate(Shape(shards=3, mode="async"))
+    primary, replica = system.shards[0]
+    if trouble == "most shards are down":
+        for node in system.nodes[2:]:
+            node.kill()
+    else:
+        block_bus(system, primary)
+        block_bus(system, replica)
+    assert not system.world.run_until(lambda: replica.is_primary, 12_000)

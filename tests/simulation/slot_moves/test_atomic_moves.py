@@ -182,3 +182,13 @@ def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
     run_until_logged(system, move.source, "failed: Gave up after 20 attempts. The target replied: TRYAGAIN")
     move.check_owner(move.source)
     move.check_target_is_empty()
+
+
+def test_a_synchronous_move_ends_although_the_replica_of_the_target_is_far_away(simulate):
+    move = Move(simulate(Shape(shards=2)))
+    move.system.world.network.delay(move.replica.address, 220)
+    demand(move.system, move.source, *move.request)
+    move.run_until("success", move.source)
+    assert move.system.info(move.target)["sync_members"] == "2"
+    move.system.heal()
+    move.check_owner(move.target)
