@@ -62,7 +62,8 @@ class OwnerSide:
 
     def __init__(self, sock: socket.socket, observer: Observer) -> None:
         sock.settimeout(None)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if sock.family != socket.AF_UNIX:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._sock = sock
         self._observer = observer
         self._sending = threading.Lock()
