@@ -78,6 +78,10 @@ def _check_answers(state: ClusterState) -> None:
         for node in state.other_nodes():
             if node.link_is_up and node.claim_confirmed_ms < valid_from_ms:
                 send_request(state, node)
+        # A firewall may stop only the connections that this node opens.
+        for link in state.links.values():
+            if link.node is not None and not link.node.link_is_up and messages.CLAIM_REQUEST in link.kinds:
+                sending.send_message(state, link.number, messages.CLAIM_REQUEST, [str(state.now_ms).encode()])
 
 
 def successor(state: ClusterState) -> ClusterNode | None:

@@ -168,6 +168,7 @@ def _handle_heartbeat(
             return
         _update_from_header(state, sender, message)
     if message.kind == messages.PING and link.number < 0:
+        link.kinds = record.kinds or []
         update_address(state, sender, event.peer_host, record)
     if link.number > 0 and message.kind == messages.PONG:
         sender.pong_received_ms = state.now_ms

@@ -48,6 +48,8 @@ class Link:
         self.node: ClusterNode | None = node
         # The ID in the last message on an incoming link. That node may become known later.
         self.sender_id: str = ""
+        # The kinds of messages that the node at the other end of an incoming link has announced (versions.py).
+        self.kinds: list[str] = []
         self.created_ms: int = created_ms
         # Stored, because the offset varies a little.
         self.created_unix_ms: int = created_ms + unix_offset_ms

@@ -80,3 +80,14 @@ def test_sentinels_keep_a_primary_whose_replica_could_not_serve_either(simulate,
         block_bus(system, primary)
         block_bus(system, replica)
     assert not system.world.run_until(lambda: replica.is_primary, 12_000)
+
+
+def test_a_restarted_primary_serves_although_it_cannot_open_bus_connections(simulate):
+    system = simulate(Shape(shards=3, mode="async"))
+    primary = system.nodes[0]
+    system.world.network.block(
+        [(primary.address, each.address) for each in system.nodes], primary.state.myself.bus_port
+    )
+    primary.kill()
+    primary.start()
+    system.expect(lambda: system.call(primary, "SET", KEY, 1) == b"OK", "a write", 5000)
