@@ -246,7 +246,7 @@ def pytest_runtest_makereport(item, call):
 
 def test_each_seed_has_the_whole_timeout_and_one_that_hangs_is_not_shrunk(project):
     tests = f"""{IMPORTS}
-import signal
+import _signal as signal
 
 @pytest.mark.timeout(100)
 @pytest.mark.trivet_seeds(5)

@@ -37,8 +37,7 @@ def at_looks(monkeypatch):
 @pytest.fixture
 def stall(monkeypatch):
     """Let two real seconds seem to pass in which no thread has run."""
-    monotonic = real.monotonic
-    return lambda: monkeypatch.setattr(real, "monotonic", lambda: monotonic() + 2)
+    return lambda: monkeypatch.setattr(real, "monotonic", lambda: time.clock_gettime(time.CLOCK_MONOTONIC) + 2)
 
 
 @pytest.fixture

@@ -10,6 +10,8 @@ from typing import Any, TypeVar, cast
 import trio
 from greenlet import getcurrent, greenlet
 
+from trivet_deploy.testing.in_process.simulated.tracing import unmeasured
+
 T = TypeVar("T")
 # It gets a function, and has it called when the wait is over. Any thread may call that one.
 Begin = Callable[[Callable[[], None]], object]
@@ -36,14 +38,14 @@ async def call(function: Callable[[], T]) -> T:
     running.gr_context = contextvars.copy_context()
     is_trio = trio.lowlevel.in_trio_run()
     cancellations: list[Any] = []
-    outcome = running.switch()
+    outcome = unmeasured(running.switch)
     while not running.dead:
         try:
             await (_wait_on_trio(outcome) if is_trio else _wait_on_asyncio(outcome, cancellations))
         except BaseException as error:
-            outcome = running.throw(type(error), error, error.__traceback__)
+            outcome = unmeasured(running.throw, type(error), error, error.__traceback__)
         else:
-            outcome = running.switch()
+            outcome = unmeasured(running.switch)
     if cancellations:
         raise cancellations[-1]
     return cast(T, outcome)

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import psutil
 
-from trivet_deploy.testing.in_process.simulated import callers, real
+from trivet_deploy.testing.in_process.simulated import callers, leftovers, real
 from trivet_deploy.testing.in_process.simulated.stalls import wants_processor
 from trivet_deploy.testing.in_process.simulated.timeline import Timeline
 from trivet_deploy.testing.in_process.simulated.waits import Actor, Kind, Wait
@@ -104,7 +104,7 @@ class _Patience:
             return self._given_s < _AWAY_S
         if self._given_s >= _PATIENCE_S:
             return False
-        in_turns = {thread_id for thread_id, actor in threads.items() if not actor.is_away}
+        in_turns = {thread_id for thread_id, actor in threads.items() if not actor.is_away} | leftovers.cut_off_ids()
         # In this order: a thread that has gone to sleep meanwhile shows where.
         if not self._has_run_out and _is_any_awake(_strangers(in_turns)):
             return True
@@ -130,7 +130,7 @@ def _is_any_awake(thread_ids: Collection[int]) -> bool:
     return any(each.ident in thread_ids and each.native_id and wants_processor(each.native_id) for each in threads)
 
 
-def _strangers(threads: Collection[int]) -> dict[int, str]:
+def _strangers(threads: Collection[int | None]) -> dict[int, str]:
     """Return the innermost function of each thread of the application that is older than the simulation, by its ID."""
     found = {}
     for thread_id, frame in sys._current_frames().items():

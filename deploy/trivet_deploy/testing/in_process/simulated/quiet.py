@@ -80,6 +80,12 @@ class Quiet:
         is_blocked = any(each.host and each.is_running and each.host.is_blocked for each in self._servers())
         return is_blocked or any(links.is_delaying() for links in self._links())
 
+    def round_trip_us(self) -> int:
+        """Return for how long slow links can hold up a request and its reply."""
+        delays_ms = [rule.delay_ms for links in self._links() for rule in links.rules]
+        delays_ms += [max(filter(None, links.delays.values()), default=0) for links in self._links()]
+        return 2 * sum(filter(None, delays_ms)) * US_PER_MS
+
     def stopped(self) -> list[str]:
         """Return a sentence for each server that does not run."""
         servers = (server for server in self._servers() if not server.is_running)

@@ -1,6 +1,8 @@
 """Runs servers in virtual time, without a thread. Time passes only while the application waits."""
 
 import contextlib
+import itertools
+import math
 from collections.abc import Awaitable, Callable
 from typing import ClassVar, Final, TypeVar
 
@@ -13,9 +15,12 @@ from trivet_deploy.testing.ending import Ending
 from trivet_deploy.testing.in_process.backend import InProcessBackend
 from trivet_deploy.testing.in_process.runner import RUNNING, Runner
 from trivet_deploy.testing.in_process.simulated import awaiting
+from trivet_deploy.testing.in_process.simulated.endless import TimeLimit
+from trivet_deploy.testing.in_process.simulated.findings import Findings
 from trivet_deploy.testing.in_process.simulated.quiet import SkippingClock
 from trivet_deploy.testing.in_process.simulated.stand_ins.installation import installed
 from trivet_deploy.testing.in_process.simulated.timeline import ThreadBoundScheduler, Timeline
+from trivet_deploy.testing.in_process.simulated.tracing import unmeasured
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns
 from trivet_deploy.testing.in_process.simulated.waits import Kind
 from trivet_wire.units import US_PER_S
@@ -24,6 +29,9 @@ T = TypeVar("T")
 
 # No service has these ports, so a connection that escapes the simulation is refused.
 _FIRST_PORT: Final = 914
+# A thread gets Dismissed at so many waits, some of which may be in its `finally` blocks.
+_DISMISSALS: Final = 20
+_DISMISSAL_S: Final = 0.001
 
 
 class SimulatedRunner(Runner):
@@ -35,22 +43,26 @@ class SimulatedRunner(Runner):
     current: ClassVar["SimulatedRunner | None"] = None
 
     @classmethod
-    def join(cls, seed: int) -> "SimulatedRunner":
-        cls.current = cls.current or cls(seed)
+    def join(cls, backend: "SimulatedBackend") -> "SimulatedRunner":
+        cls.current = cls.current or cls(backend.seed)
         cls.current._groups += 1
+        cls.current._backends.append(backend)
         return cls.current
 
     def __init__(self, seed: int) -> None:
         self._scheduler = ThreadBoundScheduler()
         super().__init__(World(seed, self._scheduler))
         self._groups = 0
-        self._ports = range(_FIRST_PORT, _FIRST_PORT)
+        self._backends: list[SimulatedBackend] = []
+        # All ports that servers have had, and those that a group still has.
+        self._ports: set[int] = set()
+        self._taken_ports: set[int] = set()
         self._timeline = Timeline(self.world, self._scheduler, self.clients)
-        self._turns = Turns(self._timeline, self.world.random_for("turns"))
+        self._turns = Turns(self._timeline, self.world.random_for("turns"), TimeLimit(self._limit_s))
         self.unrepeatable: list[str] = self._turns.outside.unrepeatable
         with contextlib.ExitStack() as undo:
-            undo.callback(self._close_world)
-            undo.enter_context(installed(self._turns, self.world, self.clients, lambda: self._ports))
+            undo.callback(unmeasured, self._close_world)
+            undo.enter_context(installed(self._turns, self.world, self.clients, self._ports))
             self._undo = undo.pop_all()
 
     def wait(self, begin: Callable[[Callable[[], None]], object]) -> None:
@@ -116,11 +128,20 @@ class SimulatedRunner(Runner):
         machine.clock = SkippingClock(self._scheduler)
 
     def reserve_ports(self, count: int) -> list[int]:
-        self._ports = range(_FIRST_PORT, self._ports.stop + count)
-        return list(self._ports[len(self._ports) - count :])
+        ports = list(
+            itertools.islice((port for port in itertools.count(_FIRST_PORT) if port not in self._ports), count)
+        )
+        self.claim_ports(ports)
+        return ports
+
+    def claim_ports(self, ports: list[int]) -> None:
+        if taken := self._taken_ports.intersection(ports):
+            raise LocalServerError(f"port {min(taken)} is in use by other simulated servers")
+        self._ports.update(ports)
+        self._taken_ports.update(ports)
 
     def release_ports(self, ports: list[int]) -> None:
-        pass
+        self._taken_ports.difference_update(ports)
 
     def monotonic_s(self) -> float:
         return self._scheduler.now_us / US_PER_S
@@ -128,8 +149,20 @@ class SimulatedRunner(Runner):
     def leave(self) -> None:
         self._groups -= 1
         if not self._groups:
-            SimulatedRunner.current = None
-            self._undo.close()
+            with self._undo:
+                SimulatedRunner.current = None
+                if Findings.current is not None:
+                    self._dismiss_threads()
+
+    def _dismiss_threads(self) -> None:
+        for _ in range(_DISMISSALS):
+            if not self._turns.dismiss():
+                return
+            self.sleep(_DISMISSAL_S)
+        self._turns.dismiss(for_good=True)
+
+    def _limit_s(self) -> float:
+        return max((backend.time_limit_s for backend in self._backends), default=math.inf)
 
     def _close_world(self) -> None:
         try:
@@ -145,13 +178,14 @@ class SimulatedRunner(Runner):
 class SimulatedBackend(InProcessBackend):
     name = "simulated"
     poll_interval_s = 0.01
+    time_limit_s = 600.0
 
     def __init__(self, seed: int) -> None:
         super().__init__()
         self.seed = seed
 
     def join(self) -> Runner:
-        return SimulatedRunner.join(self.seed)
+        return SimulatedRunner.join(self)
 
     async def call_async(self, function: Callable[[], T]) -> T:
         return await awaiting.call(function)

@@ -27,6 +27,9 @@ _HEARTBEATS_US: Final = 2_000_000
 # If faults never stop, the servers never settle. Then a wait without a timeout is endless after this time.
 _SILENCE_US: Final = 60_000_000
 
+# Its moment, a number that keeps the order, and its function.
+Appointment = tuple[int, int, Callable[[], object]]
+
 
 class ThreadBoundScheduler(SkippingScheduler):
     """A suspended call can go on only on its own thread. If another one runs the world, the call is `stranded`."""
@@ -65,17 +68,31 @@ class Timeline:
         # How many requests of groups wait for a reply. Each has a timeout, so it is work that is left.
         self.open_requests = 0
         self._clients = clients
-        self._appointments: list[tuple[int, int, Callable[[], object]]] = []
+        self._appointments: list[Appointment] = []
         self._numbers = itertools.count()
         self._active_at_us = 0
         # Without the skipped time.
         self._awake_at_us = 0
+        # Until then, a reply that no request has just caused may be on its way to the application.
+        self._stirred_until_us = 0
         self._real_us = 0
 
-    def appoint(self, delay_us: int, action: Callable[[], object]) -> None:
+    @property
+    def awake_us(self) -> int:
+        """The virtual time without the skips."""
+        return self.scheduler.now_us - self.scheduler.skipped_us
+
+    def appoint(self, delay_us: int, action: Callable[[], object]) -> Appointment:
         """Call a function inside the world after a delay. Unlike the servers' timers, it is not moved by a skip."""
-        heapq.heappush(self._appointments, (self.scheduler.now_us + delay_us, next(self._numbers), action))
+        appointment = self.scheduler.now_us + delay_us, next(self._numbers), action
+        heapq.heappush(self._appointments, appointment)
         self.scheduler.stop()
+        return appointment
+
+    def cancel(self, appointment: Appointment) -> None:
+        if appointment in self._appointments:
+            self._appointments.remove(appointment)
+            heapq.heapify(self._appointments)
 
     def interrupt(self) -> None:
         """From inside the world: a wait of the application may have ended."""
@@ -84,7 +101,11 @@ class Timeline:
 
     def note_turn(self) -> None:
         """The application has done something."""
-        self._awake_at_us = self.scheduler.now_us - self.scheduler.skipped_us
+        self._awake_at_us = self.awake_us
+
+    def pass_moment(self) -> None:
+        """Let a little time pass, although the application could go on."""
+        self._run(_SHORTEST_STEP_US)
 
     def may_be_answered(self, since_us: int) -> bool:
         """Return whether a wait that began at `since_us` can be one for a reply. If so, the next step is short."""
@@ -101,6 +122,7 @@ class Timeline:
                 calls.append(self.submitted.popleft())
             while appointments and appointments[0][0] <= scheduler.now_us:
                 calls.append(heapq.heappop(appointments)[2])
+                self.note_turn()
             for call in calls:
                 scheduler.call_soon(call)
                 self._active_at_us = scheduler.now_us
@@ -119,12 +141,17 @@ class Timeline:
         if is_paced:
             self._run_paced(next_us)
             return True
-        silent_us = scheduler.now_us - scheduler.skipped_us - self._awake_at_us if is_open else 0
+        silent_us = self.awake_us - self._awake_at_us if is_open else 0
         if idle_us >= MARGIN_US or silent_us > _HEARTBEATS_US:
             due_us = self.quiet.next_us()
-            is_quiet = self.quiet.is_settled() and not self.quiet.is_busy() and not self.open_requests
+            is_settled, is_busy = self.quiet.is_settled(), self.quiet.is_busy() or self.open_requests
+            is_calm = scheduler.now_us >= self._stirred_until_us
+            if is_busy or due_us <= scheduler.now_us + step_us:
+                self._stirred_until_us = scheduler.now_us + step_us + _ANSWER_US
+            is_quiet = is_settled and is_calm and not is_busy
+            is_silent = not self._appointments and silent_us > _SILENCE_US + self.quiet.round_trip_us()
             is_over = next_us == math.inf or (silent_us > _HEARTBEATS_US and not self._appointments)
-            if due_us == math.inf and ((is_quiet and is_over) or silent_us > _SILENCE_US):
+            if due_us == math.inf and ((is_quiet and is_over) or is_silent):
                 return False
             skip_us = min(next_us, due_us) - MARGIN_US - scheduler.now_us
             if is_quiet and idle_us >= MARGIN_US and skip_us > 0:

@@ -11,25 +11,30 @@ threads stand at their gates. Two things break the order, and `Outside` records 
 - A thread from before the simulation uses the servers. It joins as an actor that is away.
 """
 
+import contextlib
 import gc
 import math
 import os
 import sys
 import threading
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from types import FrameType
-from typing import ClassVar, Final
+from typing import ClassVar, Final, NoReturn
 
 from greenlet import GreenletExit, getcurrent, greenlet
 
 from trivet_client.simulation import has_deadline
+from trivet_deploy.testing.faults.insight import Process
 from trivet_deploy.testing.in_process.runner import RUNNING
-from trivet_deploy.testing.in_process.simulated import callers, real
-from trivet_deploy.testing.in_process.simulated.endless import endless_wait
+from trivet_deploy.testing.in_process.simulated import callers, leftovers, real
+from trivet_deploy.testing.in_process.simulated.endless import TimeLimit, endless_wait
 from trivet_deploy.testing.in_process.simulated.outside import Outside
+from trivet_deploy.testing.in_process.simulated.processes import Processes
 from trivet_deploy.testing.in_process.simulated.stalls import LOOK_EVERY_S, Stall
 from trivet_deploy.testing.in_process.simulated.timeline import Timeline
+from trivet_deploy.testing.in_process.simulated.tracing import unmeasured
 from trivet_deploy.testing.in_process.simulated.waits import Actor, Kind, Wait, never
 from trivet_wire.units import US_PER_S
 
@@ -39,6 +44,8 @@ _LATE_US: Final = 2
 _LOOKS_PER_MOMENT: Final = 100
 _MOMENTS_S: Final = (0.001, 0.01, 0.1)
 _MOMENTS_OF_A_SIZE: Final = 200
+# Actors that only wake each other must see time pass, too.
+_TURNS_PER_MOMENT: Final = 200
 # The collector closes forgotten connections. It runs after fixed numbers of steps, so that this repeats too.
 _STEPS_PER_COLLECTION: Final = 2000
 _YOUNG_COLLECTIONS: Final = 50
@@ -54,13 +61,15 @@ class Ended(BaseException):
 class Turns:
     current: ClassVar["Turns | None"] = None
 
-    def __init__(self, timeline: Timeline, random: Random) -> None:
+    def __init__(self, timeline: Timeline, random: Random, limit: TimeLimit) -> None:
         self.timeline = timeline
         self.outside = Outside()
+        self.processes = Processes(self._stand_still)
         self.collects = False
         self.first = Actor(threading.current_thread().name, real.get_ident(), native_id=threading.get_native_id())
         self._scheduler = timeline.scheduler
         self._random = random
+        self._limit = limit
         self._threads = {self.first.thread_id: self.first}
         self._waits: list[Wait] = []
         # It guards the changes of `_holder`, `_dispatcher_id` and `is_away`.
@@ -73,8 +82,10 @@ class Turns:
         self._green: Actor | None = None
         # What the dispatcher asks of a thread at its gate, because only that thread can switch to its greenlets.
         self._errand: Callable[[], object] | None = None
-        self._has_watchdog = False
+        self._has_watchdog = self._is_first_watched = False
         self._turns = self._steps = self._looks = 0
+        # The time of the last turn, and the number of turns at that time.
+        self._moment_us = self._turns_at_moment = 0
 
     # Who is calling.
 
@@ -85,6 +96,14 @@ class Turns:
             return self._green
         return self._threads.get(thread_id)
 
+    def process(self) -> Process | None:
+        """Return the process of the caller, if that belongs to a worker."""
+        actor = self.actor()
+        return None if actor is None else actor.process
+
+    def waits_of(self, process: Process) -> list[Wait]:
+        return [wait for wait in self._waits.copy() if wait.actor.process is process]
+
     def is_inside(self) -> bool:
         return real.get_ident() == self._inside_id and self._green is None
 
@@ -92,15 +111,24 @@ class Turns:
         return any(actor.is_guest for actor in self._threads.copy().values())
 
     def admit(self) -> Actor:
-        """Return the caller, which is outside the world. A thread from before the simulation joins it."""
+        """Return the caller, which is outside the world. A thread from before the simulation joins it.
+
+        Raises Dismissed in a thread that an earlier simulation has left behind.
+        """
         actor = self.actor()
         if actor is None:
+            self.keep_out()
             name = threading.current_thread().name
             self.outside.note(f"The thread {name}, which is older than the simulation, used the servers at {{place}}.")
             actor = Actor(name, real.get_ident(), native_id=threading.get_native_id(), is_away=True, is_guest=True)
             self._threads[actor.thread_id] = actor
             self._start_watchdog()
         return actor
+
+    def keep_out(self) -> None:
+        """Raise Dismissed if an earlier simulation has left the caller behind."""
+        if leftovers.is_caller_cut_off():
+            raise leftovers.dismissal(threading.current_thread())
 
     # What actors do.
 
@@ -116,18 +144,27 @@ class Turns:
     ) -> bool:
         """Let the others run until `is_ready()` holds or the time is over, and return which. Raises Ended."""
         actor, now_us = self.admit(), self._scheduler.now_us
+        if self.processes.ends_wait(actor.process):
+            return False
         is_endless = timeout_s is None or timeout_s == math.inf
         until_us = math.inf if is_endless else now_us + round(max(timeout_s or 0, 0) * US_PER_S) + _LATE_US
         wait = Wait(actor, kind, is_ready, now_us, until_us, expects_outside, tasks=tasks)
-        if has_only_client_timers or callers.caller() == "trivet_client.shells.blocking":
+        wait.is_in_client = callers.caller() == "trivet_client.shells.blocking"
+        actor.has_used_servers |= wait.is_in_client
+        if has_only_client_timers or wait.is_in_client:
             wait.is_upkeep = not has_deadline()
         self._looks = 0
         if actor.green is None:
             self._wait_on_thread(wait)
+            while actor.interruptions and wait.error is None:
+                actor.interruptions.popleft()()
+                self._wait_on_thread(wait)
         elif not self.timeline.has_ended:
             self._waits.append(wait)
             assert actor.green.parent is not None
             actor.green.parent.switch()
+        if self.processes.ends_wait(actor.process):
+            return False
         if wait.error is not None:
             raise wait.error
         if self.timeline.has_ended:
@@ -135,6 +172,15 @@ class Turns:
                 raise GreenletExit
             raise Ended(None if is_endless else max(until_us - self._scheduler.now_us, 0) / US_PER_S)
         return bool(is_ready())
+
+    def _stand_still(self) -> NoReturn:
+        """Give up the turn for ever."""
+        actor = self.admit()
+        actor.process, actor.has_used_servers = None, False
+        with contextlib.suppress(BaseException):
+            self.wait(Kind.THREAD, never, None)
+        while True:
+            real.closed_lock().acquire()
 
     def look(self) -> None:
         """The caller has read a clock, or found nothing to read. A loop of these must see time pass."""
@@ -146,6 +192,21 @@ class Turns:
             except Ended:
                 return
             self._looks = looks
+
+    def interrupt(self, thread_id: int, handler: Callable[[], object]) -> bool:
+        """From inside the world: let a thread call a function in its wait. Return False if the thread does not wait."""
+        actor = self._threads.get(thread_id)
+        if actor is None or actor.is_away:
+            return False
+        actor.interruptions.append(handler)
+        self.timeline.interrupt()
+        return True
+
+    def watch_first_actor(self, is_needed: bool) -> None:
+        """Say whether time must pass while the first actor blocks or computes, even if no other actor waits."""
+        self._is_first_watched = is_needed
+        if is_needed:
+            self._start_watchdog()
 
     def add_thread(self, actor: Actor, start: Callable[[], object]) -> None:
         """`start` starts a thread, which calls run_thread()."""
@@ -171,18 +232,35 @@ class Turns:
             self._hand_back(actor)
 
     def add_greenlet(self, name: str, function: Callable[[], object]) -> None:
-        actor = Actor(name, green=greenlet(), start=function)
+        actor = Actor(name, green=greenlet(), start=function, process=self.process())
         self._waits.append(Wait(actor, Kind.THREAD, lambda: True, self._scheduler.now_us, math.inf))
+
+    def dismiss(self, *, for_good: bool = False) -> bool:
+        """Let the busy threads that have used the servers raise Dismissed. Return whether there are any.
+
+        With `for_good`, they never get another turn.
+        """
+        busy = [wait for wait in self._waits.copy() if wait.actor.has_used_servers and not leftovers.is_idle(wait)]
+        doomed = [(wait, thread) for wait in busy if (thread := wait.actor.thread) is not None]
+        for wait, thread in doomed:
+            wait.error = leftovers.dismissal(thread)
+            if for_good:
+                self._waits.remove(wait)
+        return bool(doomed)
 
     def end(self) -> None:
         """Let the threads go on in real time, and end the greenlets."""
         with RUNNING, self._mutex:
             self.timeline.has_ended = True
             waits, self._waits = self._waits, []
+        idle = {wait.actor for wait in waits if leftovers.is_idle(wait)}
+        for actor in {*self._threads.copy().values(), *(wait.actor for wait in waits)} - idle - {self.actor()}:
+            if actor.thread is not None:
+                leftovers.cut_off(actor.thread)
         inside_id, self._inside_id = self._inside_id, real.get_ident()
         for actor in (wait.actor for wait in waits):
             if actor.green and actor.thread_id == real.get_ident():
-                self._switch_to(actor)
+                unmeasured(self._switch_to, actor)
         self._inside_id = inside_id
         Turns.current = None
         for actor in (wait.actor for wait in waits):
@@ -206,7 +284,7 @@ class Turns:
                 self._holder = None
         try:
             if dispatches:
-                self._dispatch(wait)
+                unmeasured(self._dispatch, wait)
             else:
                 self._hand_back(actor)
                 self._stand_at_gate(actor)
@@ -232,7 +310,7 @@ class Turns:
         while actor.gate.acquire() and (errand := self._errand) is not None and self._holder is actor:
             self._errand, self._inside_id = None, actor.thread_id
             try:
-                errand()
+                unmeasured(errand)
             finally:
                 self._inside_id = self._dispatcher_id
                 self._hand_back(actor)
@@ -250,10 +328,18 @@ class Turns:
                 self._resume_stranded()
             now_us = self._scheduler.now_us
             waits = [each for each in self._waits.copy() if self._can_run(each.actor)]
-            ready = [each for each in waits if each.error or now_us >= each.until_us or each.is_ready()]
+            if self._limit.is_reached(timeline.awake_us):
+                self._fail(waits, partial(self._limit.error, timeline.awake_us))
+            ready = [each for each in waits if each.can_end(now_us)]
             if not ready:
                 self._advance(waits)
                 continue
+            self._turns_at_moment = self._turns_at_moment + 1 if now_us == self._moment_us else 0
+            self._moment_us = now_us
+            if self._turns_at_moment >= _TURNS_PER_MOMENT:
+                timeline.pass_moment()
+                continue
+            self._limit.turns += 1
             wait = ready[0] if len(ready) == 1 else self._random.choice(ready)
             with self._mutex:
                 if timeline.has_ended:
@@ -271,6 +357,8 @@ class Turns:
                 self._give_turn(wait.actor)
 
     def _can_run(self, actor: Actor) -> bool:
+        if self.processes.is_stopped(actor.process):
+            return False
         return actor.green is None or self._is_at_hand(actor.thread_id)
 
     def _is_at_hand(self, thread_id: int) -> bool:
@@ -283,15 +371,18 @@ class Turns:
         is_paced = self.outside.sets_pace(waits, self.first, self._threads, self.timeline)
         until_us = min((wait.until_us for wait in waits), default=math.inf)
         is_open = all(wait.is_upkeep or wait.until_us == math.inf for wait in waits)
-        if self.timeline.advance(until_us, is_paced=is_paced, is_open=is_open):
-            return
+        is_endless = not self.timeline.advance(until_us, is_paced=is_paced, is_open=is_open)
+        if is_endless and not self._fail(waits, endless_wait):
+            self.timeline.advance(until_us, is_paced=True, is_open=True)
+
+    def _fail(self, waits: list[Wait], error: Callable[[list[Wait], list[str]], BaseException]) -> bool:
+        """Let the first actor raise an error, or else another thread. Return False if no thread waits."""
         threads = [wait for wait in waits if wait.actor.green is None]
         if threads:
             victim = next((wait for wait in threads if wait.actor is self.first), threads[0])
-            victim.error = endless_wait(waits, [*self.timeline.quiet.stopped(), *self.outside.unrepeatable])
+            victim.error = error(waits, [*self.timeline.quiet.stopped(), *self.outside.unrepeatable])
             self.timeline.note_turn()
-        else:
-            self.timeline.advance(until_us, is_paced=True, is_open=True)
+        return bool(threads)
 
     def _give_turn(self, actor: Actor) -> None:
         if actor.green is None:
@@ -368,7 +459,8 @@ class Turns:
         first, turns, stall = self.first, -1, Stall()
         while not self.timeline.has_ended:
             real.sleep(4 * LOOK_EVERY_S)
-            if self._holder is not first or turns != self._turns or not (self._waits or self.has_guests()):
+            is_missed = self._waits or self._is_first_watched or self.has_guests()
+            if self._holder is not first or turns != self._turns or not is_missed:
                 turns, stall = self._turns, Stall()
             elif first.thread_id not in sys._current_frames():
                 if self._take_turn_from(first, None):

@@ -1,12 +1,14 @@
 """Who waits, and for what."""
 
 import threading
+from collections import deque
 from collections.abc import Callable
 from enum import Enum, auto
 
 import attrs
 from greenlet import greenlet
 
+from trivet_deploy.testing.faults.insight import Process
 from trivet_deploy.testing.in_process.simulated import real
 
 
@@ -29,6 +31,11 @@ class Actor:
     # A thread from before the simulation. It takes turns only in the methods of groups, and keeps the real clocks.
     is_guest: bool = False
     has_ended: bool = False
+    # None: it belongs to the test, not to a worker.
+    process: Process | None = None
+    has_used_servers: bool = False
+    # The handlers of signals, which it calls in the middle of its wait.
+    interruptions: deque[Callable[[], object]] = attrs.Factory(deque)
 
 
 class Kind(Enum):
@@ -59,7 +66,12 @@ class Wait:
     expects_outside: Callable[[], bool] = never
     # Whether the timeout is only for the heartbeats of Trivet's client. Such a wait can be endless too.
     is_upkeep: bool = False
+    # Whether Trivet's blocking client waits.
+    is_in_client: bool = False
     # The actor raises it.
     error: BaseException | None = None
     # Returns the stacks of the tasks of an event loop.
     tasks: Callable[[], str] = str
+
+    def can_end(self, now_us: int) -> bool:
+        return bool(self.error or self.actor.interruptions or now_us >= self.until_us or self.is_ready())

@@ -15,7 +15,7 @@ from trivet_client import clock
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.simulation.host.clock import START_US
 from trivet_deploy.testing.in_process.simulated import callers, real
-from trivet_deploy.testing.in_process.simulated.stand_ins.patches import unbound
+from trivet_deploy.testing.in_process.simulated.stand_ins.likeness import pairs
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns, joined
 from trivet_deploy.testing.in_process.simulated.waits import Kind, never
 from trivet_wire.units import US_PER_S
@@ -70,7 +70,9 @@ def _client_s() -> float | None:
 
 def _time_ns() -> int:
     if (elapsed_us := _elapsed_us()) is not None:
-        return (START_US + elapsed_us) * _NS_PER_US
+        turns = Turns.current
+        offset_us = 0 if turns is None else turns.processes.offset_us(turns.process())
+        return (START_US + elapsed_us + offset_us) * _NS_PER_US
     try:
         return time_machine.escape_hatch.time.time_ns()
     except ValueError:
@@ -106,10 +108,12 @@ def _sleep(seconds: float) -> None:
         real.sleep(end.left_s or 0)
 
 
-REFERENCES: Final[list[tuple[object, object]]] = [
-    (real.monotonic, unbound(_monotonic)),
-    (real.monotonic_ns, unbound(_monotonic_ns)),
-    (real.perf_counter, unbound(_perf_counter)),
-    (real.perf_counter_ns, unbound(_perf_counter_ns)),
-    (real.sleep, unbound(_sleep)),
-]
+REFERENCES: Final = pairs(
+    {
+        real.monotonic: _monotonic,
+        real.monotonic_ns: _monotonic_ns,
+        real.perf_counter: _perf_counter,
+        real.perf_counter_ns: _perf_counter_ns,
+        real.sleep: _sleep,
+    }
+)

@@ -27,6 +27,8 @@ class Usage:
     is_accepted: bool = False
     has_sent_last: bool = False
     is_noted: bool = False
+    # What SO_ERROR is to tell after a connect() that did not block.
+    error: int = 0
 
 
 _USAGES: Final[weakref.WeakKeyDictionary[socket.socket, Usage]] = weakref.WeakKeyDictionary()
@@ -44,6 +46,13 @@ def usage_of(sock: socket.socket) -> Usage:
 def addresses_of(sock: socket.socket) -> tuple[tuple[str, int], tuple[str, int]] | None:
     usage = _USAGES.get(sock)
     return None if usage is None else usage.addresses
+
+
+def take_error(sock: socket.socket) -> int:
+    if (usage := _USAGES.get(sock)) is None:
+        return 0
+    error, usage.error = usage.error, 0
+    return error
 
 
 def expects_answer(fds: Iterable[int], outside: Outside, frame: FrameType) -> bool:

@@ -10,23 +10,32 @@ import threading
 from typing import Any, Final
 
 from trivet_deploy.testing.in_process.simulated import callers, real
+from trivet_deploy.testing.in_process.simulated.stand_ins.likeness import StandIn, function_like, pairs
 from trivet_deploy.testing.in_process.simulated.stand_ins.patches import Converters, replace
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns, joined
 from trivet_deploy.testing.in_process.simulated.waits import Kind
 from trivet_wire.units import US_PER_S
 
 _NOTIFY: Final = threading.Condition.notify
+_THREADING: Final[Any] = threading
+_QUEUE: Final[Any] = queue
 
 
-class Lock:
+class Lock(StandIn, original=real.LockType):
     """It is a real lock for all other threads, and after the simulation."""
 
-    __slots__ = ("__weakref__", "_lock", "is_awaited_outside", "locked", "release")
+    __slots__ = ("__weakref__", "_lock", "is_awaited_outside", "release")
 
-    def __init__(self, lock: real.LockType | None = None) -> None:
+    def __init__(self, lock: Any = None) -> None:
         self._lock = lock = lock or real.new_lock()
-        self.release, self.locked = lock.release, lock.locked
+        self.release = lock.release
         self.is_awaited_outside = False
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._lock, name)
+
+    def _is_free(self) -> bool:
+        return not self._lock.locked()
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         lock = self._lock
@@ -50,7 +59,7 @@ class Lock:
         until_s = scheduler.now_us / US_PER_S + timeout
         left_s = None if timeout == -1 else timeout
         try:
-            while turns.wait(Kind.THREAD, lambda: not lock.locked(), left_s):
+            while turns.wait(Kind.THREAD, self._is_free, left_s):
                 if lock.acquire(False):
                     return True
                 left_s = None if left_s is None else until_s - scheduler.now_us / US_PER_S
@@ -65,39 +74,58 @@ class Lock:
     def __exit__(self, *_: object) -> None:
         self.release()
 
-    def _at_fork_reinit(self) -> None:
-        self._lock._at_fork_reinit()  # type: ignore[attr-defined]
-
     def __repr__(self) -> str:
         return repr(self._lock)
 
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        return self._lock.__reduce_ex__(protocol)
+
+
+class _OlderRLock(Lock, original=_thread.RLock):
+    """Wraps a reentrant lock from before the simulation."""
+
+    __slots__ = ()
+
+    def _is_free(self) -> bool:
+        # Only Python 3.14 has locked().
+        return repr(self._lock).startswith("<unlocked")
+
+
+class _RLock(StandIn, _THREADING._PyRLock, original=_thread.RLock):  # type: ignore[misc]
+    """The class in Python builds on Lock, and tells greenlets apart."""
+
+
+class _SimpleQueue(StandIn, _QUEUE._PySimpleQueue, original=queue.SimpleQueue):  # type: ignore[misc]
+    pass
+
 
 def install(undo: contextlib.ExitStack) -> None:
-    replace(undo, threading, "_CRLock", _new_reentrant_lock)
+    replace(undo, threading, "_CRLock", _NEW_REENTRANT_LOCK)
     replace(undo, threading.Condition, "notify", _notify)
 
 
 def _new_reentrant_lock() -> Any:
-    """The class in Python builds on Lock. trio insists on the class in C, and never waits while it holds one."""
+    """trio insists on the class in C, and never waits while it holds one."""
     if joined() is None or callers.caller().startswith("trio."):
         return _thread.RLock()
-    return threading._PyRLock()  # type: ignore[attr-defined]
+    return _RLock()
 
 
 def _notify(condition: Any, n: int = 1) -> None:
     if condition._waiters and (turns := joined()):
         woken = list(condition._waiters)[:n]
-        if any(not isinstance(waiter, Lock) or waiter.is_awaited_outside for waiter in woken):
+        if any(type(waiter) is not Lock or waiter.is_awaited_outside for waiter in woken):
             turns.outside.note("A thread that is older than the simulation was woken at {place}.")
     _NOTIFY(condition, n)
 
 
+_NEW_REENTRANT_LOCK: Final = function_like(_thread.RLock, _new_reentrant_lock)
 REFERENCES: Final[list[tuple[object, object]]] = [
-    (real.new_lock, Lock),
+    *pairs({real.new_lock: Lock}),
     # From Python 3.13 on, this is a class of its own.
     *([] if threading.Lock is real.new_lock else [(threading.Lock, Lock)]),
-    (queue.SimpleQueue, queue._PySimpleQueue),  # type: ignore[attr-defined]
+    (queue.SimpleQueue, _SimpleQueue),
 ]
-# The locks that modules and classes hold are older than the simulation.
-WRAPPERS: Final[Converters] = {real.LockType: Lock}
-UNWRAPPERS: Final[Converters] = {Lock: lambda lock: lock._lock}
+# The locks that modules, classes and objects hold are older than the simulation.
+WRAPPERS: Final[Converters] = {real.LockType: Lock, _thread.RLock: _OlderRLock}
+UNWRAPPERS: Final[Converters] = dict.fromkeys((Lock, _OlderRLock), lambda lock: lock._lock)

@@ -3,32 +3,31 @@
 import contextlib
 import sys
 from collections.abc import Callable, Iterator
-from types import FunctionType, MethodType, ModuleType
-from typing import Any, Final, TypeVar, cast
+from types import FunctionType, ModuleType
+from typing import Any, Final
 
 from trivet_deploy.testing.in_process.simulated import callers
-
-F = TypeVar("F", bound=Callable[..., Any])
+from trivet_deploy.testing.in_process.simulated.stand_ins.likeness import name_like
 
 _MISSING: Final = object()
 # They define the real functions, or need them for good.
-_UNTOUCHED: Final = ("_thread", "_queue", "posix", "importlib", "_frozen_importlib", "gevent", "eventlet", "freezegun")
+UNTOUCHED: Final = (
+    "_thread",
+    "_queue",
+    "_signal",
+    "posix",
+    "importlib",
+    "_frozen_importlib",
+    "gevent",
+    "eventlet",
+    "freezegun",
+)
 # A test may have mocked one of their functions during an earlier search.
-_ALWAYS_SEARCHED: Final = ("time", "os", "select", "threading", "queue")
+_ALWAYS_SEARCHED: Final = ("time", "os", "select", "threading", "queue", "signal")
 
 # An object, and the name of its attribute.
 _Place = tuple[Any, str]
 Converters = dict[type, Callable[[Any], object]]
-
-
-def unbound(function: F) -> F:
-    """Make a function like a built-in one: as an attribute of a class, it gets no `self`."""
-
-    def call(_: object, /, *arguments: Any, **keywords: Any) -> Any:
-        return function(*arguments, **keywords)
-
-    call.__name__ = call.__qualname__ = function.__name__.lstrip("_")
-    return cast(F, MethodType(call, function))
 
 
 def replace(undo: contextlib.ExitStack, owner: Any, name: str, value: object) -> None:
@@ -39,6 +38,8 @@ def replace(undo: contextlib.ExitStack, owner: Any, name: str, value: object) ->
         if vars(owner).get(name) is value:
             delattr(owner, name) if before is _MISSING else setattr(owner, name, before)
 
+    if type(value) is FunctionType:
+        name_like(getattr(owner, name), value)
     setattr(owner, name, value)
     undo.callback(restore)
 
@@ -84,7 +85,7 @@ class References:
             # A subclass may import something at any access.
             if type(module) is ModuleType and searched.get(name) != (state := (module, len(module.__dict__))):
                 searched[name] = state
-                if not callers.is_tool(name) and not name.startswith(_UNTOUCHED):
+                if not callers.is_tool(name) and not name.startswith(UNTOUCHED):
                     self._places.pop(name, None)
                     if places := list(self._places_in(module, name)):
                         self._places[name] = places

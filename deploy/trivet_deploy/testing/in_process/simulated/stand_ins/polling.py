@@ -12,7 +12,8 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.in_process.simulated import callers, real
 from trivet_deploy.testing.in_process.simulated.endless import task_text
 from trivet_deploy.testing.in_process.simulated.stand_ins.descriptors import expects_answer
-from trivet_deploy.testing.in_process.simulated.stand_ins.patches import replace, unbound
+from trivet_deploy.testing.in_process.simulated.stand_ins.likeness import StandIn, function_like, pairs
+from trivet_deploy.testing.in_process.simulated.stand_ins.patches import replace
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns, joined
 from trivet_deploy.testing.in_process.simulated.waits import Kind
 from trivet_wire.units import MS_PER_S
@@ -28,7 +29,7 @@ def install(undo: contextlib.ExitStack) -> None:
     for kind, stand_in in _SELECTS.items():
         replace(undo, kind, "select", stand_in)
     _refuse_uvloop(sys.modules["asyncio"]._get_running_loop() if "asyncio" in sys.modules else None)
-    replace(undo, sys, "set_asyncgen_hooks", _set_asyncgen_hooks)
+    replace(undo, sys, "set_asyncgen_hooks", _HOOKS_STAND_IN)
 
 
 def _set_asyncgen_hooks(*arguments: Any, **hooks: Any) -> None:
@@ -122,7 +123,7 @@ def _fd(file: Any) -> int:
     return file if isinstance(file, int) else int(file.fileno())
 
 
-class _Poll:
+class _Poll(StandIn, original=type(real.poll())):
     def __init__(self) -> None:
         self._poll: Any = real.poll()
         self._fds: dict[int, None] = {}
@@ -144,7 +145,7 @@ class _Poll:
         return wait_for(poll, lambda: poll(0), timeout_s, self._fds.copy)
 
 
-class _Epoll:
+class _Epoll(StandIn, original=_EPOLL):
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         self._epoll = _EPOLL(*arguments, **keywords)
         self._fds: dict[int, None] = {}
@@ -172,11 +173,11 @@ class _Epoll:
         return wait_for(lambda left_s: self._epoll.poll(left_s, maxevents), is_ready, timeout_s, self._fds.copy)
 
 
+_HOOKS_STAND_IN: Final = function_like(_SET_ASYNCGEN_HOOKS, _set_asyncgen_hooks)
 _SELECTS: Final = {
     kind: _selecting(kind.select) for name in _SELECTORS if (kind := getattr(selectors, name, None)) is not None
 }
 REFERENCES: Final[list[tuple[object, object]]] = [
-    (real.select, unbound(_select)),
-    (real.poll, _Poll),
+    *pairs({real.select: _select, real.poll: _Poll}),
     *([(_EPOLL, _Epoll)] if _EPOLL else []),
 ]

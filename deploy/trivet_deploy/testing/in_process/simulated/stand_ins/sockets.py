@@ -7,17 +7,21 @@ import _socket
 import contextlib
 import errno
 import os
+import re
 import select
 import socket
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any, Final
 
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.simulation.host.errors import os_error
+from trivet_deploy.testing.addresses import redirected
 from trivet_deploy.testing.in_process.clients import ClientSockets
 from trivet_deploy.testing.in_process.simulated import callers, real
-from trivet_deploy.testing.in_process.simulated.stand_ins.descriptors import Usage, addresses_of, usage_of
+from trivet_deploy.testing.in_process.simulated.findings import Findings
+from trivet_deploy.testing.in_process.simulated.stand_ins.descriptors import Usage, addresses_of, take_error, usage_of
 from trivet_deploy.testing.in_process.simulated.stand_ins.patches import replace
 from trivet_deploy.testing.in_process.simulated.timeline import Timeline
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns, joined
@@ -27,11 +31,17 @@ _REAL: Final = _socket.socket
 _ACCEPT: Final = socket.socket.accept
 _OWN_NAMES: Final = (LOOPBACK, "localhost", "::1")
 _CONNECTING_S: Final = 0.0003
+# A client that tries again without sleeping would need thousands of attempts for each second. So they get slower.
+_QUICK_REFUSALS: Final = 100
+_SLOW_REFUSAL_S: Final = 0.01
+_COMMAND: Final = re.compile(rb"\*\d+\r\n\$")
 
 
 class _Servers:
     clients: ClientSockets
-    ports: Callable[[], range]
+    ports: Collection[int] = ()
+    # For each port, the refusals since it last took a connection.
+    refusals: Counter[int]
 
 
 class _WorldEnd(socket.socket):
@@ -49,16 +59,19 @@ class _WorldEnd(socket.socket):
         super().close()
 
 
-def install(undo: contextlib.ExitStack, clients: ClientSockets, ports: Callable[[], range]) -> None:
-    _Servers.clients, _Servers.ports = clients, ports
+def install(undo: contextlib.ExitStack, clients: ClientSockets, ports: Collection[int]) -> None:
+    _Servers.clients, _Servers.ports, _Servers.refusals = clients, ports, Counter()
     undo.callback(delattr, _Servers, "clients")
-    undo.callback(delattr, _Servers, "ports")
+    undo.callback(setattr, _Servers, "ports", ())
     for name, stand_in in _METHODS.items():
         replace(undo, socket.socket, name, stand_in)
 
 
 def _connect(sock: socket.socket, address: Any) -> None:
+    address = redirected(address)
     turns = Turns.current
+    if turns is None and _is_simulated(sock, address):
+        raise ConnectionRefusedError(errno.ECONNREFUSED, "Only their own process can reach simulated servers")
     if turns is None or turns.is_inside():
         _REAL.connect(sock, address)
     elif _is_simulated(sock, address):
@@ -66,36 +79,56 @@ def _connect(sock: socket.socket, address: Any) -> None:
     else:
         if joined():
             _note_real(turns, usage_of(sock), f"connected to {address}")
+            _note_address(address)
         _REAL.connect(sock, address)
 
 
 def _is_simulated(sock: socket.socket, address: Any) -> bool:
     is_tcp = sock.type == socket.SOCK_STREAM and isinstance(address, tuple) and len(address) > 1
-    return is_tcp and address[0] in _OWN_NAMES and address[1] in _Servers.ports()
+    return is_tcp and address[0] in _OWN_NAMES and address[1] in _Servers.ports
 
 
 def _connect_to_world(turns: Turns, sock: socket.socket, port: int) -> None:
     clients, usage = _Servers.clients, usage_of(sock)
     if usage.addresses is not None:
         raise os_error(errno.EISCONN)
-    if turns.admit().is_guest:
+    turns.processes.connecting(turns.process())
+    actor, blocks = turns.admit(), sock.gettimeout() != 0
+    actor.has_used_servers = True
+    if Findings.current is not None:
+        Findings.current.has_connected = True
+    if actor.is_guest:
         turns.outside.touch()
-    elif sock.gettimeout() == 0:
-        turns.look()
-    else:
+    elif blocks or port not in clients.loopback.owners:
+        is_slow = _Servers.refusals[port] > _QUICK_REFUSALS and port not in clients.loopback.owners
         with contextlib.suppress(Ended):
-            turns.wait(Kind.SLEEP, never, _CONNECTING_S)
+            turns.wait(Kind.SLEEP, never, _SLOW_REFUSAL_S if is_slow else _CONNECTING_S)
+    else:
+        turns.look()
     if sock.family != socket.AF_INET or port not in clients.loopback.owners:
-        raise os_error(errno.ECONNREFUSED)
-    near, far = _socket.socketpair()
-    os.dup2(near.fileno(), sock.fileno(), inheritable=False)
-    near.close()
-    sock.settimeout(sock.gettimeout())
-    end = _WorldEnd(fileno=far.detach())
+        _Servers.refusals[port] += 1
+        turns.processes.refused(turns.process(), port)
+        if blocks:
+            raise os_error(errno.ECONNREFUSED)
+        # As with TCP, the caller learns of the refusal from its event loop, where the other tasks run meanwhile.
+        _make_pair(sock).close()
+        usage.is_pair, usage.error = True, errno.ECONNREFUSED
+        raise os_error(errno.EINPROGRESS)
+    del _Servers.refusals[port]
+    end = _WorldEnd(fileno=_make_pair(sock).detach())
     end.timeline = turns.timeline
     source_port = clients.loopback.source_port()
     usage.addresses = (LOOPBACK, port), (LOOPBACK, source_port)
     turns.timeline.submitted.append(partial(clients.connect, end, port, source_port))
+
+
+def _make_pair(sock: socket.socket) -> _socket.socket:
+    """Make a socket one end of a pair, and return the other."""
+    near, far = _socket.socketpair()
+    os.dup2(near.fileno(), sock.fileno(), inheritable=False)
+    near.close()
+    sock.settimeout(sock.gettimeout())
+    return far
 
 
 def _connect_ex(sock: socket.socket, address: Any) -> int:
@@ -115,6 +148,23 @@ def _note_real(turns: Turns, usage: Usage, deed: str) -> None:
         turns.outside.note(f"A real socket {deed} at {{place}}. Its peer runs in real time.")
 
 
+def _note_address(address: object, *, is_server: bool = False) -> None:
+    if (findings := Findings.current) is not None:
+        text = f"{address[0]}:{address[1]}" if isinstance(address, tuple) else str(address)
+        if text not in findings.real_addresses:
+            findings.real_addresses[text] = callers.place()
+        if is_server:
+            findings.real_servers.add(text)
+
+
+def _note_request(sock: socket.socket, data: Any) -> None:
+    """The application may have connected before the simulation, so its first request counts too."""
+    usage = usage_of(sock)
+    if usage.addresses is None and not (usage.is_pair or usage.is_accepted):
+        with contextlib.suppress(OSError, TypeError):
+            _note_address(_REAL.getpeername(sock), is_server=bool(_COMMAND.match(data)))
+
+
 def _joined_for(sock: socket.socket) -> Turns | None:
     """A simulated server answers only while the world runs, also to a tool or a debugger."""
     return joined(also_tools=addresses_of(sock) is not None)
@@ -125,10 +175,15 @@ def _waited(sock: socket.socket, events: int, flags: int = 0, *, is_listener: bo
     turns = _joined_for(sock)
     if turns is None:
         if Turns.current is not None and addresses_of(sock) is not None:
+            Turns.current.keep_out()
             Turns.current.outside.touch()
         return False
     usage, timeout_s = usage_of(sock), sock.gettimeout()
+    if events == select.POLLOUT and usage.addresses is not None:
+        turns.processes.sending(turns.process(), sock, usage.addresses[1][1])
     is_real = usage.addresses is None and not usage.is_pair and not is_listener
+    if usage.addresses is not None and (actor := turns.actor()) is not None:
+        actor.has_used_servers = True
     if is_real:
         _note_real(turns, usage, "was used")
     elif events == select.POLLOUT and usage.addresses is not None and not callers.is_client(callers.caller()):
@@ -165,6 +220,7 @@ def _receiver(name: str, flags_at: int) -> Callable[..., Any]:
 def _send(sock: socket.socket, data: Any, flags: int = 0, /) -> int:
     if not _waited(sock, select.POLLOUT, flags):
         return _REAL.send(sock, data, flags)
+    _note_request(sock, data)
     if sock.gettimeout() is not None or flags & socket.MSG_DONTWAIT:
         return _REAL.send(sock, data, flags)
     # Without a timeout, the real call returns only when it has sent all.
@@ -187,7 +243,7 @@ def _sendall(sock: socket.socket, data: Any, flags: int = 0, /) -> None:
 
 
 def _sendmsg(sock: socket.socket, buffers: Any, *arguments: Any) -> int:
-    if not arguments and addresses_of(sock) is not None:
+    if not arguments and (addresses_of(sock) is not None or (sock.type == socket.SOCK_STREAM and joined())):
         return _send(sock, b"".join(buffers))
     _waited(sock, select.POLLOUT)
     return _REAL.sendmsg(sock, buffers, *arguments)
@@ -204,6 +260,12 @@ def _accept(listener: socket.socket) -> tuple[socket.socket, Any]:
 def _setsockopt(sock: socket.socket, level: int, *arguments: Any) -> None:
     if level == socket.SOL_SOCKET or addresses_of(sock) is None:
         _REAL.setsockopt(sock, level, *arguments)
+
+
+def _getsockopt(sock: socket.socket, level: int, option: int, *size: int) -> Any:
+    if (level, option, size) == (socket.SOL_SOCKET, socket.SO_ERROR, ()) and (error := take_error(sock)):
+        return error
+    return _REAL.getsockopt(sock, level, option, *size)
 
 
 def _getpeername(sock: socket.socket) -> Any:
@@ -227,6 +289,7 @@ _METHODS: Final[dict[str, Callable[..., Any]]] = {
     "sendall": _sendall,
     "sendmsg": _sendmsg,
     "setsockopt": _setsockopt,
+    "getsockopt": _getsockopt,
     "getpeername": _getpeername,
     "getsockname": _getsockname,
 }

@@ -5,6 +5,7 @@ The application's own stay real threads, because event loops and database driver
 
 import _thread
 import contextlib
+import os
 import queue
 import subprocess
 import threading
@@ -16,9 +17,11 @@ from typing import Any, Final
 
 from greenlet import GreenletExit
 
-from trivet_deploy.testing.in_process.simulated import callers, real
+from trivet_deploy.testing.in_process.simulated import callers, leftovers, real
+from trivet_deploy.testing.in_process.simulated.findings import Findings
+from trivet_deploy.testing.in_process.simulated.stand_ins.likeness import function_like
 from trivet_deploy.testing.in_process.simulated.stand_ins.locks import Lock
-from trivet_deploy.testing.in_process.simulated.stand_ins.patches import replace, unbound
+from trivet_deploy.testing.in_process.simulated.stand_ins.patches import replace
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns, joined
 from trivet_deploy.testing.in_process.simulated.waits import Actor, Kind
 
@@ -53,16 +56,41 @@ def _get_ident() -> int:
 
 def _start(thread: Any) -> None:
     turns = joined()
-    if turns is None or not getattr(thread, "_initialized", False) or thread._started.is_set():
+    if not getattr(thread, "_initialized", False) or thread._started.is_set():
+        _START(thread)
+    elif turns is None:
+        if leftovers.is_caller_cut_off():
+            leftovers.cut_off(thread)
+            _end_silently(thread)
         _START(thread)
     elif callers.is_client(callers.caller()):
+        turns.processes.adopt(turns.process(), thread)
         thread._started.set()
         thread.is_alive = lambda: thread._ident is None or _THREADING._active.get(thread._ident) is thread
         turns.add_greenlet(thread.name, partial(_run_as_greenlet, thread))
     else:
-        _ACTORS[thread] = actor = Actor(thread.name, thread=thread)
+        _end_silently(thread)
+        turns.processes.adopt(turns.process(), thread)
+        _ACTORS[thread] = actor = Actor(thread.name, thread=thread, process=turns.process())
         thread._bootstrap = partial(turns.run_thread, actor, partial(_run_as_thread, thread))
         turns.add_thread(actor, partial(_START, thread))
+
+
+def _end_silently(thread: Any) -> None:
+    """Keep Dismissed from threading.excepthook, where pytest would report it."""
+    run, is_own = thread.run, "run" in vars(thread)
+
+    def run_until_dismissed() -> None:
+        if is_own:
+            thread.run = run
+        else:
+            del thread.run
+        try:
+            run()
+        except* leftovers.Dismissed:
+            pass
+
+    thread.run = run_until_dismissed
 
 
 def _run_as_thread(thread: Any) -> None:
@@ -142,6 +170,19 @@ def _popen(process: Any, *arguments: Any, **keywords: Any) -> None:
         turns.outside.add_process(process)
 
 
-_GET_IDENT: Final = unbound(_get_ident)
-_START_NEW_THREAD: Final = unbound(_start_new_thread)
+def _note_fork() -> None:
+    if (turns := joined()) is None:
+        return
+    sentence = (
+        f"The application forked at {callers.place()}. The child runs in real time and cannot connect to simulated "
+        "servers. Let it work in this process, as rq's SimpleWorker and Celery's pool `solo` do."
+    )
+    turns.outside.note(sentence)
+    if Findings.current is not None and sentence not in Findings.current.differences:
+        Findings.current.differences.append(sentence)
+
+
+os.register_at_fork(before=_note_fork)
+_GET_IDENT: Final = function_like(real.get_ident, _get_ident)
+_START_NEW_THREAD: Final = function_like(real.start_new_thread, _start_new_thread)
 _SUBMITTING: Final = Lock()
