@@ -32,7 +32,8 @@ class Shape:
     """Without `shards`, there is one primary and no cluster mode. `mode` is the `replication-mode` at the start.
 
     `replicas` is for the first shard; the others have one. Without `appendfsync`, nodes have no append-only file.
-    `settings` go to all nodes, and `sentinel_lines` to all sentinels.
+    `settings` go to all nodes, and `sentinel_lines` to all sentinels. With `has_priorities`, `replica-priority` prefers
+    the earlier nodes of a shard.
     """
 
     shards: int = 0
@@ -42,6 +43,7 @@ class Shape:
     appendfsync: str = "everysec"
     settings: Mapping[str, object] = attrs.field(factory=dict)
     sentinel_lines: tuple[str, ...] = ()
+    has_priorities: bool = False
 
     @property
     def has_files(self) -> bool:
@@ -51,7 +53,8 @@ class Shape:
         nodes = f"a cluster of {self.shards}" if self.shards else "one primary"
         storage = f"appendfsync {self.appendfsync}" if self.appendfsync else "snapshots only"
         storage = storage if self.has_files else "no files"
-        return f"{nodes}, {self.replicas} replicas, {self.sentinels} sentinels, {self.mode}, {storage}"
+        replicas = f"{self.replicas} replicas{' with priorities' * self.has_priorities}"
+        return f"{nodes}, {replicas}, {self.sentinels} sentinels, {self.mode}, {storage}"
 
 
 class System:
@@ -114,6 +117,8 @@ class System:
             }
             if shape.sentinels:
                 settings |= {"cluster-replica-no-failover": "yes", "cluster-isolation-timeout": DOWN_AFTER_MS // 2}
+        if shape.has_priorities:
+            settings["replica-priority"] = number
         settings |= shape.settings
         shard.append(SimulatedNode(self.world, f"{letter}{number}", f"127.1.{index}.{number}", settings))
         if not shape.shards and len(shard) > 1:

@@ -110,9 +110,9 @@ class Conditions:
             self._copies.discard(node)
         if link.client is not None:
             primary = next((each for each in self._system.shard_of(node) if each.address == link.host), None)
-            if primary in self._copies and primary is not None:
+            if primary is not None:
                 self._followers[node] = node.server, self._world.now_ms
-                self._copies.add(node)
+                self._copies |= {node, primary}
                 if self.is_settled(node) and self.is_settled(primary):
                     self._in_step_ms[node] = self._world.now_ms
 

@@ -209,7 +209,8 @@ class Losses:
             self._grant(reason, node, self._lacking(node))
         elif self._has_cause(node, now_ms):
             reason = Reason.REPLACED
-            if self._conditions.has_followed(node):
+            # A cache does not wait for its primary.
+            if self._conditions.has_followed(node) or not self._system.shape.has_files:
                 self._excuse_lag(node)
         else:
             return
@@ -297,7 +298,11 @@ class Losses:
         saved_ms = self._saved_ms(node, life)
         lost = (before - self._values(node)) & self._select(lambda write: write.acknowledged_s * MS_PER_S >= saved_ms)
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
-        self._forgotten[node] |= lost
+        if self._values(node) or self._system.shape.shards:
+            self._forgotten[node] |= lost
+        elif lost and node.is_primary:
+            self._conditions.note_lost_files(node)
+            self._replaced[node] = _Replacement(Reason.EMPTY_PRIMARY, now_ms, None)
         if node.is_primary:
             self._interrupt_moves(node, min(saved_ms, life.seen_ms - SETTLED_MS))
 

@@ -15,7 +15,7 @@ from trivet_deploy.simulation.servers import BUS_PORT, SimulatedNode, SimulatedS
 
 _COPY_S: Final = (1.0, 2.5)
 # The time that a piece needs to and from a node in another region, and back.
-_ROUND_TRIPS_MS: Final = (60, 220, 220, 300)
+_ROUND_TRIPS_MS: Final = (60, 220, 300, 440)
 
 
 def _replica(strike: Strike) -> SimulatedNode | None:
@@ -28,14 +28,6 @@ def slow_copies(strike: Strike) -> bool:
     for node in strike.system.nodes:
         node.job_s = _COPY_S
     strike.system.world.note("snapshots are slow", level="fault")
-    return True
-
-
-def priorities(strike: Strike) -> bool:
-    """The operator prefers some replicas to others."""
-    for node in strike.system.shard_of(strike.node):
-        node.settings["replica-priority"] = priority = strike.random.randint(1, 200)
-        strike.system.ask(node, "CONFIG", "SET", "replica-priority", priority)
     return True
 
 

@@ -93,6 +93,7 @@ THEMES: Final = (
 
 
 # The least and the most time from one event of a day to the next.
+_OVERLAPPING: Final = (0, 60)
 _AT_ONCE: Final = (20, 700)
 _SOON: Final = (500, 2500)
 _LATER: Final = (5000, 7000)
@@ -127,8 +128,8 @@ DAYS: Final = (
     Day(1, (*_CLUSTERS, *[_SHARDS_SYNC] * 3), [(_AT_ONCE, [day.distant_replica]), *[(_SOON, [actions.slot_move])] * 2]),
     Day(
         2,
-        (*_CLUSTERS, *[_ONE_ASYNC] * 6),
-        [(_AT_ONCE, [day.priorities]), (_SOON, [actions.handover]), *[(_AT_ONCE, _HANDOVERS)] * 2],
+        (*_CLUSTERS, _ONE_SYNC, *[Shape(mode="async", has_priorities=True)] * 6),
+        [(_SOON, [actions.handover]), (_OVERLAPPING, _HANDOVERS), (_AT_ONCE, _HANDOVERS)],
         (2,),
     ),
     Day(
