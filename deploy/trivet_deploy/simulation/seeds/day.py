@@ -8,6 +8,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+import attrs
+
 from trivet_deploy.simulation.host.machine import Machine
 from trivet_deploy.simulation.seeds import faults
 from trivet_deploy.simulation.seeds.strike import Strike
@@ -146,6 +148,9 @@ def blocked_bus_port(strike: Strike) -> bool:
     system, node = strike.system, strike.node
     if not system.shape.shards:
         return False
+    if system.shape.shards == 2:
+        # One of two primaries is no majority, and cannot declare that the other has failed.
+        strike = attrs.evolve(strike, is_permanent=False)
     is_total = strike.is_permanent or strike.random.random() < 0.5
 
     def block() -> Callable[[], object]:

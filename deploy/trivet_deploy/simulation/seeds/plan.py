@@ -93,7 +93,7 @@ THEMES: Final = (
 
 
 # The least and the most time from one event of a day to the next.
-_OVERLAPPING: Final = (0, 60)
+_OVERLAPPING: Final = (0, 8)
 _AT_ONCE: Final = (20, 700)
 _SOON: Final = (500, 2500)
 _LATER: Final = (5000, 7000)
@@ -103,7 +103,7 @@ _CLUSTERS: Final = (_SHARDS_ASYNC, _SHARDS_ASYNC, _THREE_ASYNC, _VOTING, _SHARDS
 _ANY: Final = (*_CLUSTERS, _ONE_ASYNC, _ONE_ASYNC, _ONE_SYNC, _ALONE)
 _MISHAPS: Final = (day.outage, day.empty_disk, day.restart_of_everything, day.taken_address, day.full_disk)
 _CHORES: Final = (actions.new_replica, day.other_shard, actions.handover, actions.slot_move, actions.removed_replica)
-_HANDOVERS: Final = (actions.handover, actions.sentinel_failover)
+_HANDOVERS: Final = (actions.handover, actions.sentinel_failover, actions.sentinel_failover)
 
 
 @attrs.frozen
@@ -122,7 +122,7 @@ DAYS: Final = (
     Day(1, _ANY, [(_AT_ONCE, [day.slow_copies]), (_SOON, [day.empty_replica]), (_SOON, [day.outage])]),
     Day(3, _ANY, [(_AT_ONCE, [day.absent_replica, actions.handover]), (_SOON, [day.restart_of_everything])]),
     Day(3, _ANY, [(_SOON, [day.empty_disk])]),
-    Day(2, (*_CLUSTERS, Shape(shards=3)), [(_SOON, [day.blocked_bus_port])]),
+    Day(2, (*_CLUSTERS, _THREE_ASYNC, Shape(shards=3)), [(_SOON, [day.blocked_bus_port])]),
     Day(1, (*_ANY, *[_VOTING] * 4), [(_SOON, [day.full_disk])]),
     Day(2, _ANY, [(_SOON, [day.taken_address])], (1, 2)),
     Day(1, (*_CLUSTERS, *[_SHARDS_SYNC] * 3), [(_AT_ONCE, [day.distant_replica]), *[(_SOON, [actions.slot_move])] * 2]),
