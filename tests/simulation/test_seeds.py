@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import sys
+from collections import Counter
 
 import psutil
 import pytest
@@ -14,6 +15,7 @@ from click.testing import CliRunner
 from tests.support.amount import scaled
 from tests.support.processes import wait_until
 from trivet_deploy.cli.simulate import simulate
+from trivet_deploy.simulation.excuses import Reason
 from trivet_deploy.simulation.seeds.plan import THEMES, plan_of
 from trivet_deploy.simulation.seeds.run import run_plan
 from trivet_node.version import BUILD
@@ -23,6 +25,7 @@ SEEDS = range(30)
 KINDS = [
     "one primary, sentinels, sync",
     "one primary, sentinels, async",
+    "one primary, no sentinels, async",
     "cluster, sentinels, sync",
     "cluster, sentinels, async",
     "cluster, no sentinels, async",
@@ -101,13 +104,20 @@ def test_a_seed_gives_the_same_run_interpreted_and_compiled(kind):
     check_equal_runs(seeds_of(kind)[:3], python, "interpreted")
 
 
-def test_the_command_counts_faults_and_steps():
+def test_the_command_counts_faults_steps_and_excuses():
     result = CliRunner().invoke(simulate, ["--seed", "0", "--seeds", "2", "--jobs", "2"])
     assert result.exit_code == 0, result.output
     outcomes = [outcome_of(seed) for seed in (0, 1)]
-    counts = {name: int(count) for count, name in re.findall(r"^ +(\d+)  (.+)$", result.output, re.MULTILINE)}
-    expected = outcomes[0].faults + outcomes[1].faults + outcomes[0].steps + outcomes[1].steps
-    assert counts == dict.fromkeys(declared_steps(), 0) | expected
+    rows = re.findall(r"^ +(\d+(?: +\d+)?)  (\S.*)$", result.output, re.MULTILINE)
+
+    def total(field):
+        return sum((getattr(each, field) for each in outcomes), Counter())
+
+    faults, declined = total("faults"), total("declined")
+    expected = {kind: [faults[kind], declined[kind]] for kind in faults + declined}
+    expected |= {step: [total("steps")[step]] for step in declared_steps()}
+    expected |= {str(reason): [total("excused")[reason]] for reason in Reason}
+    assert {name: list(map(int, numbers.split())) for numbers, name in rows} == expected
     assert "2 seeds, 0 failed" in result.output
 
 

@@ -1,0 +1,149 @@
+"""An excuse covers only the loss that its event explains, and the manual has each reason under its number."""
+
+import re
+
+import pytest
+
+from tests.support.manual import ROOT
+from trivet_deploy.simulation.excuses import Reason
+from trivet_deploy.simulation.host.machine import BrokenRule
+from trivet_deploy.simulation.load import Load
+from trivet_deploy.simulation.operator import Operator
+from trivet_deploy.simulation.rules import watch_rules
+from trivet_deploy.simulation.system import Shape
+
+# Only an operator promotes a replica there.
+MANUAL = Shape(sentinels=0, mode="async")
+THREE = Shape(shards=3, sentinels=0, mode="async")
+IDLE_SLOT = 16_000
+
+
+def needless_loss():
+    return pytest.raises(BrokenRule, match=r"^needless loss:")
+
+
+def loaded(system):
+    watch_rules(system)
+    load = Load(system, ["log"])
+    load.start()
+    system.world.run(1000)
+    return load
+
+
+def check(load, *gone):
+    load.system.heal(without=frozenset(gone))
+    load.system.wait_until_whole(without=frozenset(gone))
+    load.check(frozenset(gone))
+    return set(load.system.excuses.counts())
+
+
+def lag_and_fail(system, primary, replica):
+    system.world.cut([primary], [replica])
+    system.world.run(600)
+    primary.lose_power()
+
+
+def test_the_manual_has_each_reason_under_its_number():
+    page = (ROOT / "docs/failures.md").read_text()
+    common = re.findall(r"^(\d+)\. \*\*(.+?)\.\*\*", page, re.MULTILINE)
+    rare = re.findall(r"^\| (\d+) \| [^|]+ \| \*\*(.+?)\.\*\* [^|]+ \| [^|]+ \|$", page, re.MULTILINE)
+    assert len(common) == 3
+    assert [(int(number), name) for number, name in common + rare] == [reason.value for reason in Reason]
+
+
+def test_a_lagging_replica_is_excused_and_counted(simulate):
+    system = simulate(THREE)
+    load, (primary, replica) = loaded(system), system.shards[0]
+    lag_and_fail(system, primary, replica)
+    assert check(load, primary) == {Reason.LAG}
+    used = [each for each in system.excuses.granted if each.reason is Reason.LAG]
+    assert {(each.nodes, each.slots) for each in used} == {(frozenset({"a1", "a2"}), 1 << load.slots[0])}
+    assert sum(each.end_ms - each.start_ms for each in used) < 700
+
+
+@pytest.mark.parametrize("shard", [0, 1])
+def test_a_failover_excuses_no_earlier_write_and_no_other_shard(simulate, shard):
+    system = simulate(THREE)
+    load, (primary, replica) = loaded(system), system.shards[0]
+    system.world.run(600)
+    lag_and_fail(system, primary, replica)
+    system.expect(lambda: replica.is_primary, "the failover")
+    load.stop()
+    system.wait_until_whole(without={primary})
+    assert system.call(replica if shard == 0 else system.shards[1][0], "FLUSHALL") == b"OK"
+    with needless_loss():
+        check(load, primary)
+
+
+@pytest.mark.parametrize("is_atomic", [True, False])
+def test_a_move_of_another_slot_excuses_no_loss(simulate, is_atomic):
+    system = simulate(THREE)
+    load, (primary, replica) = loaded(system), system.shards[0]
+    replica.kill()
+    system.operator.complete(Operator(system).move_slot(IDLE_SLOT, system.shards[0], is_atomic=is_atomic))
+    system.world.run(1000)
+    primary.kill()
+    replica.start()
+    system.world.run(100)
+    # This is how a sentinel promotes, so the check does not take it for an operator's decision.
+    assert system.call(replica, "CLUSTER", "FAILOVER", "TAKEOVER", 100) == b"OK"
+    with needless_loss():
+        check(load, primary)
+
+
+def test_a_forced_failover_excuses_only_its_own_node(simulate):
+    system = simulate(THREE)
+    load = loaded(system)
+    for primary, replica in system.shards[:2]:
+        replica.kill()
+        system.world.run(1000)
+        primary.kill()
+        replica.start()
+    system.world.run(100)
+    (one, forced), (other, unforced), _ = system.shards
+    system.call(forced, "CLUSTER", "FAILOVER", "TAKEOVER")
+    system.call(unforced, "CLUSTER", "FAILOVER", "TAKEOVER", 100)
+    with pytest.raises(BrokenRule, match=r"^needless loss: .* on b1"):
+        check(load, one, other)
+    assert set(system.excuses.counts()) == {Reason.FORCED}
+
+
+@pytest.mark.parametrize(("appendfsync", "excused"), [("everysec", {Reason.UNSAVED}), ("always", set())])
+def test_a_power_failure_loses_only_what_the_setting_allows(simulate, appendfsync, excused):
+    system = simulate(Shape(replicas=0, sentinels=0, mode="async", appendfsync=appendfsync))
+    load, (node,) = loaded(system), system.nodes
+    system.world.run(600)
+    node.lose_power(loses_all_unsynced=True)
+    assert check(load) == excused
+
+
+def test_a_crash_excuses_no_loss_from_the_files(simulate):
+    system = simulate(Shape(replicas=0, sentinels=0, mode="async"))
+    load, (node,) = loaded(system), system.nodes
+    node.kill()
+    node.storage.lose_unsynced(None)
+    node.storage.remove("appendonlydir")
+    with needless_loss():
+        check(load)
+
+
+def test_a_promotion_without_a_fault_excuses_nothing(simulate):
+    system = simulate(MANUAL)
+    load, (primary, replica) = loaded(system), system.nodes
+    system.call(replica, "REPLICAOF", "NO", "ONE")
+    system.world.run(500)
+    system.call(primary, "REPLICAOF", replica.address, replica.port)
+    with needless_loss():
+        check(load)
+
+
+def test_a_move_of_another_slot_excuses_no_second_claim(simulate):
+    system = simulate(THREE)
+    loaded(system)
+    system.operator.complete(Operator(system).move_slot(IDLE_SLOT, system.shards[0], is_atomic=False))
+    node, other = system.shards[0][0], system.shards[2][0].state.myself
+    node.state.myself.config_epoch, node.state.myself.slots = other.config_epoch, other.slots
+    node.check_invariants = lambda: None
+    with pytest.raises(BrokenRule, match=r"^two claims:"):
+        node.rested()
+        system.world.run(1)
