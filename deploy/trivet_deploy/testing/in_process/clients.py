@@ -69,6 +69,7 @@ class ClientConnection:
         self._far = LoopbackInterface(sockets.loopback, CLIENTS, self._links).connect((LOOPBACK, port), source_port)
         self._conversation = Conversation(self._links.loses if self._links else lambda *_: False)
         self._tap = Tap(port, self._conversation, self.wake)
+        self._tap.connection = self._far.getsockname()[1]
         self._to_server = bytearray()
         self._to_client = bytearray()
         self._has_client_ended = self._has_server_ended = self._is_closed = self._is_awake = False
