@@ -38,7 +38,7 @@ async def test_a_write_that_may_have_run_is_never_said_not_to_have_run(shell, st
             await client.with_options(retry_timeout_s=0.1).set("k", "v")
 
 
-async def test_deadlines_hold_on_a_silent_node(shell):
+async def test_deadlines_hold_on_a_silent_node(shell, steady_clock):
     async def node(request):
         return b"" if request[0] in (b"GET", b"BLPOP") else UNKNOWN
 

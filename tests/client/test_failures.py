@@ -175,11 +175,13 @@ def silent_to(name: bytes) -> tuple[Handler, anyio.Event]:
     return answer, event
 
 
-async def test_a_silent_node_is_waited_for_no_longer_than_the_response_timeout(shell):
+async def test_a_silent_node_is_waited_for_no_longer_than_the_response_timeout(shell, steady_clock):
     answer, _ = silent_to(b"INCR")
     async with scripted(answer) as server, shell.ClusterClient([server.address], response_timeout_s=0.2) as client:
-        with anyio.fail_after(4), pytest.raises(ConnectionLost, match="outcome is unknown"):
+        started = steady_clock()
+        with pytest.raises(ConnectionLost, match="outcome is unknown"):
             await client.incr("k")
+        assert steady_clock() - started < 4
 
 
 async def test_blocking_commands_wait_longer_than_the_response_timeout(shell, steady_clock):

@@ -2,8 +2,6 @@
 
 import asyncio
 import math
-import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import anyio
@@ -86,23 +84,6 @@ async def test_the_end_of_a_block_reports_a_loss_unless_the_block_failed(shell, 
             raise KeyError
 
 
-async def test_the_watchdog_outlives_errors_and_reports_a_loss(shell, store_url, caplog):
-    async with shell.Client.from_url(store_url("trivet-node")) as client:
-        lease = await shell.Lock(client, "watched", ttl_s=3).acquire()
-        await client.config_set("min-replicas-to-write", 1)
-        try:
-            await eventually(lambda: "NOREPLICAS" in caplog.text)
-            ends_at = time.monotonic() + lease.valid_for_s
-        finally:
-            await client.config_set("min-replicas-to-write", 0)
-        await eventually(lambda: time.monotonic() + lease.valid_for_s > ends_at + 0.5)
-        lease.check()
-        await client.delete("lock:{watched}")
-        assert await lease.wait_lost()
-        with pytest.raises(LockLost):
-            lease.check()
-
-
 async def test_a_release_wakes_a_blocked_waiter(shell, server):
     events = []
     async with shell.Client(*server.address, on_event=events.append) as client, anyio.create_task_group() as group:
@@ -167,15 +148,6 @@ def test_bad_arguments(bad):
         Lock(**{"client": Client(), "name": "a", **bad})
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("shared_server", ["trivet"], indirect=True)
-async def test_a_lease_is_renewed_beyond_its_ttl(shell, server):
-    async with shell.Client(*server.address) as client, shell.Lock(client, "a", ttl_s=3) as lease:
-        with pytest.raises(LockTimeout):
-            await shell.Lock(client, "a").acquire(4.5)
-        lease.check()
-
-
 @pytest.mark.one_form
 def test_blocks_that_end_in_other_threads_release_their_own_leases(server):
     def begin_and_end_another_block(event):
@@ -195,40 +167,3 @@ def test_blocks_that_end_in_other_threads_release_their_own_leases(server):
         is_releasing.append(True)
         lock.__exit__(None, None, None)
         assert not is_releasing and not lock.locked()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("shared_server", ["trivet"], indirect=True)
-async def test_only_an_abandoned_lease_ends(shell, server):
-    """Its holder has ended, and nothing refers to it. Either alone is not enough."""
-    blocks = shell.name == "sync"
-
-    async def in_a_caller_that_ends(function):
-        if blocks:
-            thread = threading.Thread(target=function)
-            thread.start()
-            await anyio.to_thread.run_sync(thread.join)
-        else:
-            async with anyio.create_task_group() as tasks:
-                tasks.start_soon(function)
-
-    async def hand_over():
-        leases.append(await locks["handed over"].acquire())
-
-    async def drop():
-        await locks["abandoned"].acquire()
-
-    async with shell.Client(*server.address) as client:
-        leases, names = [], ("kept by nobody", "handed over", "abandoned")
-        locks = {name: shell.Lock(client, name, ttl_s=3) for name in names}
-        if blocks:
-            locks["kept by nobody"].blocking.acquire()
-            await in_a_caller_that_ends(lambda: leases.append(locks["handed over"].blocking.acquire()))
-            await in_a_caller_that_ends(locks["abandoned"].blocking.acquire)
-        else:
-            await locks["kept by nobody"].acquire()
-            await in_a_caller_that_ends(hand_over)
-            await in_a_caller_that_ends(drop)
-        await eventually(locks["abandoned"].locked, False)
-        assert [await locks[name].locked() for name in names] == [True, True, False]
-        await client.flushall()

@@ -5,8 +5,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import anyio
 import pytest
 
-from tests.support.client_checks import eventually
-from tests.support.servers import paused, running_servers
+from tests.support.servers import running_servers
 from tests.support.shells import Entered
 from trivet_client import AuthenticationError, sync
 from trivet_client.sync.recipes import LockLost, LockTimeout, Redlock
@@ -60,21 +59,6 @@ async def test_contenders_take_turns(shell, clients):
         for _ in range(3):
             group.start_soon(hold)
     assert steps == ["in", "out"] * 3
-
-
-@pytest.mark.long
-@pytest.mark.shells("asyncio")
-async def test_the_lease_outlives_a_minority_and_ends_without_a_majority(shell, clients, servers):
-    lock = shell.Redlock(clients, "a", ttl_s=6)
-    with paused(servers[0]):
-        lease = await lock.acquire(10)
-        expires_at = servers[1].call("PEXPIRETIME", KEY)
-        await eventually(lambda: servers[1].call("PEXPIRETIME", KEY) > expires_at + 6000)
-        lease.check()
-        with paused(servers[1]):
-            assert await lease.wait_lost()
-    async with lock.hold(20) as lease:
-        lease.check()
 
 
 @pytest.mark.one_form

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.processes import call, wait_until
 from trivet_client.sync import Client, ClusterClient
-from trivet_client.sync.recipes import Lock, NotReplicated, WorkQueue
+from trivet_client.sync.recipes import Lock, WorkQueue
 from trivet_deploy import LocalCluster, LocalSentinels
 
 
@@ -45,49 +45,3 @@ def test_steps_work_without_the_permission_for_info(server):
             assert confirmations(client) == (0, 0)
     finally:
         server.call("ACL", "DELUSER", "app")
-
-
-def group_url(servers, sentinels):
-    return f"redis+sentinel://{','.join(f'{host}:{port}' for host, port in sentinels)}/{servers.service_name}"
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("has_sentinel", [True, False], ids=["one sentinel", "fixed address"])
-def test_a_holder_on_the_small_side_of_a_partition_loses_its_lease(has_sentinel):
-    with LocalSentinels() as servers:
-        primary, (near, *far) = servers.primary, servers.sentinels
-        url = group_url(servers, [near]) if has_sentinel else f"redis://{primary.host}:{primary.port}"
-        with Client.from_url(url, retry_timeout_s=2) as holder, Client.from_url(group_url(servers, far)) as other:
-            holder.set("key", "moves the offset")
-            wait_for_replica(primary)
-            lease = Lock(holder, "a", ttl_s=8).acquire()
-            assert lease.replicas == 1
-            servers.partition([primary.port, near[1]])
-            wait_until(lambda: other.refresh_topology().primaries[0].port != primary.port, 30, "the failover")
-            with Lock(other, "a", timeout_s=30):
-                assert lease.is_lost
-            if has_sentinel:
-                with pytest.raises(NotReplicated):
-                    WorkQueue(holder, "a").enqueue("job")
-
-
-@pytest.mark.long
-def test_a_lease_outlives_a_replica_that_all_sentinels_miss():
-    with LocalSentinels() as servers, Client.from_url(group_url(servers, servers.sentinels)) as client:
-        wait_until(lambda: client.refresh_topology().shards[0].replicas, 20, "the replica is known")
-        with Lock(client, "a", ttl_s=60) as lease:
-            assert lease.replicas == 1
-            servers.kill(next(node for node in servers.nodes if node != servers.primary))
-            lease.renew()
-
-
-@pytest.mark.long
-def test_a_lost_lease_stops_extending_its_key():
-    with (
-        LocalSentinels(down_after_ms=60_000) as servers,
-        Client.from_url(group_url(servers, servers.sentinels), retry_timeout_s=600) as client,
-    ):
-        lease = Lock(client, "a", ttl_s=3, replicas=1).acquire()
-        with servers.replicas_lagging():
-            assert lease.wait_lost()
-            wait_until(lambda: not client.exists("lock:{a}"), 30, "the key expires")

@@ -2,9 +2,12 @@
 
 import pytest
 
+from tests.simulation.client.applications import machine_of
 from tests.support.client_checks import eventually
 from trivet_client import ClientError, ClusterUnavailable, ConnectionLost
 
+# Each seed runs another form of the client.
+pytestmark = pytest.mark.trivet_seeds(3)
 NOT_SENT = "was not sent"
 FAULTS = {
     "killed": lambda servers: servers.killed(servers.port),
@@ -13,9 +16,7 @@ FAULTS = {
 }
 
 
-@pytest.mark.parametrize(
-    "fault", [name if name == "paused" else pytest.param(name, marks=pytest.mark.long) for name in FAULTS]
-)
+@pytest.mark.parametrize("fault", FAULTS)
 async def test_recipes_use_their_fallback_at_once(shell, trivet_server, fault, caplog):
     async def load():
         return "loaded"
@@ -29,7 +30,7 @@ async def test_recipes_use_their_fallback_at_once(shell, trivet_server, fault, c
             assert [await cache.get_or_load(key, load) for key in range(10)] == ["loaded"] * 10
             assert NOT_SENT in str((await limit.hit()).error)
         # Nothing but the probe uses the client meanwhile.
-        machine = getattr(client, "blocking", client)._dispatcher.runtime.latest.machine
+        machine = machine_of(client)
         await eventually(lambda: all(probe.is_done for probe in machine.probes.values()))
         await cache.get_or_load("key", load)
         assert await client.exists("cache:{c:key}")
