@@ -4,7 +4,7 @@
 PYTHON ?= $(shell command -v python3.11 || command -v python3)
 VENV := .venv
 
-.PHONY: demo up compiled drills test test-all soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
+.PHONY: demo up compiled drills test test-all test-release soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
 
 help:
 	@echo "make demo      start a cluster, kill a primary, watch the failover"
@@ -12,7 +12,8 @@ help:
 	@echo "make compiled  only compile Trivet, and install it into .venv-compiled"
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drills.md"
 	@echo "make test      run lint, type checks and the quick tests, in about four minutes"
-	@echo "make test-all  also run the long, compiled and container tests"
+	@echo "make test-all  also run the long, compiled and container tests, as CI does"
+	@echo "make test-release  also run the variants: Kubernetes, older releases, installers, all seeds"
 	@echo "make wheel     compile Trivet into build/wheels, in about three minutes"
 	@echo "make soak      put a compiled node under mixed load for ten minutes, then check it"
 	@echo "make crashes   kill a compiled node 200 times while clients write, and look for lost writes"
@@ -55,6 +56,9 @@ test: $(VENV)/test-installed
 test-all: test
 	$(VENV)/bin/python tests/run.py --only long
 
+test-release: test-all
+	$(VENV)/bin/python tests/run.py --only release
+
 lint soak crashes fuzz bench: $(VENV)/test-installed
 	$(VENV)/bin/python tests/run.py --only $@
 
@@ -90,7 +94,7 @@ $(VENV)/installed: pyproject.toml setup.py | $(VENV)/bin/pip
 	touch $@
 
 $(VENV)/test-installed: pyproject.toml setup.py | $(VENV)/bin/pip
-	$(VENV)/bin/pip install --quiet --editable '.[test]'
+	$(VENV)/bin/pip install --quiet --no-compile --editable '.[test]'
 	touch $@ $(VENV)/installed
 
 $(VENV)/docs-installed: pyproject.toml setup.py | $(VENV)/bin/pip

@@ -1,52 +1,22 @@
-"""Fixtures for several folders of tests, which tests are long, their order, and summaries."""
+"""Fixtures for several folders of tests, their selection by tests/tiers.py, their order, and summaries."""
 
 import fcntl
 import gc
+import time
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from tests import tiers, timing
 from tests.support.amount import COMPARED_COMMANDS
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server
 from trivet_node.version import BUILD
 
 _TESTS: Final = Path(__file__).parent
-# Tests whose paths begin like this get the marker `long`, so `make test` leaves them out.
-_LONG: Final = (
-    "crashes/",
-    "differential/",
-    "docker/",
-    "installation/",
-    "interop/",
-    "kubernetes/",
-    "manual/",
-    "operation/",
-    "releases/",
-    "simulation/sync/test_omitted_rules.py",
-    "processes/deploy/drills/test_application.py",
-    "processes/deploy/drills/test_clocks.py",
-    "processes/deploy/test_bench.py",
-    "processes/deploy/test_demo.py",
-    "processes/deploy/test_hosts_and_zones.py",
-    "processes/deploy/test_out_of_reach.py",
-    "processes/deploy/test_portable.py",
-    "processes/deploy/test_pytest_plugin.py",
-    "processes/deploy/test_starts.py",
-    "processes/deploy/test_tour.py",
-    "processes/deploy/test_up.py",
-)
-# The exceptions: `make test` runs some tests of each kind.
-_QUICK: Final = (
-    "differential/test_server_commands.py",
-    "differential/test_transactions.py",
-    "interop/test_clients.py",
-)
-# tests/run.py runs the long tests of these folders only compiled, unless they have the marker `interpreted`.
-_ALSO_COMPILED: Final = ("simulation/", "unit/node/", "unit/wire/")
 # Folders with slow files. They run first, so that the test processes end at about the same time.
 _FIRST_FOLDERS: Final = (
     "installation/",
@@ -60,24 +30,34 @@ _FIRST_FOLDERS: Final = (
     "processes/deploy/",
     "processes/",
 )
-_SLOW_FILE_S: Final = 10
 _SHOWN_LOGS: Final = 9
 _SHOWN_LINES: Final = 20
+_CPU_S: Final = pytest.StashKey[float]()
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    stages = [stage.value for stage in tiers.Stage]
+    parser.addoption("--stage", choices=stages, help="run the tests of one stage of tests/tiers.py")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "release: an expensive variant, which only `make test-release` runs")
+    config.addinivalue_line("markers", "variants: after its first case, the long ones get the marker `release`")
+    config.addinivalue_line("markers", "benchmark: it uses the fixture `time_limit`")
+    if not hasattr(config, "workerinput"):
+        config.pluginmanager.register(timing.Times(config.getoption("stage", None)))
 
 
-def _is_long(path: Path) -> bool:
-    name = path.relative_to(_TESTS).as_posix()
-    return name.startswith(_LONG) and name not in _QUICK
+def _name_of(path: Path) -> str:
+    return path.relative_to(_TESTS).as_posix()
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not import a file if `make test` would leave out all its tests."""
-    is_quick_run = config.option.markexpr == "not long"
-    return True if is_quick_run and collection_path.suffix == ".py" and _is_long(collection_path) else None
+    """Do not import a file that has no tests for the stage."""
+    stage = config.getoption("stage", None)
+    if stage and collection_path.suffix == ".py" and stage not in tiers.possible_stages(_name_of(collection_path)):
+        return True
+    return None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -93,22 +73,36 @@ def pytest_make_collect_report(collector: pytest.Collector):
 
 
 # `-m` selects tests in the same hook.
+
+
+# `-m` selects tests in the same hook.
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the long tests, and put the folders with slow files first."""
-    ranks, cases = {}, Counter()
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Mark each test with its tier, keep those of the stage, and put the folders with slow files first."""
+    stage = config.getoption("stage", None)
+    ranks, cases, varied = {}, Counter(), set()
     for item in items:
-        path = item.path.relative_to(_TESTS).as_posix()
-        if _is_long(item.path) or item.get_closest_marker("release"):
-            item.add_marker(pytest.mark.long)
-        elif (sweep := item.get_closest_marker("sweep")) and not item.get_closest_marker("long"):
-            if cases[path, item.originalname] % sweep.args[0]:
-                item.add_marker(pytest.mark.long)
+        path = _name_of(item.path)
+        given = {marker.name for marker in item.iter_markers()}
+        markers = given | tiers.listed_markers(f"{path}::{item.name}")
+        if "time_limit" in item.fixturenames:
+            markers.add("benchmark")
+        if "variants" in markers and "release" not in markers:
+            if (path, item.originalname) in varied and "long" in markers:
+                markers.add("release")
+            varied.add((path, item.originalname))
+        if "release" in markers:
+            markers.add("long")
+        if "sweep" in markers and "long" not in markers:
+            if cases[path, item.originalname] % item.get_closest_marker("sweep").args[0]:
+                markers.add("long")
             cases[path, item.originalname] += 1
-        if path.startswith(_ALSO_COMPILED):
-            item.add_marker(pytest.mark.also_compiled)
-        ranks[item] = next(rank for rank, folder in enumerate((*_FIRST_FOLDERS, "")) if path.startswith(folder))
-    items.sort(key=ranks.__getitem__)
+        for name in markers - given:
+            item.add_marker(name)
+        if not stage or stage in tiers.stages_of(path, markers):
+            ranks[item] = next(rank for rank, folder in enumerate((*_FIRST_FOLDERS, "")) if path.startswith(folder))
+    config.hook.pytest_deselected(items=[item for item in items if item not in ranks])
+    items[:] = sorted(ranks, key=ranks.__getitem__)
 
 
 def pytest_collection_finish():
@@ -117,15 +111,19 @@ def pytest_collection_finish():
     gc.freeze()
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
+    item.stash[_CPU_S] = timing.cpu_s()
     if item.get_closest_marker("interpreted") and BUILD == "compiled":
         pytest.skip("compiled functions cannot be replaced")
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item):
-    """Add the last lines of the logs in `tmp_path` to the report of a failed test: CI does not keep the files."""
+    """Add the CPU time. If the test has failed, add the ends of the logs in `tmp_path`: CI does not keep the files."""
     report = yield
+    if report.when == "teardown" and _CPU_S in item.stash:
+        report.cpu_s = timing.cpu_s() - item.stash[_CPU_S]
     if report.failed and (folder := (item.funcargs or {}).get("tmp_path")):
         for path in sorted(folder.rglob("*.log"))[:_SHOWN_LOGS]:
             with suppress(OSError):
@@ -135,18 +133,25 @@ def pytest_runtest_makereport(item):
 
 
 def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
-    """Print the slow files, and how many commands all test processes have compared with redis-server."""
+    """Print how many commands all test processes have compared with redis-server."""
     passed = terminalreporter.stats.get("passed", [])
-    seconds: Counter[str] = Counter()
-    # Reports about the set-up and the end of fixtures have no category.
-    for report in (*passed, *terminalreporter.stats.get("", [])):
-        seconds[report.fspath] += report.duration
-    for path, duration in seconds.most_common():
-        if duration >= _SLOW_FILE_S:
-            terminalreporter.write_line(f"{duration:6.1f} s  {path}")
     numbers = [value for report in passed for name, value in report.user_properties if name == COMPARED_COMMANDS]
     if numbers:
         terminalreporter.write_line(f"{sum(numbers)} commands compared with redis-server in {len(numbers)} sequences")
+
+
+@pytest.fixture
+def time_limit(pytestconfig: pytest.Config) -> Callable[[float], AbstractContextManager[None]]:
+    """`with time_limit(seconds):` asserts a speed in `--stage benchmarks`, which has the machine for itself."""
+
+    @contextmanager
+    def limit(seconds: float) -> Iterator[None]:
+        started_s = time.monotonic()
+        yield
+        if pytestconfig.getoption("stage", None) == tiers.Stage.BENCHMARKS:
+            assert time.monotonic() - started_s < seconds
+
+    return limit
 
 
 @pytest.fixture(scope="session")

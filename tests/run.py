@@ -1,12 +1,14 @@
-"""Runs the checks and tests.
+"""Runs the checks and tests. tests/tiers.py says which tests belong to which tier.
 
     python3 tests/run.py                lint, types, layers and the quick tests, interpreted (`make test`)
     python3 tests/run.py --all          then the site, long and compiled tests, containers, fuzz, soak (`make test-all`)
-    python3 tests/run.py --only PART    one part; `long` is what --all adds, `tests` is all that pytest runs
+    python3 tests/run.py --only PART    one part; `long` is what --all adds, `release` what `make test-release` adds
 
 It uses the Python of .venv, which has Trivet interpreted and editable. Another Python first creates .venv. While the
-long interpreted tests run, `--only install` runs in the background: it compiles Trivet, and installs the wheel in
-.venv-compiled, for the compiled tests, the soak test and the benchmarks.
+long interpreted tests run, it compiles Trivet in the background, and installs the wheel in .venv-compiled, for the
+compiled tests, the soak test and the benchmarks.
+
+The summary has the time of each step. build/times has it too, with that of each file and each test.
 
 If a program is missing, such as Docker, the tests that need it are skipped, and the summary names them. With CI=true
 that is a failure. tests/support/tools.py downloads redis-server if it is missing.
@@ -20,99 +22,120 @@ import tempfile
 import time
 import tomllib
 import venv
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
-from typing import Never
+from typing import IO, NamedTuple, Never
 
 ROOT = Path(__file__).resolve().parent.parent
 # tests/ is a package, but this file is run as a script.
 sys.path.insert(0, str(ROOT))
 
+from tests import timing  # noqa: E402
 from tests.support import promtool, tools  # noqa: E402
+from tests.tiers import Stage  # noqa: E402
 
 BIN = Path(sys.executable).parent
 COMPILED = ROOT / ".venv-compiled"
+OTHER_ENVIRONMENT = ROOT / ".venv-other-python"
 WHEELS = ROOT / "build/wheels"
 COMPILE = ROOT / "deploy/compiled.sh"
 IN_CI = os.environ.get("CI") == "true"
 PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_client", "trivet_deploy")
-CONTAINER_TESTS = "tests/docker"
-KUBERNETES_TESTS = "tests/kubernetes"
-# The tests of compiled modules. Compiled, all of them run.
-COMPILED_TESTS = (
-    "tests/unit/wire",
-    "tests/unit/node",
-    "tests/processes/wire",
-    "tests/processes/node",
-    "tests/simulation",
-    "tests/differential",
-    "tests/interop",
-)
-# Sentinels are interpreted in either form, so these run only once, interpreted.
-SENTINEL_TESTS = ("tests/interop/test_redis_sentinel.py", "tests/interop/test_sentinel_clusters.py")
-INSTALLATION = "compilation and installation"
+INSTALLATION = "dependencies of the compiled tests"
+IN_BACKGROUND = " (in the background)"
 FUZZ = (BIN / "python", "-m", "tests.fuzz", "--seconds")
+# The tests import only a small part of their dependencies, so Python compiles that part when it needs it.
+PIP_INSTALL = ("install", "--quiet", "--no-compile")
 # All workers share a few thousand ports.
 PROCESSORS = min(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1, 8)
 # The tests of a file stay together, because they share servers, in the order of tests/conftest.py.
-PYTEST = ("-m", "pytest", "-q", "--durations=10", "--dist=loadfile", "--no-loadscope-reorder", "--numprocesses")
+BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
+# Many long tests wait for servers: two workers for each processor keep it busy.
+IN_PARALLEL = (*BY_FILE, f"--numprocesses={2 * PROCESSORS}")
+
+
+class Result(NamedTuple):
+    """How a step has ended. The CPU time is that of the whole machine meanwhile, so it includes containers."""
+
+    name: str
+    has_passed: bool
+    elapsed_s: float
+    cpu_s: float
 
 
 class Run:
     """The results of all steps, and the checks that could not run."""
 
-    def __init__(self, environment: dict[str, str]) -> None:
+    def __init__(self, environment: dict[str, str], background_output: IO[str] | None = None) -> None:
         self.environment = environment
-        self.results: list[tuple[str, bool, float]] = []
+        self.results: list[Result] = []
         self.not_run: list[str] = []
+        self._output = background_output
+        self._process: subprocess.Popen[bytes] | None = None
+        self._is_stopped = False
+        self._started_s, self._started_cpu_s = time.monotonic(), timing.machine_cpu_s()
 
     def step(self, name: str, *command: str | Path | int, **extra: str) -> bool:
         """Run one command in the project's folder. Return whether it succeeded."""
-        print(f"\n=== {name}", flush=True)
-        started = time.monotonic()
-        arguments = [str(part) for part in command]
-        status = subprocess.run(arguments, cwd=ROOT, env=self.environment | extra, check=False).returncode
-        self.results.append((name, status == 0, time.monotonic() - started))
-        return status == 0
+        if self._is_stopped:
+            return False
+        print(f"\n=== {name}", file=self._output, flush=True)
+        started_s, started_cpu_s = time.monotonic(), timing.machine_cpu_s()
+        arguments = [*(["nice"] if self._output else []), *map(str, command)]
+        output = {"stdout": self._output, "stderr": self._output}
+        with subprocess.Popen(arguments, cwd=ROOT, env=self.environment | extra, **output) as self._process:
+            has_passed = self._process.wait() == 0
+        cpu_s = timing.machine_cpu_s() - started_cpu_s
+        self.results.append(Result(name, has_passed, time.monotonic() - started_s, cpu_s))
+        return has_passed
 
     @contextmanager
-    def in_background(self, name: str, *command: str | Path, **extra: str) -> Iterator[None]:
-        """Run one command while the body of the `with` runs. Print its output after the body's."""
-        print(f"\n=== {name}: started in the background", flush=True)
-        started = time.monotonic()
-        arguments = [str(part) for part in command]
-        with tempfile.TemporaryFile("w+") as output:
-            process = subprocess.Popen(
-                arguments, cwd=ROOT, env=self.environment | extra, stdout=output, stderr=subprocess.STDOUT
-            )
+    def in_background(self, steps: Callable[["Run"], object]) -> Iterator[None]:
+        """Run steps while the body of the `with` runs, and print their output after the body's.
+
+        They have a low priority, so they use the time in which the tests of the body wait.
+        """
+        with tempfile.TemporaryFile("a+") as output, ThreadPoolExecutor(1) as thread:
+            other = Run(self.environment, output)
+            future = thread.submit(steps, other)
             try:
                 yield
-                status = process.wait()
+                future.result()
             finally:
-                process.kill()
-                process.wait()
+                other.stop()
             output.seek(0)
-            print(f"\n=== {name}\n{output.read()}", flush=True)
-        self.results.append((name, status == 0, time.monotonic() - started))
+            print(output.read(), flush=True)
+        self.results += [each._replace(name=each.name + IN_BACKGROUND) for each in other.results]
+        self.not_run += other.not_run
+
+    def stop(self) -> None:
+        """End the step that another thread runs, and start no further one."""
+        self._is_stopped = True
+        if self._process is not None:
+            self._process.kill()
 
     def has_passed(self, name: str) -> bool:
         """Return whether a step has run successfully."""
-        return any(each == name and passed for each, passed, _ in self.results)
+        return any(each.name.removesuffix(IN_BACKGROUND) == name and each.has_passed for each in self.results)
 
     def missing(self, what: str) -> None:
         """Record a check that cannot run on this machine."""
         self.not_run.append(what)
 
-    def conclude(self) -> int:
-        """Print the summary and return the exit status."""
-        print("\n=== summary")
-        for name, passed, seconds in self.results:
-            print(f"{'ok    ' if passed else 'FAILED'} {seconds:6.1f} s  {name}")
+    def conclude(self, part: str) -> int:
+        """Print the summary, write it to build/times/PART-steps.tsv, and return the exit status."""
+        has_passed = all(each.has_passed for each in self.results) and not (IN_CI and self.not_run)
+        cpu_s = timing.machine_cpu_s() - self._started_cpu_s
+        rows = [*self.results, Result("in all", has_passed, time.monotonic() - self._started_s, cpu_s)]
+        print("\n=== summary\n        elapsed  CPU of the machine")
+        for row in rows:
+            print(f"{'ok    ' if row.has_passed else 'FAILED'} {row.elapsed_s:6.1f} s  {row.cpu_s:6.1f} s  {row.name}")
         for what in self.not_run:
             print(f"not run: {what}")
-        failed = not all(passed for _, passed, _ in self.results)
-        return 1 if failed or (IN_CI and self.not_run) else 0
+        timing.write_table(f"{part}-steps", [(row.elapsed_s, row.cpu_s, row.name) for row in rows])
+        return 0 if has_passed else 1
 
 
 def main() -> int:
@@ -121,7 +144,7 @@ def main() -> int:
     parts = parser.add_mutually_exclusive_group()
     parts.add_argument("--all", action="store_true", help="also run the long, compiled and container tests")
     parts.add_argument(
-        "--only", choices=("lint", "site", "long", "install", "tests", "soak", "crashes", "fuzz", "bench")
+        "--only", choices=("lint", "site", "long", "release", "install", "tests", "soak", "crashes", "fuzz", "bench")
     )
     parser.add_argument(
         "--seconds", type=int, help="duration of the soak test or of fuzzing (default: 600 alone, else 30 and 16)"
@@ -135,42 +158,100 @@ def main() -> int:
     if options.only == "lint":
         lint(run)
     elif options.only == "site":
-        site(run)
+        if install_site_builder(run):
+            site(run)
     elif options.only == "fuzz":
         run.step("fuzzing", *FUZZ, options.seconds or 600)
     elif options.only in ("install", "soak", "crashes", "bench"):
         if install_compiled(run) and options.only != "install":
             with_compiled_node(run, options.only, options.seconds or 600)
+    elif options.only == "release":
+        find_redis(run)
+        release_tier(run)
     else:
         find_redis(run)
-        if options.only is None:
-            with run.in_background("lint, types and layers", "nice", sys.executable, __file__, "--only", "lint"):
-                quick_tests(run)
-        elif options.only == "tests":
-            quick_tests(run)
+        if options.only != "long":
+            quick_tier(run, only_tests=options.only == "tests")
         if options.all or options.only:
-            long_steps(run, options.seconds, only_tests=options.only == "tests")
-    return run.conclude()
+            long_tier(run, options.seconds, only_tests=options.only == "tests")
+    return run.conclude(options.only or ("all" if options.all else "quick"))
 
 
-def long_steps(run: Run, seconds: int | None, only_tests: bool) -> None:
-    """Run what `make test` leaves out. `seconds` is for fuzzing and the soak test, which `only_tests` omits."""
-    with installing(run):
-        fetch_from_conda(run)
-        site(run)
+def quick_tier(run: Run, only_tests: bool = False) -> None:
+    """Run `make test`."""
+    with nullcontext() if only_tests else run.in_background(lint):
+        tests(run, Stage.QUICK, *BY_FILE, f"--numprocesses={PROCESSORS + 1}")
+
+
+def long_tier(run: Run, seconds: int | None = None, only_tests: bool = False) -> None:
+    """Run what `make test-all` adds. `seconds` is for fuzzing and the soak test, which `only_tests` omits."""
+    with run.in_background(install_compiled_if_possible):
+        fetch_from_conda(run, *tools.NEWER_SERVERS.values(), *tools.WORKFLOW_CHECKERS)
         if promtool.find_promtool() is None:
             run.missing("tests of the alert rules: apt-get is missing, or could not download promtool")
-        long_tests(run)
+        can_build_site = install_site_builder(run)
+        tests(run, Stage.LONG, *IN_PARALLEL)
+        # The compilation ends on one processor, and this uses another.
+        if can_build_site:
+            site(run)
+    compiled_tests(run, Stage.COMPILED)
     if not run.has_passed(INSTALLATION):
         return
-    compiled_tests(run)
+    # Nine containers need all processors, so their tests run one after the other.
     if only_tests:
-        container_tests(run)
+        tests(run, Stage.CONTAINERS)
         return
-    # With a low priority, it uses the time in which containers start.
-    with run.in_background("fuzzing", "nice", *FUZZ, str(seconds or 16)):
-        container_tests(run)
+    with run.in_background(lambda other: other.step("fuzzing", *FUZZ, seconds or 16)):
+        tests(run, Stage.CONTAINERS)
     soak(run, seconds or 30)
+
+
+def release_tier(run: Run) -> None:
+    """Run what `make test-release` adds."""
+    with run.in_background(install_compiled_if_possible):
+        fetch_from_conda(run, *tools.NEWER_SERVERS.values(), tools.OTHER_PYTHON, tools.NEWER_COMPOSE)
+        tests(run, Stage.RELEASE_INTERPRETED, *IN_PARALLEL)
+    compiled_tests(run, Stage.RELEASE_COMPILED, TRIVET_PART="1")
+    other_python_tests(run)
+    tests(run, Stage.BENCHMARKS)
+    if not run.has_passed(INSTALLATION):
+        return
+    tests(run, Stage.RELEASE_CONTAINERS)
+    from tests.support.kubernetes import kubernetes_problem  # noqa: PLC0415 (only the Python of .venv has Trivet)
+
+    if problem := kubernetes_problem():
+        run.missing(f"tests with Kubernetes: {problem}")
+    else:
+        tests(run, Stage.KUBERNETES)
+
+
+def tests(run: Run, stage: Stage, *options: str, python: Path = BIN / "python", **variables: str) -> None:
+    """Run the tests of a stage. TRIVET_PART shortens those with many repetitions: see tests/support/amount.py."""
+    command = (python, "-m", "pytest", "-q", "--durations=10", f"--stage={stage}", *options)
+    run.step(f"tests: {stage}", *command, **{"TRIVET_PART": "4", **variables})
+
+
+def compiled_tests(run: Run, stage: Stage, **variables: str) -> None:
+    """Run the tests of compiled modules, and build the image. Without a compiled build, run them interpreted."""
+    if not run.has_passed(INSTALLATION):
+        tests(run, stage, *IN_PARALLEL, **variables)
+        return
+    with run.in_background(build_image):
+        # The simulation must run alike in both builds.
+        variables["TRIVET_INTERPRETED_PYTHON"] = sys.executable
+        tests(run, stage, *IN_PARALLEL, python=COMPILED / "bin/python", **variables)
+
+
+def other_python_tests(run: Run) -> None:
+    """Install Trivet for a newer Python, and run the tests that depend on the inner workings of Python."""
+    program = tools.install_from_conda(*tools.OTHER_PYTHON)
+    python = OTHER_ENVIRONMENT / "bin/python"
+    if (
+        program is not None
+        and run.step("environment of another Python", program, "-m", "venv", OTHER_ENVIRONMENT)
+        and run.step("installation for another Python", python, "-m", "pip", *PIP_INSTALL, "--editable", ".[test]")
+    ):
+        tests(run, Stage.OTHER_PYTHON, *IN_PARALLEL, python=python)
 
 
 def with_compiled_node(run: Run, what: str, seconds: int) -> None:
@@ -190,6 +271,7 @@ def benchmarks(run: Run) -> None:
     peers = [f"--peer={program}" for program in ("redis-server", *newer) if program is not None]
     bench = (COMPILED / "bin/trivet", "bench")
     interpreted = ("--quick", "--rounds=3", "--interpreted", f"--python={sys.executable}")
+    tests(run, Stage.BENCHMARKS)
     run.step("the work of a cache", *bench, "--leading", "--rounds=15", *peers)
     run.step("the same, interpreted", *bench, "--leading", *interpreted, *peers)
     run.step("single commands", *bench, "--quick", "--rounds=3", "--only=50 -P 16")
@@ -209,7 +291,7 @@ def continue_in_environment() -> Never:
     environment = ROOT / ".venv"
     if not (environment / "bin/python").exists():
         venv.create(environment, with_pip=True)
-    subprocess.run([environment / "bin/pip", "install", "--quiet", "--editable", ".[test]"], cwd=ROOT, check=True)
+    subprocess.run([environment / "bin/pip", *PIP_INSTALL, "--editable", ".[test]"], cwd=ROOT, check=True)
     python = environment / "bin/python"
     os.execv(python, [str(python), *sys.argv])
 
@@ -223,14 +305,19 @@ def lint(run: Run) -> None:
     run.step("layers", BIN / "lint-imports")
 
 
-def site(run: Run) -> None:
-    """Build the site of the manual, which fails on a broken link, anchor or diagram."""
+def install_site_builder(run: Run) -> bool:
+    """Install what the site and its tests need. Return whether this system has it."""
     # Installing `.[docs]` would build Trivet again, perhaps while it is being compiled.
     packages = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]["docs"]
-    if subprocess.run([BIN / "pip", "install", "--quiet", *packages], check=False).returncode == 0:
-        run.step("site", BIN / "python", "-m", "docs.tools.site")
-    else:
+    is_installed = subprocess.run([BIN / "pip", *PIP_INSTALL, *packages], check=False).returncode == 0
+    if not is_installed:
         run.missing("the site of the manual: pip could not install the extra `docs` on this system")
+    return is_installed
+
+
+def site(run: Run) -> None:
+    """Build the site of the manual, which fails on a broken link, anchor or diagram."""
+    run.step("site", BIN / "python", "-m", "docs.tools.site")
 
 
 def find_redis(run: Run) -> None:
@@ -242,48 +329,19 @@ def find_redis(run: Run) -> None:
         run.environment |= found
 
 
-def fetch_from_conda(run: Run) -> None:
+def fetch_from_conda(run: Run, *packages: tuple[str, str]) -> None:
     """Install the programs of conda-forge now, so that the downloads do not count for the timeouts of tests."""
-    packages = (*tools.NEWER_SERVERS.values(), tools.OTHER_PYTHON, tools.NEWER_COMPOSE, *tools.WORKFLOW_CHECKERS)
     for package, version in packages:
         if tools.install_from_conda(package, version) is None:
             run.missing(f"tests with {package} {version}: micromamba is missing, or could not install it")
 
 
-def quick_tests(run: Run) -> None:
-    """Run the tests without the marker `long`."""
-    interpreted_tests(run, "quick tests", "-m", "not long")
-
-
-def long_tests(run: Run) -> None:
-    """Run the long tests that need no containers, except those that compiled_tests() will run."""
-    later, markers = [CONTAINER_TESTS, KUBERNETES_TESTS], "long and not release"
+def install_compiled_if_possible(run: Run) -> None:
+    """Run install_compiled() if there is a C compiler."""
     if tools.has_c_compiler():
-        later += compiled_only()
-        markers = "long and not release and (interpreted or not also_compiled)"
-    interpreted_tests(run, "long tests", "-m", markers, *(f"--ignore={path}" for path in later))
-
-
-def interpreted_tests(run: Run, name: str, *selection: str) -> None:
-    """Run tests with the Python of .venv. One further worker uses the time in which others wait for servers."""
-    # TRIVET_PART shortens tests with many repetitions: see tests/support/amount.py. The compiled run does all of them.
-    run.step(f"{name}, interpreted", BIN / "python", *PYTEST, PROCESSORS + 1, *selection, TRIVET_PART="4")
-
-
-def compiled_only() -> Iterator[str]:
-    """Yield the files with long tests: of whole servers, and with many random requests."""
-    for folder in ("differential", "interop"):
-        paths = {path.relative_to(ROOT).as_posix() for path in ROOT.glob(f"tests/{folder}/test_*.py")}
-        yield from sorted(paths.difference(SENTINEL_TESTS))
-
-
-def installing(run: Run) -> AbstractContextManager[None]:
-    """Run install_compiled() while the body of the `with` runs, if there is a C compiler."""
-    if not tools.has_c_compiler():
+        install_compiled(run)
+    else:
         run.missing("compiled tests, and those of containers: there is no C compiler with Python's headers")
-        return nullcontext()
-    # With a low priority, it uses the time in which tests wait.
-    return run.in_background(INSTALLATION, "nice", sys.executable, __file__, "--only", "install")
 
 
 def install_compiled(run: Run) -> bool:
@@ -291,39 +349,17 @@ def install_compiled(run: Run) -> bool:
     if not run.step("compilation", COMPILE, sys.executable):
         return False
     [wheel] = WHEELS.glob("trivet-*.whl")
-    return run.step("dependencies of the compiled tests", COMPILED / "bin/pip", "install", "--quiet", f"{wheel}[test]")
+    return run.step(INSTALLATION, COMPILED / "bin/pip", *PIP_INSTALL, f"{wheel}[test]")
 
 
-def compiled_tests(run: Run) -> None:
-    """Run the tests of compiled modules, and build the image."""
-    ignored = [f"--ignore={path}" for path in SENTINEL_TESTS]
-    # Many tests wait for servers: two workers for each processor keep it busy.
-    workers = 2 * PROCESSORS
-    with image_built(run):
-        command = (COMPILED / "bin/python", *PYTEST, workers, "-m", "not release", *COMPILED_TESTS, *ignored)
-        # The simulation must run alike in both builds.
-        run.step("tests, compiled", *command, TRIVET_INTERPRETED_PYTHON=sys.executable)
-
-
-def container_tests(run: Run) -> None:
-    """Run the tests with containers, one after the other: nine containers need all processors."""
-    run.step("tests of containers", BIN / "python", "-m", "pytest", "-q", "-m", "not release", CONTAINER_TESTS)
-    from tests.support.kubernetes import kubernetes_problem  # noqa: PLC0415 (only the Python of .venv has Trivet)
-
-    if problem := kubernetes_problem():
-        run.missing(f"tests with Kubernetes: {problem}")
-    else:
-        run.step("tests of Kubernetes", BIN / "python", "-m", "pytest", "-q", KUBERNETES_TESTS)
-
-
-def image_built(run: Run) -> AbstractContextManager[None]:
-    """Build trivet:latest from the compiled wheel while the body of the `with` runs, if there is Docker."""
+def build_image(run: Run) -> None:
+    """Build trivet:latest from the compiled wheel, if there is Docker."""
     from tests.support.containers import has_docker  # noqa: PLC0415 (only the Python of .venv has Trivet)
 
-    if not has_docker():
+    if has_docker():
+        run.step("image", ROOT / "deploy/image/build.sh")
+    else:
         run.missing("tests with containers: there is no Docker engine here, or no docker-compose")
-        return nullcontext()
-    return run.in_background("image", ROOT / "deploy/image/build.sh")
 
 
 def soak(run: Run, seconds: int) -> None:

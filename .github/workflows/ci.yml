@@ -24,6 +24,11 @@ jobs:
           python-version: "3.11"
       # It installs what the machine lacks, so it runs as root; sudo alone would forget the Python of the last step.
       - run: sudo env "PATH=$PATH" .ci/run
+      - uses: actions/upload-artifact@v6
+        if: always()
+        with:
+          name: times
+          path: build/times
 
   macos:
     runs-on: macos-latest

@@ -2,9 +2,7 @@
 
 import functools
 import time
-from collections import defaultdict
 from contextlib import ExitStack, asynccontextmanager
-from pathlib import Path
 
 import anyio
 import pytest
@@ -14,42 +12,26 @@ from tests.support.processes import require_redis_server
 from tests.support.servers import STARTERS, running_servers
 from tests.support.shells import SHELLS, Entered, Shell, collected_errors, run_in_shell
 
-HERE = Path(__file__).parent
+# A test is quick against Trivet, on asyncio and on the blocking shell. Its other cases get these markers.
+MARKERS = {"redis": pytest.mark.long, "trio": pytest.mark.long, "uvloop": pytest.mark.release}
+# These fixtures pair each of their cases with a shell, and set the markers themselves.
+PAIRING_FIXTURES = {"check", "store"}
+
+
+def marked(names):
+    return [pytest.param(name, marks=MARKERS.get(name, ())) for name in names]
 
 
 def pytest_generate_tests(metafunc):
     if "shell" in metafunc.fixturenames:
         marker = metafunc.definition.get_closest_marker("shells")
         names = [name for name in SHELLS if not marker or name.replace("uvloop", "asyncio") in marker.args]
-        shells = [pytest.param(name, marks=[pytest.mark.long] if name == "uvloop" else []) for name in names]
-        metafunc.parametrize("shell", shells, indirect=True)
+        keeps_all = len(names) == 1 or PAIRING_FIXTURES.intersection(metafunc.fixturenames)
+        metafunc.parametrize("shell", names if keeps_all else marked(names), indirect=True)
 
 
 def pytest_itemcollected(item):
     run_in_shell(item)
-
-
-def pytest_collection_modifyitems(items):
-    """Choose the cases for `make test`: a blocking and an async one, which meet different kinds of servers.
-
-    The others are long. The name of a test varies the choice. A test of a command keeps each of its modes.
-    """
-    tests = defaultdict(lambda: defaultdict(dict))
-    for item in items:
-        given = dict(item.callspec.params) if hasattr(item, "callspec") else {}
-        if item.path.is_relative_to(HERE) and "shell" in given and not item.get_closest_marker("long"):
-            form = given.pop("shell"), given.pop("check", None)
-            kind = given.pop("cluster", None), given.pop("shared_server", None)
-            tests[item.path, item.originalname, repr(given)][form][kind] = item
-    for (_, name, _), forms in tests.items():
-        if {("trio", None), ("asyncio", None)} <= forms.keys():
-            for item in forms.pop((("trio", "asyncio")[len(name) // 2 % 2], None)).values():
-                item.add_marker("long")
-        if len(forms) > 1:
-            for turn, kinds in enumerate(forms.values(), len(name)):
-                quick = sorted(kinds, key=repr)[turn % len(kinds)]
-                for kind in kinds.keys() - {quick}:
-                    kinds[kind].add_marker("long")
 
 
 @pytest.fixture(autouse=True)
@@ -95,7 +77,7 @@ def shared_cluster(tmp_path_factory):
         )
 
 
-@pytest.fixture(params=sorted(CLUSTERS))
+@pytest.fixture(params=marked(sorted(CLUSTERS)))
 def cluster(request, shared_cluster):
     """A cluster without keys that tests share. They restore its nodes, slots and settings."""
     running = shared_cluster(request.param)
@@ -104,7 +86,7 @@ def cluster(request, shared_cluster):
     return running
 
 
-@pytest.fixture(params=sorted(CLUSTERS))
+@pytest.fixture(params=marked(sorted(CLUSTERS)))
 def own_cluster(request, tmp_path):
     """A cluster for one test, which may change it."""
     require_redis_server()
@@ -112,7 +94,7 @@ def own_cluster(request, tmp_path):
         yield running
 
 
-@pytest.fixture(scope="module", params=sorted(STARTERS))
+@pytest.fixture(scope="module", params=marked(sorted(STARTERS)))
 def shared_server(request, tmp_path_factory):
     with running_servers(tmp_path_factory.mktemp("server"), request.param) as (running,):
         yield running

@@ -1,6 +1,5 @@
 """`trivet drill --target docker`: with WAIT, no scenario loses a write. The reports stay under build/drills."""
 
-import os
 import signal
 import subprocess
 import sys
@@ -19,8 +18,6 @@ from trivet_deploy.local.backends.docker import DockerBackend
 pytestmark = pytest.mark.docker
 
 ROOT = Path(__file__).resolve().parents[2]
-# The others run if the environment has TRIVET_ALL_DRILLS. With processes, they always run.
-ALWAYS = ("kill-primary", "partition-primary", "rolling-restart")
 
 
 @pytest.mark.parametrize(
@@ -28,8 +25,6 @@ ALWAYS = ("kill-primary", "partition-primary", "rolling-restart")
 )
 def test_no_replicated_write_is_lost(scenario: str) -> None:
     require_docker()
-    if scenario not in ALWAYS and "TRIVET_ALL_DRILLS" not in os.environ:
-        pytest.skip("it runs only with TRIVET_ALL_DRILLS=1")
     command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--target", "docker", "--wait"]
     report = ["--seed", "1", "--report", str(ROOT / f"build/drills/docker-{scenario}")]
     done = subprocess.run([*command, *report], cwd=ROOT, capture_output=True, text=True, check=False, timeout=230)

@@ -1,7 +1,6 @@
 """`trivet drill` on processes: with WAIT, no scenario loses a write. The reports stay under build/drills."""
 
 import json
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -11,14 +10,17 @@ import pytest
 from trivet_deploy.drills.scenarios import SCENARIOS
 
 REPORTS = Path(__file__).resolve().parents[2] / "build/drills"
-# The others run if the environment has TRIVET_ALL_DRILLS, because all together take minutes.
-ALWAYS = ("kill-primary", "restart-primary", "pause-primary", "partition-primary", "rolling-restart")
+# All together take minutes, so the others have the marker `release`.
+LONG = ("kill-primary", "partition-primary")
+CASES = [
+    pytest.param(name, marks=[] if name in LONG else [pytest.mark.release])
+    for name, each in SCENARIOS.items()
+    if not each.has_duration
+]
 
 
-@pytest.mark.parametrize("scenario", [name for name, each in SCENARIOS.items() if not each.has_duration])
+@pytest.mark.parametrize("scenario", CASES)
 def test_no_replicated_write_is_lost(scenario: str) -> None:
-    if scenario not in ALWAYS and "TRIVET_ALL_DRILLS" not in os.environ:
-        pytest.skip("it runs only with TRIVET_ALL_DRILLS=1")
     command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--wait", "--seed", "1"]
     done = subprocess.run(
         [*command, "--report", str(REPORTS / f"processes-{scenario}")],

@@ -63,14 +63,13 @@ def _resident_bytes(server: ServerProcess) -> int:
     return int(re.search(rb"used_memory_rss:(\d+)", server.call("INFO", "memory"))[1])  # type: ignore[index]
 
 
-def test_requests_behind_a_blocked_one_are_limited(pair: list[ServerProcess]) -> None:
+def test_requests_behind_a_blocked_one_are_limited(pair: list[ServerProcess], time_limit) -> None:
     """Each part of the pipeline once copied all parts before it."""
     for server in pair:
         with _setting(server, "client-query-buffer-limit", "30mb", "1gb"), _connect(server) as client:
             client.sendall(b"BLPOP missing 0\r\n")
-            begin = time.monotonic()
-            assert _is_cut_off(client, b"SET key value\r\n" * 10_000, 60 * _MB)
-            assert time.monotonic() - begin < 5
+            with time_limit(5):
+                assert _is_cut_off(client, b"SET key value\r\n" * 10_000, 60 * _MB)
 
 
 def test_a_long_request_of_short_arguments_is_not_limited(pair: list[ServerProcess]) -> None:

@@ -1,7 +1,6 @@
 """Sentinels that monitor a whole cluster of redis-server."""
 
 import contextlib
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -65,7 +64,7 @@ def cluster(tmp_path: Path) -> Iterator[RunningCluster]:
         yield running
 
 
-def test_every_shard_of_a_redis_cluster_is_monitored_and_failed_over(cluster: RunningCluster, tmp_path: Path) -> None:
+def test_every_shard_of_a_redis_cluster_is_monitored_and_failed_over(cluster, tmp_path, time_limit) -> None:
     with watched(tmp_path, cluster, down_after_ms=60_000) as sentinels:
         before = ports(sentinels[0])
         assert sorted(before) == ["c-00000000", "c-00001555", "c-00002aab"]
@@ -74,11 +73,10 @@ def test_every_shard_of_a_redis_cluster_is_monitored_and_failed_over(cluster: Ru
         # The other shards must keep their primaries, also if these stall on a busy machine.
         for sentinel in sentinels:
             assert sentinel.call("SENTINEL", "SET", "c-00001555", "down-after-milliseconds", DOWN_AFTER_MS) == b"OK"
-        killed = time.monotonic()
-        cluster.kill(victim)
         survivors = [port for port in cluster.ports if port != victim]
-        wait_until(lambda: count_primaries(survivors) == 3, 20, "a replica took over")
-        assert time.monotonic() - killed < 10
+        with time_limit(10):
+            cluster.kill(victim)
+            wait_until(lambda: count_primaries(survivors) == 3, 20, "a replica took over")
         for sentinel in sentinels:
             wait_until(lambda s=sentinel: ports(s)["c-00001555"] != victim, 10, "all sentinels know it")
         after = ports(sentinels[0])

@@ -7,7 +7,7 @@ import click
 import pytest
 
 from tests.releases import public_names
-from tests.releases.versions import CHECKOUT, RELEASES, install, output_of
+from tests.releases.versions import CHECKOUT, RELEASES, cases, install, output_of
 
 
 def test_names_and_flags_of_a_release_still_exist(release, tmp_path):
@@ -22,7 +22,7 @@ def test_names_and_flags_of_a_release_still_exist(release, tmp_path):
 
 
 # Release 0.1 has no plugin.
-@pytest.mark.parametrize("name", RELEASES[1:])
+@pytest.mark.parametrize("name", cases(RELEASES[1:]))
 def test_fixtures_and_options_for_pytest_still_exist(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")

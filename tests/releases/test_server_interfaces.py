@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, running, server_of
-from tests.releases.versions import CHECKOUT, RELEASES, install, output_of
+from tests.releases.versions import CHECKOUT, RELEASES, cases, install, output_of
 from tests.support.processes import HOST, free_port, wait_until
 from tests.support.servers import info
 from trivet_wire.reply_parsing import as_dict
@@ -36,6 +36,7 @@ def test_commands_settings_and_info_fields(release, tmp_path, kind, config):
                 assert new.call(*config, "SET", name, value) == b"OK", name
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("name", "expected"), [("0.1", [0, 0]), ("0.2", [1, 0]), ("0.3", [1, 1])])
 def test_the_signs_of_the_manual_tell_the_releases_apart(name, expected, tmp_path):
     """The table in docs/upgrading.md."""
@@ -69,7 +70,7 @@ def served_by(version, node, routes):
 
 
 # Release 0.1 has no HTTP server.
-@pytest.mark.parametrize("name", RELEASES[1:])
+@pytest.mark.parametrize("name", cases(RELEASES[1:]))
 def test_routes_and_metrics(name, tmp_path):
     release = install(name)
     (web,) = release.root.glob("deploy/trivet_deploy/**/monitoring/web.py")

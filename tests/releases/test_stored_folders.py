@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, running, server_of, upgrade
-from tests.releases.versions import RELEASES, install
+from tests.releases.versions import RELEASES, cases, install
 from tests.support.manual import Shell, examples
 from tests.support.processes import call, wait_until
 from tests.support.servers import info
@@ -68,7 +68,7 @@ def test_a_snapshot_and_a_rewritten_configuration(release, tmp_path):
 
 
 # Release 0.1 has neither.
-@pytest.mark.parametrize("name", RELEASES[1:])
+@pytest.mark.parametrize("name", cases(RELEASES[1:]))
 def test_an_append_only_file_and_users(name, tmp_path):
     node = server_of(install(name), "node", tmp_path, "appendonly yes", "appendfsync always", "aclfile users.acl")
     (node.directory / "users.acl").touch()

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from tests.releases.servers import server_of, upgrade
-from tests.releases.versions import RELEASES, install
+from tests.releases.versions import RELEASES, cases, install
 from tests.support.voters import VotedShard, wait_for_count
 
 
@@ -16,7 +16,7 @@ def start_old(name, directory, *lines):
 
 
 # The sentinels of 0.1 and 0.2 cannot vote on a record.
-@pytest.mark.parametrize("name", RELEASES[:2])
+@pytest.mark.parametrize("name", cases(RELEASES[:2]))
 def test_an_old_sentinel_follows_and_votes_after_its_upgrade(name, tmp_path):
     with VotedShard(tmp_path) as shard:
         old = shard.add_sentinel(partial(start_old, name))
@@ -29,7 +29,7 @@ def test_an_old_sentinel_follows_and_votes_after_its_upgrade(name, tmp_path):
         wait_for_count(old, "usable-voters", 4)
 
 
-@pytest.mark.parametrize("name", RELEASES[2:])
+@pytest.mark.parametrize("name", cases(RELEASES[2:]))
 def test_an_old_voter_votes_before_and_after_its_upgrade(name, tmp_path):
     with VotedShard(tmp_path) as shard:
         old = shard.add_sentinel(partial(start_old, name))

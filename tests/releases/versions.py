@@ -45,6 +45,11 @@ class Version:
 CHECKOUT = Version(ROOT)
 
 
+def cases(names: tuple[str, ...] = RELEASES) -> list:
+    """Return releases as the parameters of a test. Those before the last release get the marker `release`."""
+    return [pytest.param(name, marks=[] if name == RELEASES[-1] else [pytest.mark.release]) for name in names]
+
+
 @functools.cache
 def install(name: str) -> Version:
     """Return a release. Skip the test if the history lacks it; in CI, fail instead."""

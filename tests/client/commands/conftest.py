@@ -11,7 +11,8 @@ import pytest
 
 from tests.support.shells import Entered
 
-# Each two of the three choices come in all their combinations. A mode's tests are long on the other shells.
+# Each two of the three choices come in all their combinations.
+# Only `make test-release` runs a mode on the other shells.
 MODES = {
     "bytes-resp3-direct": "asyncio",
     "bytes-resp2-pipeline": "sync",
@@ -22,7 +23,7 @@ MODES = {
 
 def pytest_itemcollected(item):
     if "check" in item.fixturenames and MODES[item.callspec.params["check"]] != item.callspec.params["shell"]:
-        item.add_marker("long")
+        item.add_marker("release")
 
 
 class Checker:

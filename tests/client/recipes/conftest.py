@@ -31,7 +31,7 @@ LONG = {
 
 def pytest_generate_tests(metafunc):
     if "shell" not in metafunc.fixturenames and not metafunc.definition.get_closest_marker("one_form"):
-        metafunc.parametrize("form", ["blocking", pytest.param("asyncio", marks=pytest.mark.long)], indirect=True)
+        metafunc.parametrize("form", ["blocking", pytest.param("asyncio", marks=pytest.mark.release)], indirect=True)
 
 
 @pytest.fixture(autouse=True)

@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -58,14 +57,15 @@ def test_an_ended_child_counts_as_ended_before_it_is_reaped(sleeper: subprocess.
     assert how_it_ended(sleeper.pid) == "", "it has been reaped"
 
 
-def test_processes_that_ignore_sigterm_or_are_paused_are_ended_too(sleeper: subprocess.Popen[bytes]) -> None:
+def test_processes_that_ignore_sigterm_or_are_paused_are_ended_too(
+    sleeper: subprocess.Popen[bytes], time_limit
+) -> None:
     with subprocess.Popen([sys.executable, "-c", IGNORES_SIGTERM], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
         os.kill(sleeper.pid, signal.SIGSTOP)
-        started = time.monotonic()
-        stop_all([identify(process.pid), identify(sleeper.pid)], timeout_s=1.0)
-        assert time.monotonic() - started < 10.0
+        with time_limit(10):
+            stop_all([identify(process.pid), identify(sleeper.pid)], timeout_s=1.0)
         assert process.wait() == -signal.SIGKILL
         assert sleeper.wait() == -signal.SIGTERM
 

@@ -1,7 +1,6 @@
 """Glob patterns, compared with a reference that follows the recursive matcher of Redis."""
 
 import random
-import time
 
 import pytest
 
@@ -108,7 +107,6 @@ def test_random_patterns_match_as_in_the_reference() -> None:
     assert matched > 3000
 
 
-def test_many_stars_take_no_exponential_time() -> None:
-    started = time.monotonic()
-    assert not glob_match(b"a*" * 30 + b"b", b"a" * 3000)
-    assert time.monotonic() - started < 30
+def test_many_stars_take_no_exponential_time(time_limit) -> None:
+    with time_limit(30):
+        assert not glob_match(b"a*" * 30 + b"b", b"a" * 3000)

@@ -2,7 +2,6 @@
 
 import itertools
 import random
-import time
 import tracemalloc
 from collections.abc import Callable
 
@@ -210,13 +209,12 @@ def peak_allocation(stream: bytes) -> int:
     ],
     ids=["one bulk", "many elements", "many lines"],
 )
-def test_small_pieces_take_linear_time(stream: bytes, size: int) -> None:
+def test_small_pieces_take_linear_time(stream: bytes, size: int, time_limit) -> None:
     """This would take minutes if the parser copied earlier bytes for each fragment."""
-    started = time.process_time()
-    requests = parse(stream, itertools.repeat(size))
+    with time_limit(10):
+        requests = parse(stream, itertools.repeat(size))
     assert requests
     assert isinstance(requests[-1], list)
-    assert time.process_time() - started < 10
 
 
 @given(st.lists(st.lists(st.binary(max_size=40), min_size=1, max_size=6), max_size=6), st.randoms())

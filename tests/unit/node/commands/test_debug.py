@@ -1,6 +1,5 @@
 """DEBUG commands that cannot be compared with redis-server."""
 
-import time
 from signal import SIGABRT, SIGSEGV
 
 import pytest
@@ -159,11 +158,10 @@ def test_patterns_are_tried(node: TestNode) -> None:
     assert node.run("DEBUG STRINGMATCH-TEST") == b"Apparently Redis did not crash: test passed"
 
 
-def test_a_large_digest_is_quick(node: TestNode) -> None:
+def test_a_large_digest_is_quick(node: TestNode, time_limit) -> None:
     node.run("DEBUG POPULATE 50000")
-    started_s = time.process_time()
-    assert node.run("DEBUG DIGEST") != b"0" * 40
-    assert time.process_time() - started_s < 5
+    with time_limit(5):
+        assert node.run("DEBUG DIGEST") != b"0" * 40
 
 
 def test_the_client_with_the_largest_buffers_is_evicted_first() -> None:

@@ -1,7 +1,5 @@
 """HyperLogLog commands: propagation and errors."""
 
-import time
-
 from tests.support.node import TestNode
 
 
@@ -49,12 +47,11 @@ def test_the_self_test_finds_nothing() -> None:
     assert TestNode().run("PFSELFTEST") == b"OK"
 
 
-def test_a_merge_does_not_search_for_unchanged_registers() -> None:
+def test_a_merge_does_not_search_for_unchanged_registers(time_limit) -> None:
     """Interpreted, the searches would take half a minute."""
     node = TestNode()
     sketch = b"HYLL\x01" + bytes(10) + b"\x80" + b"\x80\x84" * 8192
     node.call("SET", "key", sketch)
-    started_s = time.process_time()
-    assert node.run("PFMERGE key") == b"OK"
-    assert time.process_time() - started_s < 5
+    with time_limit(5):
+        assert node.run("PFMERGE key") == b"OK"
     assert node.run("GET key") == sketch

@@ -1,0 +1,96 @@
+"""No test is dropped: each belongs to a stage, and a make target runs each stage."""
+
+import itertools
+import json
+import os
+import subprocess
+import sys
+from collections import defaultdict
+from pathlib import Path
+
+import pytest
+
+from tests import run, tiers
+from tests.tiers import Stage
+
+TESTS = Path(__file__).parent
+FILES = sorted(path.relative_to(TESTS).as_posix() for path in TESTS.rglob("test_*.py"))
+GATE = {Stage.QUICK, Stage.LONG, Stage.COMPILED, Stage.CONTAINERS}
+COLLECT = """
+import json, sys, pytest
+
+class Listing:
+    def pytest_collection_finish(self, session):
+        with open(sys.argv[1], "w") as file:
+            json.dump({item.nodeid: [marker.name for marker in item.iter_markers()] for item in session.items}, file)
+
+sys.exit(pytest.main(["--collect-only", "-qqq", *sys.argv[2:]], [Listing()]))
+"""
+
+
+def collect(directory, *options):
+    """Return the markers of each test that pytest would run, by the test's ID without "tests/"."""
+    command = [sys.executable, "-c", COLLECT, directory / "tests.json", *options]
+    environment = os.environ | {"TRIVET_PART": "4", "PYTHONHASHSEED": "0"}
+    done = subprocess.run(command, cwd=TESTS.parent, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    listed = json.loads((directory / "tests.json").read_text())
+    return {name.removeprefix("tests/"): set(markers) for name, markers in listed.items()}
+
+
+def test_each_test_has_a_stage_of_its_tier_whatever_its_markers():
+    choices = [set(each) for count in range(5) for each in itertools.combinations(tiers.MARKERS, count)]
+    for path, choice in itertools.product(FILES, choices):
+        markers = choice | tiers.listed_markers(path)
+        stages = tiers.stages_of(path, markers)
+        assert stages - {Stage.BENCHMARKS, Stage.OTHER_PYTHON}, (path, markers)
+        assert bool(stages & GATE) == ("release" not in markers), (path, markers)
+
+
+def test_the_tiers_run_each_stage_once(monkeypatch):
+    started = []
+
+    def step(self, name, *command, **variables):
+        started.extend(str(word).removeprefix("--stage=") for word in command if str(word).startswith("--stage="))
+        self.results.append(run.Result(name, True, 0, 0))
+        return True
+
+    monkeypatch.setattr(run.Run, "step", step)
+    monkeypatch.setattr(run, "install_compiled_if_possible", lambda other: other.step(run.INSTALLATION))
+    for name in ("install_site_builder", "build_image", "promtool.find_promtool", "tools.install_from_conda"):
+        monkeypatch.setattr(f"tests.run.{name}", lambda *_: True)
+    monkeypatch.setattr("tests.support.kubernetes.kubernetes_problem", lambda: None)
+    run.quick_tier(run.Run({}))
+    assert started == [Stage.QUICK]
+    run.long_tier(run.Run({}))
+    assert sorted(started) == sorted(GATE)
+    run.release_tier(run.Run({}))
+    assert sorted(started) == sorted(Stage)
+
+
+def test_a_failed_step_fails_the_run_also_in_the_background(monkeypatch, tmp_path, capsys):
+    monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
+    steps = run.Run(dict(os.environ))
+    with steps.in_background(lambda other: other.step("bad", "sh", "-c", "echo the reason >&2; exit 3")):
+        assert steps.step("good", "true")
+    assert steps.conclude("part") == 1
+    assert "=== bad\nthe reason\n" in capsys.readouterr().out
+    names = [line.split("\t")[2] for line in (tmp_path / "part-steps.tsv").read_text().splitlines()]
+    assert names == ["name", "good", "bad (in the background)", "in all"]
+
+
+@pytest.mark.long
+def test_each_entry_of_the_tables_names_a_test(tmp_path):
+    possible = set().union(*map(tiers.entries_for, collect(tmp_path)))
+    assert (tiers.LONG | tiers.QUICK | tiers.RELEASE | tiers.VARIANTS) - possible == set()
+
+
+@pytest.mark.release
+def test_the_stages_together_collect_all_tests(tmp_path):
+    """A stage does not import all files, and that must not change the markers or cases of the others."""
+    expected = defaultdict(set)
+    for name, markers in collect(tmp_path).items():
+        for stage in tiers.stages_of(name.partition("::")[0], markers):
+            expected[stage].add(name)
+    for stage in Stage:
+        assert set(collect(tmp_path, f"--stage={stage}")) == expected[stage], stage
