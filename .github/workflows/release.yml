@@ -42,11 +42,13 @@ jobs:
         env:
           VERSION: ${{ steps.version.outputs.version }}
         run: |
+          series=${VERSION%.dev*}
+          series=${series%.0}
           # Links to files of the repository must be absolute on the page of a release.
-          awk -v heading="## ${VERSION%.0}" '/^## / { inside = $0 == heading; next } inside' CHANGELOG.md |
+          awk -v heading="## $series" '/^## / { inside = $0 == heading; next } inside' CHANGELOG.md |
             sed -E "s|\]\(([^):]+)\)|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/\1)|g" >notes.md
           if [ ! -s notes.md ]; then
-            echo "::error::CHANGELOG.md has no section ${VERSION%.0}."
+            echo "::error::CHANGELOG.md has no section $series."
             exit 1
           fi
       - run: pip install build twine

@@ -36,7 +36,7 @@ def test_no_other_file_has_the_version():
 
 def test_the_changelog_has_a_section_for_each_release():
     sections = re.findall(r"(?m)^## (.*)", (ROOT / "CHANGELOG.md").read_text())
-    assert sections == [VERSION.removesuffix(".0"), *reversed(COMMITS)]
+    assert sections == [VERSION.partition(".dev")[0].removesuffix(".0"), *reversed(COMMITS)]
 
 
 def test_only_one_table_has_the_commits_of_releases():
