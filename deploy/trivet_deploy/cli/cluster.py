@@ -7,7 +7,7 @@ import click
 from trivet_deploy.admin.cluster import operation
 from trivet_deploy.admin.cluster.plan import THRESHOLD
 from trivet_deploy.cli.check import check
-from trivet_deploy.cli.cluster_nodes import add_node, remove_node, replace_node
+from trivet_deploy.cli.cluster_nodes import add_node, give_up_shard, remove_node, replace_node
 from trivet_deploy.cli.cluster_operation import common_options, execute, options_of
 from trivet_deploy.cli.connecting import address_of
 from trivet_deploy.cli.replication_mode import replication
@@ -15,7 +15,7 @@ from trivet_deploy.cli.replication_mode import replication
 _PERCENT: Final = 100
 
 
-@click.group("cluster", commands=[add_node, check, remove_node, replace_node, replication])
+@click.group("cluster", commands=[add_node, check, give_up_shard, remove_node, replace_node, replication])
 def cluster() -> None:
     """Check a running cluster, move slots between its nodes, and add, replace and remove nodes.
 

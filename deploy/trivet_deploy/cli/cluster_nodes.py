@@ -1,4 +1,4 @@
-"""The command lines of `trivet cluster add-node`, `replace-node` and `remove-node`."""
+"""The command lines of `trivet cluster add-node`, `replace-node`, `remove-node` and `give-up-shard`."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from trivet_client import Options
-from trivet_deploy.admin.cluster import node_operations
+from trivet_deploy.admin.cluster import lost_shard, node_operations
 from trivet_deploy.admin.monitoring.servers import find_servers
 from trivet_deploy.cli.cluster_operation import common_options, execute, options_of, plan_options
 from trivet_deploy.cli.connecting import address_of
@@ -62,6 +62,27 @@ def remove_node(*, node: str, existing: str, **common: Any) -> None:
     options = options_of(**common)
     operation = node_operations.remove_node(address_of(existing), node, options.metric, _find_sentinels)
     execute(operation, options)
+
+
+@click.command("give-up-shard")
+@click.argument("node")
+@click.argument("existing", metavar="EXISTING_HOST:PORT")
+@click.option(
+    "--to",
+    "heirs",
+    multiple=True,
+    metavar="NEW_HOST:PORT",
+    help="An empty node that gets the slots. Repeat this to name its replicas.  [default: the other primaries]",
+)
+@plan_options
+def give_up_shard(*, node: str, existing: str, heirs: tuple[str, ...], **common: Any) -> None:
+    """Accept that all keys of one shard are lost, and serve its slots again, empty.
+
+    NODE is the address or ID of any node of that shard. The other shards keep their keys.
+    The command refuses a shard of which a node still answers.
+    """
+    addresses = [address_of(each) for each in heirs]
+    execute(lost_shard.give_up_shard(address_of(existing), node, addresses, _find_sentinels), options_of(**common))
 
 
 async def _find_sentinels(node: Address, options: Options) -> tuple[Sequence[Address], Options]:

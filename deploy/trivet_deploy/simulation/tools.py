@@ -13,13 +13,13 @@ from contextlib import AbstractContextManager
 from typing import Final, cast
 
 from trivet_client import Options
-from trivet_deploy.admin.cluster import node_operations, operation, replication_mode, succession
+from trivet_deploy.admin.cluster import lost_shard, node_operations, operation, replication_mode, succession
 from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady
 from trivet_deploy.admin.cluster.operation import PLAN_TIMEOUT_S, Metric, Operation
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import carry_out, require_receiver, shard_of
 from trivet_deploy.admin.cluster.upkeep import Upkeep
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import MIGRATE_TIMEOUT_MS, Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.runtime import Link, Request, Runtime
 from trivet_deploy.simulation.clients import ClientMachine
@@ -124,8 +124,9 @@ class _SimulatedLink:
 class Tools:
     """The commands of an operator who works on `machine`. What they print becomes lines of the timeline."""
 
-    def __init__(self, machine: ClientMachine) -> None:
+    def __init__(self, machine: ClientMachine, migrate_timeout_ms: int = MIGRATE_TIMEOUT_MS) -> None:
         self.runtime = SimulatedRuntime(machine)
+        self._migrate_timeout_ms = migrate_timeout_ms
         self._machine = machine
 
     async def form(
@@ -157,6 +158,13 @@ class Tools:
         """`trivet cluster replace-node`, of a node or an ID."""
         find = self._find_sentinels
         await self.execute(node_operations.replace_node(address_of(entry), _name(node), address_of(new), find))
+
+    async def give_up_shard(
+        self, node: SimulatedNode | str, entry: SimulatedNode, heirs: Sequence[SimulatedNode] = ()
+    ) -> None:
+        """`trivet cluster give-up-shard`, of a node or an ID."""
+        addresses = [address_of(each) for each in heirs]
+        await self.execute(lost_shard.give_up_shard(address_of(entry), _name(node), addresses, self._find_sentinels))
 
     async def rebalance(self, entry: SimulatedNode) -> None:
         """`trivet cluster rebalance`, which first finishes the moves that have begun."""
@@ -221,6 +229,7 @@ class Tools:
     @contextlib.asynccontextmanager
     async def _cluster_at(self, entry: Address) -> AsyncIterator[Cluster]:
         cluster = Cluster(entry, Options(), self.note, self.runtime)
+        cluster.migrate_timeout_ms = self._migrate_timeout_ms
         try:
             with unwrap_group(*FAILURES):
                 yield cluster

@@ -4,6 +4,7 @@ upkeep        the rounds of `trivet form`
 formation     forms a cluster of running nodes, and waits until it is ready
 progress      tells how far the forming is
 node_operations  adds, replaces and removes a node
+lost_shard    gives up a shard whose data are lost
 operation     a command as a plan and its execution; `rebalance`
 display       shows plans and progress
 rebalancing   carries out a plan, and makes a new one if a move fails
@@ -11,7 +12,7 @@ membership    joins nodes to the cluster, and removes them
 preparation   checks a new node, and gives it settings, users and functions
 functions     copies libraries of functions
 succession    lets a replica take the place of a node that leaves
-sentinels     waits until sentinels watch a node
+sentinels     waits until sentinels watch a node, or have dropped a shard
 waiting       waits until a step has had its effect
 replacement   takes nodes back that have lost their data
 spreading     changes roles so that copies are apart

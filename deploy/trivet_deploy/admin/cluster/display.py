@@ -1,5 +1,6 @@
 """Shows plans and progress: with a bar on a terminal, else line by line."""
 
+from collections import Counter
 from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Self
@@ -34,15 +35,16 @@ class Proposal:
 
     def totals(self, costs: Sequence[int]) -> list[tuple[str, int, int]]:
         """Return for each primary its ID and the sum of its slots' costs, before and after the moves."""
-        sums = {node.id: 0 for node in self.view.primaries}
+        # The owner of a slot can be a shard that is down.
+        sums = Counter[str]()
         for owner, cost in zip(self.view.owners, costs, strict=True):
             sums[owner] += cost
-        after = dict(sums)
+        after = sums.copy()
         for move in self.moves:
             cost = sum(costs[slot] for slot in move.slots)
             after[move.source] -= cost
             after[move.target] += cost
-        return [(node_id, sums[node_id], after[node_id]) for node_id in sums]
+        return [(node.id, sums[node.id], after[node.id]) for node in self.view.primaries]
 
 
 def show(console: Console, proposal: Proposal) -> None:

@@ -99,7 +99,7 @@ async def form(layout: Layout, timeout_s: float, notify: Callable[[str], None] =
         present = [own_view(view) for view in views]
         _check_distinct(nodes, present)
         if (member := _find_member(views)) is None:
-            _check_new(present)
+            _check_new(views)
             count = len(layout.members)
             await _form_new(layout, nodes[:count], present[:count], steps)
             return
@@ -118,11 +118,16 @@ def _check_distinct(nodes: Sequence[ServerConnection], present: Sequence[NodeVie
         names[itself.id] = node.name
 
 
-def _check_new(present: Sequence[NodeView]) -> None:
-    """Raise NotReady if the nodes are a cluster that has lost slots. A new one gets its replicas after all slots."""
+def _check_new(views: Sequence[Sequence[NodeView]]) -> None:
+    """Raise NotReady if the nodes are a cluster that has lost slots. New nodes meet when they have all slots."""
+    present = [own_view(view) for view in views]
+    has_met = any(len(view) > 1 and own_view(view).slots for view in views)
     missing = SLOT_COUNT - sum(len(itself.owned_slots()) for itself in present)
-    if missing > 0 and any(itself.is_replica for itself in present):
-        raise NotReady(f"the cluster exists, but {missing} slots have no owner: assign them with CLUSTER ADDSLOTS")
+    if missing > 0 and (has_met or any(itself.is_replica for itself in present)):
+        raise NotReady(
+            f"the cluster exists, but {missing} slots have no owner: assign them with CLUSTER ADDSLOTS, "
+            "or repeat `trivet cluster give-up-shard` if that was interrupted"
+        )
 
 
 async def _form_new(

@@ -19,7 +19,6 @@ from trivet_wire.reply_reader import checked
 
 _KEYS_AT_ONCE: Final = 100
 _SLOTS_AT_ONCE: Final = 100
-_TIMEOUT_MS: Final = 20_000
 
 
 async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Callable[[float], None]) -> None:
@@ -77,12 +76,12 @@ async def _move_keys(
 
 
 def _migrate_request(cluster: Cluster, address: Address, database: int) -> list[Argument]:
-    options = cluster.options
+    options, timeout_ms = cluster.options, cluster.migrate_timeout_ms
     credentials: list[Argument] = []
     if options.password is not None:
         credentials = ["AUTH2", options.username or "default", options.password]
     # If a key is on both nodes, clients have used that of the source.
-    return ["MIGRATE", address.host, address.port, "", database, _TIMEOUT_MS, "REPLACE", *credentials, "KEYS"]
+    return ["MIGRATE", address.host, address.port, "", database, timeout_ms, "REPLACE", *credentials, "KEYS"]
 
 
 async def _call_all(server: ServerConnection, requests: Sequence[Sequence[Argument]], database: int = 0) -> list[Reply]:

@@ -43,8 +43,10 @@ async def find_candidate(cluster: Cluster, view: ClusterView, address: Address) 
     raise ClusterProblem(f"{address} {what}. Empty it first, by {' and '.join(remedies)}")
 
 
-async def join(cluster: Cluster, view: ClusterView, address: Address, node_id: str) -> None:
-    """Introduce a node to the cluster, and wait until all nodes know it. Raises ClusterProblem."""
+async def join(
+    cluster: Cluster, view: ClusterView, address: Address, node_id: str, absent: Collection[str] = ()
+) -> None:
+    """Introduce a node to the cluster, and wait until all but the `absent` ones know it. Raises ClusterProblem."""
     server = cluster.connection(address)
     member = view.primaries[0]
     knows_members = any(node.id in view.nodes and not node.is_myself for node in await ask_cluster_nodes(server))
@@ -54,7 +56,8 @@ async def join(cluster: Cluster, view: ClusterView, address: Address, node_id: s
 
     async def missing() -> str:
         # Ask each time: the former node at this address counts as usable until the members notice its end.
-        members = [node for node in await ask_cluster_nodes(cluster.connection(member.address)) if node.is_usable]
+        listed = await ask_cluster_nodes(cluster.connection(member.address))
+        members = [node for node in listed if node.is_usable and node.id not in absent]
         known = {node.id for node in await ask_cluster_nodes(server) if node.is_usable}
         if not known.issuperset(node.id for node in members):
             return f"{address} does not know all nodes yet"

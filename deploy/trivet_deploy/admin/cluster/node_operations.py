@@ -1,27 +1,24 @@
 """The operations that add, replace and remove a node. `entry` is the address of any member."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 import attrs
 
-from trivet_client import ConnectionRejected, Options
+from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster import membership, placement, preparation, succession
 from trivet_deploy.admin.cluster.costs import SLOTS
 from trivet_deploy.admin.cluster.display import Proposal
 from trivet_deploy.admin.cluster.operation import PLAN_TIMEOUT_S, Metric, Operation, propose_moves, weights_of
 from trivet_deploy.admin.cluster.plan import Move, plan_drain, plan_rebalancing
 from trivet_deploy.admin.cluster.rebalancing import Progress, carry_out, require_receiver, shard_of
-from trivet_deploy.admin.cluster.sentinels import wait_until_watched
+from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_watched
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.cluster_nodes import NodeView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.slots import SLOT_COUNT
-
-# Returns the sentinels that watch a node, and the options for connections to them. Raises as ServerConnection.call().
-FindSentinels = Callable[[Address, Options], Awaitable[tuple[Sequence[Address], Options]]]
 
 
 def add_node(

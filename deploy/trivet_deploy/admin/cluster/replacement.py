@@ -2,25 +2,61 @@
 
 Such a node has a new ID, and the other nodes still know the former one at its address.
 
-    1. a replica replaces the former node, if that owned slots          CLUSTER FAILOVER TAKEOVER
+    1. a replica replaces the former node, if that owned slots          a failover, or CLUSTER FAILOVER TAKEOVER
     2. the empty node joins, and copies a primary with few replicas     CLUSTER MEET, CLUSTER REPLICATE
     3. all nodes forget the former node                                 CLUSTER FORGET
 
-Each step can be repeated after an interruption.
+The sentinels or the primaries' vote usually do the first step. It is done here only if they cannot, or have not for ten
+seconds: two promotions at once would lose writes. Each step can be repeated after an interruption.
 """
 
 from collections.abc import Mapping, Sequence, Set
 from typing import Final
 
+import attrs
+
 from trivet_deploy.admin.cluster import membership, preparation
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes
+from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
-from trivet_wire.reply_parsing import info_fields
+from trivet_wire.reply_parsing import as_dict, info_fields
 
 _POLL_INTERVAL_S: Final = 0.1
+_FAILOVER_WAIT_S: Final = 10
+# The values of `copy_state` in INFO. Redis and earlier releases lack the field.
+_NONE: Final = "none"
+_STALE: Final = "stale"
+_PROMOTABLE: Final = ("behind", "current")
+_WORST_FIRST: Final = (_NONE, _STALE, "", *_PROMOTABLE)
+
+
+@attrs.frozen
+class _Copy:
+    """What a node says about its copy of a shard's data. `info` has the fields of INFO replication."""
+
+    address: Address
+    primary_id: str
+    info: Mapping[str, str]
+
+    @property
+    def state(self) -> str:
+        return self.info.get("copy_state", "")
+
+    @property
+    def link_down_s(self) -> int:
+        """-1 if it has never reached this primary. Its offset can then be that of another shard."""
+        return int(self.info.get("master_link_down_since_seconds", "0"))
+
+    @property
+    def rank(self) -> tuple[bool, int, bool, int]:
+        is_member, offset = self.info.get("sync_is_member") == "1", int(self.info.get("slave_repl_offset", "0"))
+        return is_member, _WORST_FIRST.index(self.state), self.link_down_s != -1, offset
+
+    @property
+    def command_for_loss(self) -> str:
+        return "FAILOVER ACCEPT-LOSS" if "sync_state" in self.info else "CLUSTER FAILOVER TAKEOVER"
 
 
 def former_nodes(nodes: Sequence[NodeView], present_ids: Set[str], addresses: Set[Address]) -> list[NodeView]:
@@ -49,9 +85,9 @@ async def take_back(
         return
     deadline = cluster.runtime.now_s() + timeout_s
     while lost := [node for node in former_nodes(await ask_cluster_nodes(entry), present_ids, addresses) if node.slots]:
+        problem = await _replace(cluster, lost[0], joining)
         if cluster.runtime.now_s() > deadline:
-            raise ClusterProblem(f"no replica has taken over slots {' '.join(lost[0].slots)}")
-        await _replace(cluster, lost[0], await ask_cluster_nodes(entry))
+            raise ClusterProblem(problem)
         await cluster.runtime.sleep(_POLL_INTERVAL_S)
     for address in joining:
         view = await cluster.settled_view(timeout_s)
@@ -72,24 +108,73 @@ async def take_back(
         await membership.forget(cluster, former.id, members, cluster.notify)
 
 
-async def _replace(cluster: Cluster, former: NodeView, nodes: Sequence[NodeView]) -> None:
-    """Let the replica with the newest data take over. Raises ClusterProblem if there is none."""
-    offsets: dict[Address, tuple[bool, int]] = {}
-    for replica in nodes:
-        if replica.primary_id == former.id and replica.is_usable:
-            try:
-                info = info_fields(await cluster.connection(replica.address).call("INFO", "replication"))
-            except (*UNREACHABLE, ErrorReply):
-                continue
-            # The offset of a replica that has never reached this primary can be that of another shard.
-            has_had_contact = info.get("master_link_down_since_seconds") != "-1"
-            offsets[replica.address] = has_had_contact, int(info.get("slave_repl_offset", "0"))
-    if not offsets:
+async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address]) -> str:
+    """Let a replica take over, unless a failover does that. Return what the slots still wait for.
+
+    `empty` are the nodes that have lost their files. Raises ClusterProblem if only the operator can go on.
+    """
+    slots = " ".join(former.slots)
+    shard = await _rest_of_shard(cluster, former)
+    copies = [copy for node in shard if node.is_usable and (copy := await _ask_copy(cluster, node.address))]
+    if not copies:
+        heirs = "".join(f" --to {address}" for address in empty[: 1 + len(shard)])
+        command = f"trivet cluster give-up-shard {former.id[:8]} {cluster.entry}{heirs}"
         raise ClusterProblem(
-            f"the node that owned slots {' '.join(former.slots)} has lost its data, and no replica has them. "
-            "Restore its files, or delete those of all nodes"
+            f"the node that owned slots {slots} has lost its data, and no replica has them. "
+            "Start a node of that shard with its files. If they are lost for good, this command serves those slots "
+            f"again, empty, and keeps all other keys: `{command}`"
         )
-    newest = max(offsets, key=offsets.__getitem__)
-    # After an error the caller looks again. The sentinels can have promoted it meanwhile.
-    await cluster.connection(newest).call_all([("CLUSTER", "FAILOVER", "TAKEOVER")])
-    cluster.notify(f"{newest} takes over slots {' '.join(former.slots)}, whose primary has lost its data")
+    waiting = f"no replica has taken over slots {slots}"
+    if any(copy.primary_id != former.id for copy in copies):
+        # A failover has happened, and not all nodes know that yet.
+        return waiting
+    best = max(copies, key=lambda copy: copy.rank)
+    # Without an empty node in its place, the primary may only have moved, and can return with newer data.
+    if best.state == _NONE or (best.state == _STALE and not empty):
+        lacks = "no complete copy" if best.state == _NONE else "only an old copy"
+        raise ClusterProblem(
+            f"slots {slots} wait for node {former.id[:8]}, because its replica {best.address} has {lacks}. Start that "
+            f"node with its files. If they are lost for good, send `{best.command_for_loss}` to {best.address}"
+        )
+    if best.state in _PROMOTABLE and best.link_down_s < _FAILOVER_WAIT_S and await _can_fail_over(cluster, best):
+        return waiting
+    (reply,) = await cluster.connection(best.address).call_all([("CLUSTER", "FAILOVER", "TAKEOVER")])
+    if isinstance(reply, ErrorReply):
+        return f"{waiting}: {best.address} says: {reply}"
+    cluster.notify(f"{best.address} takes over slots {slots}, whose primary has lost its data")
+    if best.state == _STALE:
+        cluster.warn(f"{best.address} was not in sync at that time, so it can lack the latest writes")
+    return waiting
+
+
+async def _rest_of_shard(cluster: Cluster, former: NodeView) -> list[NodeView]:
+    """Return the replicas of a node, and those that have just taken its place."""
+    entry = cluster.connection(cluster.entry)
+    nodes = await ask_cluster_nodes(entry)
+    (reply,) = await entry.call_all([("CLUSTER", "SHARD-IDS")])
+    shards = {} if isinstance(reply, ErrorReply) else as_dict(reply)
+    shard = shards.get(former.id.encode())
+    others = [node for node in nodes if node.id != former.id]
+    return [
+        node for node in others if node.primary_id == former.id or (shard and shards.get(node.id.encode()) == shard)
+    ]
+
+
+async def _ask_copy(cluster: Cluster, address: Address) -> _Copy | None:
+    """Return None if the node does not answer, or if an empty one answers in its place."""
+    server = cluster.connection(address)
+    try:
+        info = info_fields(await server.call("INFO", "replication"))
+        itself = own_view(await ask_cluster_nodes(server))
+    except (*UNREACHABLE, ErrorReply):
+        return None
+    return _Copy(address, itself.primary_id, info) if itself.is_replica or itself.slots else None
+
+
+async def _can_fail_over(cluster: Cluster, copy: _Copy) -> bool:
+    """Return whether sentinels watch a replica, or it may ask for votes."""
+    requests = [("PUBSUB", "NUMSUB", "__sentinel__:hello"), ("CONFIG", "GET", "cluster-replica-no-failover")]
+    sentinels, setting = await cluster.connection(copy.address).call_all(requests)
+    if isinstance(sentinels, ErrorReply) or isinstance(setting, ErrorReply):
+        return True
+    return any(as_dict(sentinels).values()) or b"no" in as_dict(setting).values()

@@ -20,6 +20,7 @@ from trivet_wire.slots import SLOT_COUNT
 _POLL_INTERVAL_S: Final = 0.1
 # A command such as MIGRATE may take this long.
 _TIMEOUT_S: Final = 30.0
+MIGRATE_TIMEOUT_MS: Final = 20_000
 _OVER: Final = ("success", "failed", "cancelled")
 
 
@@ -102,6 +103,7 @@ class Cluster:
         self.options = options
         self.notify = notify
         self.entry = entry
+        self.migrate_timeout_ms = MIGRATE_TIMEOUT_MS
         self._entries = [entry]
         self._connections = ConnectionPool(self.options, _TIMEOUT_S, runtime)
         self._warnings: set[str] = set()
@@ -219,7 +221,7 @@ def _check_failed(nodes: Sequence[NodeView]) -> None:
         if node.slots and not node.is_usable:
             raise Unsettled(
                 f"{node.address} has failed, and owns slots. Start it again, or let a replica take over: "
-                "CLUSTER FAILOVER TAKEOVER on the replica"
+                "CLUSTER FAILOVER TAKEOVER on the replica. If all its copies are lost: `trivet cluster give-up-shard`"
             )
 
 
