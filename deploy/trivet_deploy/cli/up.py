@@ -1,6 +1,7 @@
 """The command line of `trivet up`."""
 
 import os
+import re
 import shlex
 import signal
 from pathlib import Path
@@ -16,7 +17,7 @@ from trivet_deploy.admin.queries.sync_view import ASYNC, MODE_SETTING, SYNC, pro
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import observe
 from trivet_deploy.cli.directory_options import errors_shown
-from trivet_deploy.local.launcher import members, renames
+from trivet_deploy.local.launcher import members, renames, settings
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.folders import saved_mode
 from trivet_deploy.local.launcher.known import default_cluster_folder, displaced_folder, folder_of, usual_folder
@@ -51,8 +52,9 @@ from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.system.installation import interpreted_notice
 from trivet_wire.failures import unwrap_group
 
+_ADVICE = "\nWith --detach, the servers keep running, and `trivet cluster check` says what they wait for"
 _SYNC_ADVICE = (
-    "\nWith --detach, the servers keep running. If the files of all members of a shard are lost or copied, "
+    ". If the files of all members of a shard are lost or copied, "
     "send FAILOVER ACCEPT-LOSS to the node with the best data"
 )
 
@@ -84,7 +86,11 @@ class _Incomplete(click.ClickException):
     "--tls", is_flag=True, help=f"Also listen for TLS, {TLS_PORT_OFFSET} ports higher, with new certificates."
 )
 @click.option(
-    "--set", "settings", multiple=True, metavar="NAME=VALUE", help="A setting of redis.conf for all nodes. Repeatable."
+    "--set",
+    "settings",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="Write a setting to the redis.conf of all nodes. Repeatable.",
 )
 @click.option(
     "--down-after-ms",
@@ -107,7 +113,8 @@ def up(
     """Start a whole cluster as local processes.
 
     If there is one already, start its processes that do not run, with their data, and let paused ones continue. It
-    keeps all options that you do not give again. With --dir and other ports, a stopped cluster moves there.
+    keeps all options and settings that you do not give again.
+    With --dir and other ports, a stopped cluster moves there.
     """
     given = {name for name in options if context.get_parameter_source(name) is not ParameterSource.DEFAULT}
     with errors_shown():
@@ -122,19 +129,19 @@ def up(
                 renames.finish(folder)
         state = None if folder is None else members.load(folder)
         if sync:
-            _check_sync(None if fresh or state is None else state.plan, options)
+            _check_sync(folder, None if fresh or state is None else state.plan, options)
         if fresh and folder is not None and state is not None:
             stop(state.plan, state.running())
             wipe(folder, state.plan)
             state = None
-        if state is None:
+        if state is None or folder is None:
             if "port" not in given:
                 options["port"] = _default_port(_new_shape(options))
             if is_default:
                 folder = folder_of(FIRST_PORT) if options["port"] == FIRST_PORT else displaced_folder()
             state = ClusterState(_new_plan(options), formed=False, processes={})
         else:
-            state = attrs.evolve(state, plan=_same_plan(state, options, given))
+            state = attrs.evolve(state, plan=_same_plan(folder, state, options, given))
         check_ports(state.plan)
         mode = {None: "", True: SYNC, False: ASYNC}[sync]
         _start_or_undo(folder or folder_of(state.plan.nodes[0].port), state, detach, mode)
@@ -148,10 +155,11 @@ def _default_port(shape: Shape) -> int:
     return other_first_port(shape)
 
 
-def _check_sync(existing: ClusterPlan | None, options: dict[str, Any]) -> None:
+def _check_sync(folder: Path | None, existing: ClusterPlan | None, options: dict[str, Any]) -> None:
     """Raise PlanError if the cluster cannot replicate synchronously."""
-    settings = _changeable(options)["settings"] or (existing.options.settings if existing else ())
-    if obstacle := sync_obstacle(existing.shape if existing else _new_shape(options), settings):
+    saved = settings.current(folder, existing, "appendonly") if folder and existing else []
+    shape = existing.shape if existing else _new_shape(options)
+    if obstacle := sync_obstacle(shape, [*saved, *_changeable(options)["settings"]]):
         raise PlanError(obstacle)
 
 
@@ -174,7 +182,7 @@ def _new_plan(options: dict[str, Any]) -> ClusterPlan:
     return make_plan(shape, *choose_ports(shape, options["port"], options["sentinel_port"], changeable.tls), changeable)
 
 
-def _same_plan(state: ClusterState, options: dict[str, Any], given: set[str]) -> ClusterPlan:
+def _same_plan(folder: Path, state: ClusterState, options: dict[str, Any], given: set[str]) -> ClusterPlan:
     """Return the plan of an existing cluster with the options that were given again. Raises PlanError."""
     plan = state.plan
     fixed = {**attrs.asdict(plan.shape), "no_cluster": not plan.shape.is_cluster}
@@ -186,9 +194,15 @@ def _same_plan(state: ClusterState, options: dict[str, Any], given: set[str]) ->
             )
     current = attrs.asdict(plan.options, recurse=False)
     changed = {name: value for name, value in _changeable(options).items() if name in given and value != current[name]}
+    is_running = bool(state.running())
+    wanted = changed.pop("settings", ())
+    if wanted and (not is_running or settings.would_change(folder, plan, wanted)):
+        changed["settings"] = settings.merged(plan.options.settings, wanted)
+    if not is_running and "password" not in given:
+        changed["password"] = settings.rewritten_password(folder, plan)
     changeable = attrs.evolve(plan.options, **changed)
     port, sentinel_port = (options[name] if name in given else None for name in ("port", "sentinel_port"))
-    if not state.running():
+    if not is_running:
         changeable = attrs.evolve(changeable, sentinel_tls=changeable.sentinel_tls or options["tls"])
         return moved_plan(attrs.evolve(plan, options=changeable), port, sentinel_port)
     plan = attrs.evolve(plan, options=changeable)
@@ -206,13 +220,15 @@ def _same_plan(state: ClusterState, options: dict[str, Any], given: set[str]) ->
 
 def _changeable(options: dict[str, Any]) -> dict[str, Any]:
     """Return the arguments of Options. Raises PlanError for a wrong setting."""
-    settings = tuple(_setting(text) for text in options["settings"])
-    return {name: options[name] for name in ("bind", "announce", "password", "tls")} | {"settings": settings}
+    pairs = tuple(_setting(text) for text in options["settings"])
+    return {name: options[name] for name in ("bind", "announce", "password", "tls")} | {"settings": pairs}
 
 
 def _setting(text: str) -> tuple[str, str]:
     """Return the name and value in `NAME=VALUE`. Raises PlanError if nodes would not accept them."""
     name, _, value = text.partition("=")
+    if not re.fullmatch(r"[\w-]+", name):
+        raise PlanError(f"--set {text}: write it as NAME=VALUE")
     if option := {**PLANNED_SETTINGS, MODE_SETTING: "--sync"}.get(name.lower()):
         raise PlanError(f"--set cannot change {name}: use {option}")
     commands = _command_names() if name.lower() == "rename-command" else []
@@ -235,6 +251,7 @@ def _start_or_undo(folder: Path, state: ClusterState, detach: bool, mode: str) -
     # What wipe() would delete.
     names = [CERTIFICATE_FOLDER, *(server.name for server in state.plan.servers)]
     has_data = any((folder / name).exists() for name in names)
+    undo_settings = settings.prepare_undo(folder, (former or state).plan, state.plan.options.settings)
     try:
         _start(folder, state, detach, mode)
     except LaunchError:
@@ -245,8 +262,10 @@ def _start_or_undo(folder: Path, state: ClusterState, detach: bool, mode: str) -
         if former is not None:
             if latest is not None:
                 reconfigure(folder, latest, former.plan)
+            undo_settings()
             state_file.save(folder, former)
         elif has_data:
+            undo_settings()
             state_file.remove(folder)
         else:
             # The message contains the end of the log.
@@ -275,6 +294,8 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
     for old, new in zip((former or state).plan.own_servers, state.plan.own_servers, strict=False):
         if old.port != new.port:
             echo(f"{old.name} has moved to port {new.port}")
+    if state.plan.options.settings and (added := ", ".join(node.name for node in state.plan.added)):
+        echo(f"--set does not reach the nodes that were added, so change their own files: {added}")
     started = {name: process for name, process in cluster.processes.items() if name not in before}
     finished = False
     try:
@@ -285,8 +306,10 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
         finished = True
         raise
     except NotReady as error:
-        finished = cluster.formed and saved_mode(folder, cluster.plan) == SYNC
-        raise NotReady(f"{error}\nlogs are in {folder}" + _SYNC_ADVICE * finished) from error
+        # A shard can wait for a decision, and the operator needs running servers to make it.
+        finished = cluster.formed
+        advice = _ADVICE * finished + _SYNC_ADVICE * (finished and saved_mode(folder, cluster.plan) == SYNC)
+        raise NotReady(f"{error}\nlogs are in {folder}{advice}") from error
     finally:
         if not (detach and finished):
             stop(cluster.plan, started if before else started | _running_in(folder))

@@ -5,6 +5,7 @@ known               finds the clusters on this machine
 session             the steps of `trivet up` and `trivet down`
 members             finds the nodes that were added or removed
 reconfiguration     changes the files of a stopped cluster for other ports and options
+settings            writes the settings of `--set` to the nodes' files
 renames             renames several files as one step
 folders             the configuration file of each server
 plan                the folders, configuration files and options of all processes; no I/O

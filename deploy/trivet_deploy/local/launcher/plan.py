@@ -5,7 +5,7 @@ sentinels, only they start failovers (`cluster-replica-no-failover yes`). Withou
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +38,9 @@ PLANNED_SETTINGS = {
     "requirepass": "--password",
     "tls-port": "--tls",
 }
+
+# A name of redis.conf, and its value as it is written there.
+Setting = tuple[str, str]
 
 
 class PlanError(ValueError):
@@ -79,21 +82,21 @@ class Shape:
 
 @attrs.frozen
 class Options:
-    """Options that can change each time the servers start. They override the configuration files.
+    """Options that can change each time the servers start. All but `settings` override the configuration files.
 
     bind        the addresses to listen on, separated by spaces
     announce    the host name or address that clients get; empty: the address of this machine that they can reach
     password    for nodes and sentinels
     tls         whether nodes have ports for TLS, too. In a cluster they also use TLS between each other.
     sentinel_tls  whether sentinels have them, too, and all links use TLS. Earlier releases had `tls` without it.
-    settings    further settings of redis.conf for all nodes: names and values
+    settings    further settings of redis.conf that the next start writes to the files of all nodes
     """
 
     bind: str = LOOPBACK
     announce: str = ""
     password: str = attrs.field(default="", repr=False)
     tls: bool = False
-    settings: tuple[tuple[str, str], ...] = ()
+    settings: tuple[Setting, ...] = ()
     sentinel_tls: bool = False
 
     def __attrs_post_init__(self) -> None:
@@ -151,6 +154,7 @@ class ClusterPlan:
     """The whole cluster: its first shape, its nodes (primaries first) and its sentinels.
 
     `removed` nodes have left the cluster. They keep their folders, and start only on request.
+    `saved_settings` are the `options.settings` of earlier starts (settings.py).
     """
 
     shape: Shape
@@ -159,6 +163,7 @@ class ClusterPlan:
     options: Options = Options()
     removed: tuple[NodePlan, ...] = ()
     added: tuple[AddedNode, ...] = ()
+    saved_settings: tuple[Setting, ...] = ()
 
     @property
     def own_nodes(self) -> tuple[NodePlan, ...]:
@@ -308,45 +313,58 @@ def sentinel_config(sentinel: ServerPlan, plan: ClusterPlan, folder: Path) -> st
     return config_lines(*lines)
 
 
-def start_options(server: ServerPlan, plan: ClusterPlan, gateway: str) -> tuple[str, ...]:
+def default_settings(plan: ClusterPlan) -> list[Setting]:
+    """Return what `--bind` and `--tls` need unless the user has chosen otherwise. Paths start at a server's folder."""
+    settings = []
+    if not all(map(is_loopback, plan.options.bind.split())):
+        # Without a password, servers refuse clients of other machines, unless this is off.
+        settings.append(("protected-mode", "no"))
+    if plan.options.tls:
+        files = {"tls-ca-cert-file": AUTHORITY, "tls-cert-file": CERTIFICATE, "tls-key-file": KEY}
+        settings += [(name, f"../{CERTIFICATE_FOLDER}/{file}") for name, file in files.items()]
+        settings.append(("tls-auth-clients", "no"))
+    return settings
+
+
+def start_options(
+    server: ServerPlan, plan: ClusterPlan, gateway: str, set_by_user: Collection[str] = ()
+) -> tuple[str, ...]:
     """Return the command line options of a node or sentinel. They override its configuration file.
 
-    `gateway` is that of this machine or container, or empty.
+    `gateway` is that of this machine or container, or empty. The settings `set_by_user` are left to the file.
     """
     options = plan.options
     addresses = options.bind.split()
     if LOOPBACK not in addresses and not {"*", "0.0.0.0"}.intersection(addresses):
         # The servers of the cluster find each other there.
         addresses.append(LOOPBACK)
-    arguments = ["--bind", *addresses]
+    lines: list[Line] = [("bind", *addresses), ("requirepass", options.password)]
     if not all(map(is_loopback, addresses)):
-        # Without a password, servers refuse clients of other machines, unless this is off.
-        arguments += ["--protected-mode", "no", "--nat-gateway", gateway]
-    arguments += ["--requirepass", options.password]
+        lines.append(("nat-gateway", gateway))
     if plan.has_tls(server):
-        arguments += _tls_options(server, plan)
+        lines += _tls_lines(server, plan)
     if isinstance(server, SentinelPlan):
+        lines += [pair for pair in default_settings(plan) if plan.has_tls(server) or not pair[0].startswith("tls-")]
         if options.announce:
-            arguments += [*("--sentinel", "resolve-hostnames", "yes"), *("--sentinel", "announce-hostnames", "yes")]
-            arguments += ["--sentinel", "announce-ip", options.announce]
-        return (*arguments, "--sentinel", "auth-pass", plan.monitored_name, options.password)
-    if options.announce:
-        arguments += ["--cluster-announce-ip", options.announce, "--replica-announce-ip", options.announce]
-    return (*arguments, "--masterauth", options.password, *setting_options(options.settings))
+            lines += [("sentinel", "resolve-hostnames", "yes"), ("sentinel", "announce-hostnames", "yes")]
+            lines.append(("sentinel", "announce-ip", options.announce))
+        lines.append(("sentinel", "auth-pass", plan.monitored_name, options.password))
+    else:
+        if options.announce:
+            lines += [("cluster-announce-ip", options.announce), ("replica-announce-ip", options.announce)]
+        lines.append(("masterauth", options.password))
+    kept = [line for line in lines if line[0] not in set_by_user]
+    return tuple(word for name, *values in kept for word in (f"--{name}", *map(str, values)))
 
 
-def _tls_options(server: ServerPlan, plan: ClusterPlan) -> list[str]:
-    """Return the options for TLS. The paths are relative to the folder of the server."""
-    files = {"--tls-ca-cert-file": AUTHORITY, "--tls-cert-file": CERTIFICATE, "--tls-key-file": KEY}
-    arguments = ["--tls-port", str(server.tls_port), "--tls-auth-clients", "no"]
-    for option, name in files.items():
-        arguments += [option, f"../{CERTIFICATE_FOLDER}/{name}"]
+def _tls_lines(server: ServerPlan, plan: ClusterPlan) -> list[Line]:
+    lines: list[Line] = [("tls-port", server.tls_port)]
     if plan.shape.is_cluster or plan.options.sentinel_tls:
-        arguments += ["--tls-replication", "yes"]
+        lines.append(("tls-replication", "yes"))
     if plan.shape.is_cluster and isinstance(server, NodePlan):
         # The port of the bus does not depend on TLS.
-        arguments += ["--tls-cluster", "yes", "--cluster-port", str(server.port + BUS_PORT_OFFSET)]
-    return arguments
+        lines += [("tls-cluster", "yes"), ("cluster-port", server.port + BUS_PORT_OFFSET)]
+    return lines
 
 
 def setting_options(settings: Iterable[tuple[str, str]]) -> list[str]:
@@ -365,4 +383,5 @@ def plan_from_document(document: dict[str, Any]) -> ClusterPlan:
         Options(**options, settings=tuple((name, value) for name, value in settings)),
         tuple(NodePlan(**node) for node in document.get("removed", ())),
         tuple(AddedNode(**node) for node in document.get("added", ())),
+        tuple((name, value) for name, value in document.get("saved_settings", ())),
     )

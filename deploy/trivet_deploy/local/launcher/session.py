@@ -25,6 +25,7 @@ from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
 from trivet_deploy.local.backends.backend import ServerSpec
 from trivet_deploy.local.backends.trivet import TrivetBackend
+from trivet_deploy.local.launcher import settings
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.certificates import NoCertificates, make_certificates
 from trivet_deploy.local.launcher.folders import config_path, save_mode, write_configuration
@@ -102,8 +103,10 @@ def launch(
             holder = holder_of(port) or "another process, which is not visible here"
             raise LaunchError(f"port {port} for {use} is in use by {holder}. End it, or {_other_ports(folder, state)}")
     with _write_errors(folder):
+        new = [node for node in state.plan.own_nodes if not config_path(folder, node).exists()]
         for server in missing:
             write_configuration(folder.resolve(), server, state.plan)
+        state = attrs.evolve(state, plan=settings.save_given(folder.resolve(), state.plan, new))
         if mode:
             save_mode(folder.resolve(), state.plan, mode)
         if state.plan.options.tls:
@@ -271,7 +274,7 @@ def _programs(folder: Path, plan: ClusterPlan, servers: Iterable[ServerPlan]) ->
             server.port,
             not isinstance(server, NodePlan),
             config_path(folder, server),
-            start_options(server, plan, gateway),
+            start_options(server, plan, gateway, settings.set_by_user(folder, plan, server)),
         )
         for server in servers
     ]
