@@ -15,7 +15,7 @@ long = pytest.mark.long
 SHAPES = [
     pytest.param(Shape(shards=3, mode="async", sentinels=0), id="votes"),
     pytest.param(Shape(shards=3, mode="async"), id="async", marks=long),
-    pytest.param(Shape(shards=3, mode="sync"), id="sync", marks=long),
+    pytest.param(Shape(shards=3, mode="sync"), id="sync", marks=pytest.mark.release),
 ]
 
 
@@ -72,7 +72,7 @@ def test_the_other_primaries_take_the_slots_and_ignore_nodes_that_return(simulat
     assert all(system.call(node, "SET", "b", "stale") != b"OK" for node in lost)
 
 
-@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize("shape", [SHAPES[0], pytest.param(Shape(shards=3), id="sync", marks=long)])
 def test_form_names_the_command_that_rebuilds_an_emptied_shard(simulate, shape):
     system, tools = filled(simulate, shape)
     emptied, former_id = system.shards[0], system.nodes[0].state.myself.id
@@ -117,6 +117,7 @@ def test_a_shard_that_is_not_lost_is_refused(simulate):
 
 
 @long
+@pytest.mark.variants
 @pytest.mark.parametrize("shape", SHAPES)
 def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -133,6 +134,7 @@ def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
 
 
 @long
+@pytest.mark.variants
 @pytest.mark.parametrize("step", ["FORGET", "BUMPEPOCH", "ADDSLOTSRANGE"])
 def test_an_interrupted_call_is_continued(simulate, step):
     system, tools = filled(simulate, Shape(shards=3, mode="async", sentinels=0))
@@ -151,6 +153,8 @@ def test_an_interrupted_call_is_continued(simulate, step):
     assert_given_up(system)
 
 
+@long
+@pytest.mark.variants
 @pytest.mark.parametrize("shape", SHAPES)
 def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -165,6 +169,7 @@ def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
 
 
 @long
+@pytest.mark.variants
 @pytest.mark.parametrize("shape", SHAPES)
 def test_slots_that_were_moving_to_the_lost_shard_stay_with_their_source(simulate, shape):
     system, tools = filled(simulate, shape)

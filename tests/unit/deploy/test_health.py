@@ -45,7 +45,20 @@ def fleet(*changed: NodeSample, sentinels: str = "", quorum: int = 2, **first_se
 FULL = {"used_memory": "95", "maxmemory": "100"}
 ACTIVE = {"replication_mode": "sync", "sync_state": "active", "sync_is_member": "1", "sync_members": "2"}
 WEST, EAST = {"availability_zone": "west"}, {"availability_zone": "east"}
+WAITS = {"waits_for": "a:0", "wait_reason": "b:3 has an old copy", "wait_command": "CLUSTER FAILOVER FORCE"}
+WAITING_GROUP = {"name": "shard", "quorum": "2", "flags": "master,s_down", "waits-for": "a:0", "wait-reason": "why"}
 FAULTS = [
+    (
+        "waits-for-data",
+        fleet(dead(0), node(3, info=WAITS)),
+        "waits for a:0: b:3 has an old copy. To accept the loss, send `CLUSTER FAILOVER FORCE` to b:3",
+    ),
+    (
+        "waits-for-data",
+        fleet(node(3, info=WAITS), sentinels="abc", groups=[WAITING_GROUP | {"wait-command": "SENTINEL FAILOVER x"}]),
+        "`SENTINEL FAILOVER x` to the sentinel a:10",
+    ),
+    ("replaced-data", fleet(node(3, info={"replaced_file": "replaced-3-1.rdb"})), "no longer serves, in replaced-3-1"),
     ("sync-waiting", fleet(node(0, info={"sync_state": "waiting", "sync_reason": "for b:3"})), "no keys: for b:3"),
     ("sync-starting", fleet(node(0, info={"sync_state": "starting", "sync_reason": "why"})), "on a:0: why"),
     ("one-copy", fleet(node(0, info=ACTIVE | {"sync_members": "1"})), "only a:0"),

@@ -31,6 +31,7 @@ from trivet_deploy.admin.queries.locations import internal_address, meeting_addr
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.admin.queries.sync_view import sync_problem
+from trivet_deploy.admin.queries.waits import waits_of_node
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
@@ -419,12 +420,14 @@ async def _replicate(primary_id: str, node: ServerConnection) -> str:
 
 
 async def _ask_node(layout: Layout, node: ServerConnection) -> str:
+    replication = info_fields(await node.call("INFO", "replication"))
+    if waits := waits_of_node(node.address, replication):
+        return str(waits[0])
     if layout.is_cluster:
         cluster = info_fields(await node.call("CLUSTER", "INFO"))
         known = int(cluster.get("cluster_known_nodes", "0"))
         if cluster.get("cluster_state") != "ok" or known < len(layout.members):
             return f"cluster_state:{cluster.get('cluster_state')}, knows {known} of {len(layout.members)} nodes"
-    replication = info_fields(await node.call("INFO", "replication"))
     if replication.get("role") == "slave":
         return "" if replication.get("master_link_status") == "up" else "its link to the primary is down"
     replicas = int(replication["connected_slaves"])

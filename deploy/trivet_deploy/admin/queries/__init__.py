@@ -7,4 +7,5 @@ locations       asks a node for hosts and zones, and for its address inside the 
 sentinel_groups asks a sentinel about each of its groups
 sentinel_view   parses the replies of sentinels
 sync_view       reads the state of synchronous replication from INFO
+waits           reads for which node a shard waits, and the command that accepts the loss
 """

@@ -11,6 +11,7 @@ from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_vie
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_addresses, sync_state
+from trivet_deploy.admin.queries.waits import Wait, waits_of_node, waits_of_sentinel
 from trivet_deploy.local.launcher.plan import ClusterPlan
 from trivet_deploy.local.supervisor.port_holders import Holder, holder_of
 from trivet_deploy.local.supervisor.processes import ProcessId, identify
@@ -36,6 +37,8 @@ class ServerStatus:
     # With synchronous replication: the nodes that have all writes of this primary, and the average wait for them.
     members: Sequence[str] = ()
     wait_ms: float | None = None
+    # The shards that wait for the only copy of their data, according to this server.
+    waits: Sequence[Wait] = ()
 
 
 async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[ServerStatus]:
@@ -103,6 +106,7 @@ async def _add_status(
 ) -> None:
     role, serves, state = "-", "-", DOWN
     info: dict[str, str] = {}
+    waits: list[Wait] = []
     pid = None if process is None else process.pid
     if process is not None and process.is_paused():
         state = PAUSED
@@ -111,8 +115,11 @@ async def _add_status(
     else:
         try:
             role, serves, state = await _role_of(server, plan)
-            if role != "sentinel":
+            if role == "sentinel":
+                waits = waits_of_sentinel(server.address, map(pairs, await server.call("SENTINEL", "MASTERS")))
+            else:
                 info = info_fields(await server.call("INFO", "replication"))
+                waits = waits_of_node(server.address, info)
             if holder is not None:
                 pid = holder.pid
         except (ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
@@ -120,10 +127,12 @@ async def _add_status(
                 state = f"does not answer: {describe(error)}"
             elif holder is not None:
                 state = f"its port is in use by {holder}"
-    if problem := sync_state(info):
+    for problem in filter(None, (sync_state(info), "waits" if waits else "")):
         state = problem if state == OK else f"{state}, {problem}"
-    copies = (member_addresses(info), average_wait_ms({}, info)) if role == "primary" else ((), None)
-    rows[server.name] = ServerStatus(server.name, server.address.port, pid, role, serves, state, *copies)
+    members, wait_ms = (member_addresses(info), average_wait_ms({}, info)) if role == "primary" else ((), None)
+    rows[server.name] = ServerStatus(
+        server.name, server.address.port, pid, role, serves, state, members, wait_ms, waits
+    )
 
 
 async def _role_of(server: ServerConnection, plan: ClusterPlan) -> tuple[str, str, str]:

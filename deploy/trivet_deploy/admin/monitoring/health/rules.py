@@ -36,11 +36,18 @@ class Finding:
 
 RULES: Final = (
     Rule(
+        "waits-for-data",
+        CRITICAL,
+        service.waits_for_data,
+        "Start the missing node with its files, and no write is lost. Accept the loss only if they are gone for good.",
+    ),
+    Rule(
         "no-primary",
         CRITICAL,
         service.no_primary,
         "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, or REPLICAOF NO ONE. "
-        "If a synchronous shard has lost all members: FAILOVER ACCEPT-LOSS.",
+        "If a synchronous shard has lost all members: FAILOVER ACCEPT-LOSS. "
+        "If no node of the shard is left: `trivet cluster give-up-shard`.",
         needs_all_nodes=True,
     ),
     Rule(
@@ -73,6 +80,12 @@ RULES: Final = (
         CRITICAL,
         resources.disk,
         "Read the node's log. Free or repair its disk, then send BGSAVE or BGREWRITEAOF.",
+    ),
+    Rule(
+        "replaced-data",
+        WARNING,
+        service.replaced_data,
+        "Load that file into an empty server with `trivet restore`, and copy the keys that you need. Then delete it.",
     ),
     Rule(
         "server-down",

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from trivet_deploy.admin.cluster.plan import slots_text
 from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.admin.queries.waits import distinct, waits_of_node, waits_of_sentinel
 from trivet_wire.slots import SLOT_COUNT
 
 
@@ -13,6 +14,18 @@ def server_down(sample: FleetSample) -> Iterator[str]:
         for server in servers:
             if server.problem and not server.is_out_of_reach:
                 yield f"{kind} {server.address}: {server.problem}"
+
+
+def waits_for_data(sample: FleetSample) -> Iterator[str]:
+    of_sentinels = [wait for each in sample.sentinels for wait in waits_of_sentinel(each.address, each.groups)]
+    of_nodes = [wait for node in sample.nodes for wait in waits_of_node(node.address, node.info)]
+    yield from map(str, distinct(of_sentinels + of_nodes))
+
+
+def replaced_data(sample: FleetSample) -> Iterator[str]:
+    for node in sample.nodes:
+        if name := node.info.get("replaced_file"):
+            yield f"{node.address} has saved keys that its shard no longer serves, in {name}"
 
 
 def no_primary(sample: FleetSample) -> Iterator[str]:

@@ -1,0 +1,48 @@
+"""What nodes and sentinels say if a shard waits for the only copy of its data. No I/O."""
+
+from collections.abc import Iterable, Mapping
+
+import attrs
+
+from trivet_wire.addresses import Address
+
+
+@attrs.frozen
+class Wait:
+    """A shard waits for the nodes in `missing`. Sending `command` to `receiver` accepts the loss of their data."""
+
+    missing: str
+    reason: str
+    command: str
+    receiver: str
+
+    def __str__(self) -> str:
+        return (
+            f"a shard waits for {self.missing}: {self.reason.rstrip('.')}. "
+            f"To accept the loss, send `{self.command}` to {self.receiver}"
+        )
+
+
+def waits_of_node(address: Address, info: Mapping[str, str]) -> list[Wait]:
+    """`info` has the fields of INFO replication."""
+    if "waits_for" not in info:
+        return []
+    return [Wait(info["waits_for"], info.get("wait_reason", ""), info.get("wait_command", ""), str(address))]
+
+
+def waits_of_sentinel(address: Address, groups: Iterable[Mapping[str, str]]) -> list[Wait]:
+    """`groups` are from SENTINEL MASTERS."""
+    waits = []
+    for group in (each for each in groups if "waits-for" in each):
+        command = group.get("wait-command", "")
+        receiver = f"the sentinel {address}" if command.startswith("SENTINEL") else "the node with the best data"
+        waits.append(Wait(group["waits-for"], group.get("wait-reason", ""), command, receiver))
+    return waits
+
+
+def distinct(waits: Iterable[Wait]) -> list[Wait]:
+    """Return the first wait for each shard. All sentinels report the same one."""
+    first: dict[str, Wait] = {}
+    for wait in waits:
+        first.setdefault(wait.missing, wait)
+    return list(first.values())

@@ -1,0 +1,62 @@
+"""A shard waits for its data or has lost them: what the commands say, and the way out that they name."""
+
+import contextlib
+import re
+import shlex
+import shutil
+
+import pytest
+
+from tests.operation.site import Site, contents
+from tests.support.manual import examples
+from trivet_wire.slots import key_slot
+
+
+@pytest.fixture
+def site(tmp_path):
+    with contextlib.closing(Site(tmp_path)) as site:
+        yield site
+
+
+def fill(site, *options):
+    """Return the nodes of the first shard, and the keys of the others."""
+    site.up("--port", 0, "--sentinel-port", 0, "--down-after-ms", 2000, *options)
+    site.wait_until_settled()
+    with site.client() as client:
+        site.write(client, 100)
+    primary = site.primaries()[0]
+    addresses = [primary.address, *(node.address for node in site.replicas() if node.primary_id == primary.id)]
+    slots = set(primary.owned_slots())
+    others = {key: value for key, value in site.expected.items() if key_slot(key) not in slots}
+    return [site.plan.find_server(str(address)) for address in addresses], others
+
+
+def assert_served(site, expected):
+    with site.client() as client:
+        assert contents(client) == expected
+        site.expected = expected
+        site.write(client, 100)
+    site.compare()
+
+
+def test_the_other_shards_take_the_slots_of_a_lost_one(site):
+    [command] = examples("docs/operation.md", "sh", "A shard waits, or is lost")
+    [lost], others = fill(site, "--replicas", 0, "--sentinels", 0)
+    site.trivet("kill", lost.name, "--dir", site.folder)
+    site.follow(command, {7000: lost.port, 7001: site.plan.nodes[1].port})
+    assert_served(site, others)
+    assert "started again: nothing" in site.up()
+
+
+@pytest.mark.parametrize("mode", ["--no-sync", pytest.param("--sync", marks=pytest.mark.release)])
+def test_up_names_the_command_that_rebuilds_an_emptied_shard(site, mode):
+    emptied, others = fill(site, "--primaries", 2, mode)
+    site.trivet("down", "--dir", site.folder)
+    for node in emptied:
+        shutil.rmtree(site.folder / node.name)
+    refusal = site.trivet("up", "--detach", "--dir", site.folder, status=1)
+    site.trivet(*shlex.split(re.search("`trivet (cluster give-up-shard .*?)`", refusal)[1]), "--yes")
+    site.up()
+    assert [len(site.primaries()), len(site.replicas()), len(site.plan.nodes)] == [2, 2, 4]
+    assert [len(site.call(each.address, "SENTINEL", "MASTERS")) for each in site.plan.sentinels] == [2, 2, 2]
+    assert_served(site, others)
