@@ -14,6 +14,8 @@ from librt.strings import BytesWriter, read_i32_be, read_i64_le, write_i64_le
 from librt.vecs import vec
 from mypy_extensions import i32, i64, u8
 
+from trivet_wire.build import IS_COMPILED
+
 _LITERALS_MAX: Final = 1 << 5
 _LENGTH_CONTINUES: Final = 7
 _DISTANCE_MAX: Final = 1 << 13
@@ -46,6 +48,8 @@ class Compressor:
         """Return the compressed data. Return b"" if it is larger than `limit` bytes, or if `data` has 1 GiB or more."""
         size: i64 = len(data)
         if size == 0 or limit <= 0 or size >= _POSITION_MAX:
+            return b""
+        if not IS_COMPILED and _least_size(data) > limit:
             return b""
         if self._base + size >= _POSITION_MAX:
             self._positions = vec[i32]([0] * _HASH_SIZE)
@@ -157,6 +161,23 @@ class _Output:
             self._out.truncate(self._written - 1)
         else:
             self._out[self._written - self._literals - 1] = u8(self._literals - 1)
+
+
+def _least_size(data: bytes) -> int:
+    """Return a size below which no output for `data` can be. Interpreted, this is far faster than compressing.
+
+    A copy of n bytes covers n - 2 places whose three bytes have occurred before, and takes at least two bytes. So each
+    such place saves at most one byte, and takes at most three bytes from the literals, which need control bytes.
+    """
+    places = len(data) - 2
+    if places <= 0:
+        return 0
+    words = bytearray(4 * places)
+    words[0::4] = data[:-2]
+    words[1::4] = data[1:-1]
+    words[2::4] = data[2:]
+    repeated = places - len(set(memoryview(words).cast("I")))
+    return len(data) - repeated + max(len(data) - 3 * repeated, 0) // _LITERALS_MAX
 
 
 def decompress(data: bytes, size: int) -> bytes:

@@ -30,6 +30,11 @@ _UNCOMPRESSED_MAX: Final = 20
 _LEAST_SAVING: Final = 4
 # Interpreted, LZF needs about a second for a megabyte, and DUMP and MIGRATE would stop the node for so long.
 _INTERPRETED_COMPRESSED_MAX: Final = 256 * 1024
+# An interpreted sink also has a credit, in bytes that it may try to compress. Saved bytes earn much credit, and skipped
+# ones a little. So strings that shrink by less than a third, such as tokens and hashes, are mostly skipped.
+_CREDIT_MAX: Final = 64 * 1024
+_CREDIT_PER_SAVED: Final = 3
+_SKIPPED_PER_CREDIT: Final = 64
 # When a sink has this size, the writer must take its bytes, even inside a value.
 CHUNK_BYTES: Final = 64 * 1024
 # In frames, longer strings are not copied.
@@ -61,6 +66,7 @@ class RdbSink:
         self._frames: list[bytes] = []
         self._checksum: bool = checksum
         self._compress: bool = compress
+        self._credit: int = _CREDIT_MAX
         self._out: BytesWriter = BytesWriter()
 
     def __len__(self) -> int:
@@ -111,9 +117,7 @@ class RdbSink:
 
     def _compress_string(self, text: bytes, before: bytes = b"") -> bool:
         """Write `before` and the compressed string if that saves space. Return whether they were written."""
-        if not IS_COMPILED and len(text) > _INTERPRETED_COMPRESSED_MAX:
-            return False
-        compressed = _compressor.compress(text, len(text) - _LEAST_SAVING)
+        compressed = _compressor.compress(text, len(text) - _LEAST_SAVING) if IS_COMPILED else self._try_if_cheap(text)
         if not compressed:
             return False
         self._out.write(before)
@@ -122,6 +126,19 @@ class RdbSink:
         self.length(len(text))
         self._out.write(compressed)
         return True
+
+    def _try_if_cheap(self, text: bytes) -> bytes:
+        """Return the compressed string; b"" if it is no shorter, or would cost an interpreted node too much time."""
+        size = len(text)
+        if size > _INTERPRETED_COMPRESSED_MAX:
+            return b""
+        if self._credit <= 0:
+            self._credit += size // _SKIPPED_PER_CREDIT + 1
+            return b""
+        compressed = _compressor.compress(text, size - _LEAST_SAVING)
+        saved = size - len(compressed) if compressed else 0
+        self._credit = min(self._credit - size + saved * _CREDIT_PER_SAVED, _CREDIT_MAX)
+        return compressed
 
     def raw(self, data: bytes) -> None:
         """Write bytes as they are."""
