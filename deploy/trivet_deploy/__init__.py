@@ -1,10 +1,12 @@
 """The `trivet` command, local servers for tests (`from trivet_deploy import LocalCluster`), and `embedded()`."""
 
 import importlib
+import sys
 from typing import TYPE_CHECKING, Any
 
+from trivet_deploy.errors import LocalServerError
+
 if TYPE_CHECKING:
-    from trivet_deploy.errors import LocalServerError
     from trivet_deploy.testing.cluster import LocalCluster
     from trivet_deploy.testing.in_process.embedded.store import EmbeddedStore, embedded
     from trivet_deploy.testing.servers import Node
@@ -16,7 +18,6 @@ _MODULES = {
     "LocalCluster": "cluster",
     "LocalSentinels": "standalone",
     "LocalServer": "standalone",
-    "LocalServerError": "servers",
     "Node": "servers",
     "EmbeddedStore": "in_process.embedded.store",
     "embedded": "in_process.embedded.store",
@@ -27,4 +28,6 @@ def __getattr__(name: str) -> Any:
     """Import a public class when it is first used, so that the `trivet` command starts fast."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    if sys.platform == "win32":
+        raise LocalServerError("Trivet needs Linux or macOS. On Windows, use WSL or its container image.")
     return getattr(importlib.import_module(f"trivet_deploy.testing.{_MODULES[name]}"), name)

@@ -1,6 +1,7 @@
 """The cost of embedded servers: their start, the clean start between tests, and a command, beside fakeredis.
 
-Other work on the machine lengthens the elapsed time, and hardly the processor time of this process. So both are shown.
+Other work on the machine lengthens the elapsed time, and hardly the processor time of this process and of the
+helper that runs the servers. So both are shown.
 """
 
 import importlib
@@ -20,6 +21,7 @@ from rich.table import Table
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
+from trivet_deploy.testing.in_process.embedded.helper import Helper
 from trivet_deploy.testing.standalone import LocalServer
 from trivet_wire.units import MS_PER_S
 
@@ -72,7 +74,7 @@ def _starts(_stack: ExitStack) -> Iterator[_Case]:
         yield _Case(
             "start of a server",
             _PEER,
-            partial(_cost, lambda: fakeredis.FakeRedis(server=fakeredis.FakeServer()).ping()),
+            partial(_cost, _PEER, lambda: fakeredis.FakeRedis(server=fakeredis.FakeServer()).ping()),
         )
     yield _Case("start of a cluster", _EMBEDDED, partial(_start, LocalCluster))
 
@@ -84,21 +86,22 @@ def _single_server(stack: ExitStack) -> Iterator[_Case]:
         clients[_PEER] = importlib.import_module(_PEER).FakeRedis()
     for store, client in clients.items():
         clean = partial(_clean, server) if store == _EMBEDDED else client.flushall
-        yield _Case("clean start of a server", store, partial(_after_a_test, client, clean))
-        yield _Case("SET", store, partial(_commands, partial(client.set, "key", "value")))
-        yield _Case("GET", store, partial(_commands, partial(client.get, "key")))
-        yield _Case("SET in a pipeline", store, partial(_pipelined, client))
+        yield _Case("clean start of a server", store, partial(_after_a_test, store, client, clean))
+        yield _Case("SET", store, partial(_commands, store, partial(client.set, "key", "value")))
+        yield _Case("GET", store, partial(_commands, store, partial(client.get, "key")))
+        yield _Case("SET in a pipeline", store, partial(_pipelined, store, client))
 
 
 def _cluster(stack: ExitStack) -> Iterator[_Case]:
     cluster = stack.enter_context(LocalCluster(server=_EMBEDDED))
     client = stack.enter_context(importlib.import_module("redis").RedisCluster.from_url(cluster.url))
-    yield _Case("clean start of a cluster", _EMBEDDED, partial(_after_a_test, client, partial(_clean, cluster)))
+    clean = partial(_clean, cluster)
+    yield _Case("clean start of a cluster", _EMBEDDED, partial(_after_a_test, _EMBEDDED, client, clean))
 
 
 def _start(kind: type[LocalServer | LocalCluster]) -> Cost:
     with ExitStack() as stack:
-        return _cost(lambda: stack.enter_context(kind(server=_EMBEDDED)))
+        return _cost(_EMBEDDED, lambda: stack.enter_context(kind(server=_EMBEDDED)))
 
 
 def _clean(group: BreakableGroup) -> None:
@@ -106,27 +109,32 @@ def _clean(group: BreakableGroup) -> None:
         raise BenchError("the clean start has failed")
 
 
-def _after_a_test(client: Any, clean: Callable[[], object]) -> Cost:
+def _after_a_test(store: str, client: Any, clean: Callable[[], object]) -> Cost:
     for key in _KEYS:
         client.set(key, "value")
-    return _cost(clean)
+    return _cost(store, clean)
 
 
-def _commands(send: Callable[[], object]) -> Cost:
-    return _cost(lambda: [send() for _ in range(_COMMANDS_PER_TURN)], _COMMANDS_PER_TURN)
+def _commands(store: str, send: Callable[[], object]) -> Cost:
+    return _cost(store, lambda: [send() for _ in range(_COMMANDS_PER_TURN)], _COMMANDS_PER_TURN)
 
 
-def _pipelined(client: Any) -> Cost:
+def _pipelined(store: str, client: Any) -> Cost:
     pipeline = client.pipeline(transaction=False)
     for _ in range(_COMMANDS_PER_TURN):
         pipeline.set("key", "value")
-    return _cost(pipeline.execute, _COMMANDS_PER_TURN)
+    return _cost(store, pipeline.execute, _COMMANDS_PER_TURN)
 
 
-def _cost(work: Callable[[], object], count: int = 1) -> Cost:
+def _cost(store: str, work: Callable[[], object], count: int = 1) -> Cost:
+    helper = Helper.running()
+    helper_s = helper.processor_time_s()
     started_s, used_s = time.perf_counter(), time.process_time()
     work()
-    return (time.perf_counter() - started_s) * MS_PER_S / count, (time.process_time() - used_s) * MS_PER_S / count
+    elapsed_s, used_s = time.perf_counter() - started_s, time.process_time() - used_s
+    if store == _EMBEDDED:
+        used_s += helper.processor_time_s() - helper_s
+    return elapsed_s * MS_PER_S / count, used_s * MS_PER_S / count
 
 
 def _medians(costs: list[Cost]) -> dict[str, float]:

@@ -37,6 +37,8 @@ Aspect = Literal["view", "health", "slots", "settings", "data"]
 class Environment:
     """It belongs to one group. Methods raise LocalServerError, unless they say otherwise."""
 
+    time_limit_s: float = 600.0
+
     def __init__(self) -> None:
         self._ports: list[int] = []
         self._folder: Path | None = None

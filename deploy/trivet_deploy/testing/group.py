@@ -169,6 +169,17 @@ class ServerGroup(ABC):
         """Return nodes and sentinels, in the order of their first start."""
         return list(self._servers.values())
 
+    @property
+    def time_limit_s(self) -> float:
+        """For how many virtual seconds simulated servers may work before a test fails. Skipped time does not count."""
+        return self.environment.time_limit_s
+
+    @time_limit_s.setter
+    def time_limit_s(self, seconds: float) -> None:
+        if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds > 0:
+            raise LocalServerError(f"time_limit_s is a number above 0, not {seconds!r}")
+        self.environment.time_limit_s = seconds
+
     def kill(self, node: Node | int | None = None) -> None:
         """End a node at once with SIGKILL, as in a crash."""
         self._server(node).process.kill()
@@ -484,12 +495,12 @@ def _backend_of(server: ServerKind, seed: int | None) -> Backend:
         raise LocalServerError(f"a seed is a number from 0, not {seed!r}")
     if isinstance(server, Backend):
         return server
-    # These two import the node and the sentinel, which takes half a second.
     if server == "embedded":
-        from trivet_deploy.testing.in_process.embedded.runner import EmbeddedBackend  # noqa: PLC0415
+        from trivet_deploy.testing.in_process.embedded.backend import EmbeddedBackend  # noqa: PLC0415
 
         return EmbeddedBackend()
     if server == "simulated":
+        # This imports the node and the sentinel, which takes half a second.
         from trivet_deploy.testing.in_process.simulated.runner import SimulatedBackend  # noqa: PLC0415
 
         return SimulatedBackend(seed or 0)

@@ -25,8 +25,8 @@ from redis.retry import Retry
 
 from tests.support.processes import call, start_server, wait_until
 from trivet_deploy import LocalCluster, LocalServer, LocalServerError, embedded
-from trivet_deploy.testing.in_process.embedded.clock import RealClock
-from trivet_deploy.testing.in_process.embedded.runner import EmbeddedRunner
+from trivet_deploy.testing.in_process.embedded import time_of_day
+from trivet_deploy.testing.in_process.embedded.process.runner import ThreadBackend
 from trivet_node.server.state import Server
 from trivet_wire.process import linux
 
@@ -156,11 +156,12 @@ client.close()
         assert client.get("n") == b"100"
 
 
-def test_two_stores_cannot_share_a_directory(tmp_path):
+@pytest.mark.long
+def test_two_programs_cannot_share_a_directory(tmp_path):
     (tmp_path / "link").symlink_to(tmp_path / "data")
     with opened(tmp_path / "data") as client:
-        with pytest.raises(LocalServerError, match="another store uses the directory"):
-            embedded(tmp_path / "link")
+        result = run_script("import sys, trivet_deploy; trivet_deploy.embedded(sys.argv[1])", tmp_path / "link")
+        assert "another store uses the directory" in result.stderr
         client.set("k", 1)
     with opened(tmp_path / "link") as client:
         assert client.get("k") == b"1"
@@ -191,6 +192,8 @@ def test_the_data_stay_if_the_last_snapshot_fails(tmp_path):
     with pytest.raises(LocalServerError, match="cannot write the snapshot"):
         store.close()
     (tmp_path / "dump.rdb").rmdir()
+    store.close()
+    assert list(files_in(tmp_path)) == ["dump.rdb"]
     with opened(tmp_path) as client:
         assert client.get("k") == b"1"
 
@@ -229,7 +232,6 @@ def test_no_command_touches_the_process(capfd):
         client.execute_command("DEBUG", "LISTPACK", "hash")
         client.memory_purge()
         client.bgsave()
-        assert client.info()["process_id"] == os.getpid()
         for end in ("DEBUG SEGFAULT", "DEBUG PANIC", "SHUTDOWN"):
             with pytest.raises(redis.ConnectionError):
                 client.execute_command(*end.split())
@@ -248,24 +250,36 @@ def test_nothing_is_left_of_closed_servers(tmp_path):
     def use_servers():
         with opened(tmp_path) as client, LocalCluster(primaries=1, server="embedded"):
             client.eval("return redis.call('INCR', 'n')", 0)
+            return psutil.Process(client.info()["process_id"])
 
     def counts():
         gc.collect()
-        servers = sum(type(each) is Server for each in gc.get_objects())
-        return set(threading.enumerate()), psutil.Process().num_fds(), servers
+        return [count for each in (psutil.Process(), helper) for count in (each.num_threads(), each.num_fds())]
 
     def has_no_more_than(earlier):
         # What earlier tests have left can end at any time.
         return all(now <= then for now, then in zip(counts(), earlier, strict=True))
 
-    use_servers()
+    helper = use_servers()
     before = counts()
     use_servers()
-    assert has_no_more_than(before)
+    wait_until(lambda: has_no_more_than(before), 30, "the threads have ended")
     with embedded():
         beside = counts()
         use_servers()
         wait_until(lambda: has_no_more_than(beside), 30, "the world has forgotten the servers")
+
+
+def test_the_helper_frees_the_memory_of_closed_servers():
+    def nodes():
+        gc.collect()
+        return sum(type(each) is Server for each in gc.get_objects())
+
+    with LocalServer(server=ThreadBackend()):
+        before = nodes()
+        with LocalCluster(primaries=1, server=ThreadBackend()):
+            assert nodes() > before
+        wait_until(lambda: nodes() <= before, 30, "the world has forgotten the servers")
 
 
 def test_stores_serve_threads_side_by_side():
@@ -337,10 +351,9 @@ def test_servers_go_on_after_an_interrupted_call():
         signal.signal(signal.SIGUSR1, previous)
 
 
-def test_secrets_come_from_the_system(monkeypatch):
-    with opened() as client:
-        monkeypatch.setattr(os, "urandom", lambda count: b"\xab" * count)
-        assert client.acl_genpass(32) == "abababab"
+def test_secrets_differ_between_nodes():
+    with opened() as first, opened() as second:
+        assert first.acl_genpass() != second.acl_genpass()
 
 
 @pytest.fixture(scope="module")
@@ -385,17 +398,16 @@ def test_keys_follow_a_clock_that_stands_and_jumps_and_links_do_not(started, tra
         assert (started.nodes, [each["id"] for each in client.client_list("replica")]) == before
 
 
-def test_a_clock_stands_still_while_the_machine_stalls_before_a_command(monkeypatch):
-    def begin_and_stall(*arguments):
-        begin_turn(*arguments)
-        time.sleep(next(stalls_s, 0))
-
-    start, begin_turn = datetime(2001, 1, 1, tzinfo=UTC), RealClock.begin_turn
+def test_a_clock_stands_still_while_the_machine_stalls():
+    start = datetime(2001, 1, 1, tzinfo=UTC)
     with opened() as client, by_time_machine(start):
         client.set("k", 1, ex=1)
-        stalls_s = iter([0.12] * 4)
-        monkeypatch.setattr(RealClock, "begin_turn", begin_and_stall)
+        helper = psutil.Process(client.info()["process_id"])
+        helper.suspend()
+        resuming = threading.Timer(0.3, helper.resume)
+        resuming.start()
         assert (client.pttl("k"), client.time()) == (1000, (start.timestamp(), 0))
+        resuming.join()
 
 
 @pytest.mark.parametrize(
@@ -403,7 +415,7 @@ def test_a_clock_stands_still_while_the_machine_stalls_before_a_command(monkeypa
     [(by_freezegun, "get_current_time"), (partial(by_time_machine, tick=True), "time_ns")],
     ids=["freezegun", "time-machine"],
 )
-def test_a_travel_ends_while_a_node_reads_the_clock(travel, function):
+def test_a_travel_ends_while_the_clock_is_read(travel, function):
     reading, has_ended = threading.Event(), threading.Event()
 
     def hold_the_reader(frame, event, _):
@@ -412,16 +424,16 @@ def test_a_travel_ends_while_a_node_reads_the_clock(travel, function):
             reading.set()
             has_ended.wait(60)
 
-    with opened() as client:
-        client.set("k", 1)
-        EmbeddedRunner._current.call(partial(sys.setprofile, hold_the_reader))
+    with ThreadPoolExecutor(1) as threads:
+        threads.submit(sys.setprofile, hold_the_reader).result()
         try:
             with travel(datetime(2001, 1, 1, tzinfo=UTC)):
+                # freezegun gives the real time to callers that are near the start of a thread.
+                result = threads.submit(lambda: (lambda: time_of_day.read())())  # noqa: PLC3002, PLW0108
                 assert reading.wait(60)
         finally:
             has_ended.set()
-        assert client.get("k") == b"1"
-        assert abs(client.time()[0] - time.time()) < 600
+    assert abs(result.result()[1] / 1e6 - time.time()) < 600
 
 
 def test_a_slow_script_does_not_move_a_clock_that_stands_still():

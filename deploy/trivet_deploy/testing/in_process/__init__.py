@@ -1,12 +1,13 @@
-"""Servers inside the process of a test: the real nodes and sentinels, on the simulated host.
+"""Servers that share one process: the real nodes and sentinels, on the simulated host.
 
 backend         the back end and the environment of a group, for both forms
-embedded/       runs the servers by the real clock, on a thread, behind real ports
-simulated       runs them in virtual time, whenever the application waits
+embedded/       runs the servers by the real clock, in a helper process, behind real ports
+simulated       runs them in the test's process, in virtual time, whenever the application waits
 runner          what both have in common: a world, and a way to act in it
 clients         the connections of the application, from its real sockets into the world
 machines        a node or a sentinel of a group
 host            its host: what it cannot do, its memory, and how long work lets the others run
 fingerprints    whether a node is as it was, which saves most requests of a group
+answers         the earlier answers of nodes, by fingerprint
 loopback        the one address that all of them share, and the faults of its links
 """

@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Final, TypeVar
 
 import attrs
 
@@ -15,7 +15,7 @@ from trivet_deploy.local.backends.backend import Backend, Instance, ServerSpec
 from trivet_deploy.simulation.host.disk import HOME, Storage
 from trivet_deploy.simulation.host.process import SimulatedHost
 from trivet_deploy.testing.environment import Aspect, Environment
-from trivet_deploy.testing.faults.rules import LinkFaults
+from trivet_deploy.testing.in_process.answers import Answers
 from trivet_deploy.testing.in_process.fingerprints import fingerprint
 from trivet_deploy.testing.in_process.loopback import InProcessLinks, LoopbackInterface
 from trivet_deploy.testing.in_process.machines import GroupMachine, new_machine
@@ -29,7 +29,6 @@ from trivet_wire.units import MS_PER_S
 
 T = TypeVar("T")
 
-_ANSWERS_MAX: Final = 256
 # A server that has not shut down after this time is killed.
 _STOP_TIMEOUT_S: Final = 15.0
 
@@ -79,8 +78,7 @@ class InProcessBackend(Backend, Environment):
         # Both by the directory of the server.
         self._storages: dict[Path, Storage] = {}
         self._machines: dict[Path, GroupMachine] = {}
-        # By question and fingerprint.
-        self._answers: dict[tuple[object, Hashable], Any] = {}
+        self._answers = Answers()
 
     @abstractmethod
     def join(self) -> Runner:
@@ -126,7 +124,7 @@ class InProcessBackend(Backend, Environment):
         finally:
             runner.release_ports(self._ports)
             self._runner, self._links, self._ports, self._storages, self._machines = None, None, [], {}, {}
-            self._answers = {}
+            self._answers = Answers()
             runner.leave()
 
     def _remove_machines(self) -> None:
@@ -170,18 +168,10 @@ class InProcessBackend(Backend, Environment):
         return self.runner.complete(partial(_exchange, address, data, len(requests), timeout_s))
 
     def recall(self, folder: Path, aspect: Aspect, question: object, ask: Callable[[], T]) -> T:
-        look = partial(fingerprint, self._machines[folder], aspect)
-        before = self.runner.peek(look)
-        if before is None:
-            return ask()
-        with contextlib.suppress(KeyError):
-            return cast(T, self._answers[question, before])
-        answer = ask()
-        if self.runner.peek(look) == before:
-            if len(self._answers) >= _ANSWERS_MAX:
-                self._answers = {}
-            self._answers[question, before] = answer
-        return answer
+        return self._answers.recall(question, partial(self.fingerprint, folder, aspect), ask)
+
+    def fingerprint(self, folder: Path, aspect: Aspect) -> Hashable:
+        return self.runner.peek(partial(fingerprint, self._machines[folder], aspect))
 
     def monotonic_s(self) -> float:
         return self.runner.monotonic_s()
@@ -189,7 +179,7 @@ class InProcessBackend(Backend, Environment):
     def sleep(self, seconds: float) -> None:
         self.runner.sleep(seconds)
 
-    def open_links(self) -> LinkFaults:
+    def open_links(self) -> InProcessLinks:
         self._links = InProcessLinks(self.runner.world.scheduler, self.runner.call)
         return self._links
 

@@ -47,9 +47,11 @@ class ClientSockets:
         """Wait for sockets, and return the functions that serve them. Their order does not depend on the kernel."""
         return [serve for _, serve in sorted(key.data for key, _ in self._selector.select(timeout_s))]
 
-    def connect(self, sock: socket.socket, port: int, source_port: int = 0) -> "ClientConnection":
+    def connect(
+        self, sock: socket.socket, port: int, source_port: int = 0, *, reads_at_once: bool = True
+    ) -> "ClientConnection":
         """Join `sock`, whose peer is the application, to the server that listens on a port."""
-        return ClientConnection(self, sock, port, source_port)
+        return ClientConnection(self, sock, port, source_port, reads_at_once)
 
     def close(self) -> None:
         for sock in self._watched:
@@ -60,7 +62,9 @@ class ClientSockets:
 class ClientConnection:
     """Moves bytes both ways. It reads from one side only when the other has taken all earlier bytes."""
 
-    def __init__(self, sockets: ClientSockets, near: socket.socket, port: int, source_port: int) -> None:
+    def __init__(
+        self, sockets: ClientSockets, near: socket.socket, port: int, source_port: int, reads_at_once: bool
+    ) -> None:
         owner = sockets.loopback.owners.get(port)
         self.port = port
         self._links: InProcessLinks | None = None if owner is None else owner.links
@@ -78,7 +82,7 @@ class ClientConnection:
         if self._links is not None:
             self._links.watchers[self._apply_rules] = None
             self._apply_rules()
-        self._move()
+        self._move(reads_client=reads_at_once)
 
     def wake(self) -> None:
         """The simulated socket has changed, or the tap has released bytes."""

@@ -78,14 +78,14 @@ class GroupHost(SimulatedHost):
         return job
 
     def listen_on_path(self, name: str, permissions: int, backlog: int) -> socket.socket:
-        raise ListenError(f"unix:{name}: a server inside the test process has no unix sockets; {_WAY_OUT}")
+        raise ListenError(f"unix:{name}: an embedded or simulated server has no unix sockets; {_WAY_OUT}")
 
     @contextlib.contextmanager
     def _connecting(self, name: str, port: int, tls: ssl.SSLContext | None) -> Iterator[socket.socket]:
         if tls is not None:
-            raise OSError(errno.EPROTONOSUPPORT, f"a server inside the test process has no TLS; {_WAY_OUT}")
+            raise OSError(errno.EPROTONOSUPPORT, f"an embedded or simulated server has no TLS; {_WAY_OUT}")
         if self.is_alive and not self._can_reach(name, port):
-            problem = f"a server inside the test process reaches only servers of its form, not {name}:{port}"
+            problem = f"an embedded or simulated server reaches only servers of its form, not {name}:{port}"
             self.log("warning", f"Cannot connect: {problem}; {_WAY_OUT}")
             raise OSError(errno.ENETUNREACH, problem)
         with super()._connecting(name, port, tls) as sock:

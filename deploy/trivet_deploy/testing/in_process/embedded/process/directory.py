@@ -1,37 +1,74 @@
-"""A real directory as the disk of an embedded node. The working directory of the process stays as it is."""
+"""A real directory as the disk of an embedded node.
+
+The disk holds the directory open, and enters it before each use of a path. So it follows a directory that is renamed,
+and never writes into another one that has got the name.
+"""
 
 import contextlib
 import errno
 import fcntl
 import os
 import tempfile
+import time
 import weakref
 from collections.abc import Iterator
 from pathlib import Path
-from typing import BinaryIO, cast
+from typing import BinaryIO, Final, cast
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.simulation.host.errors import os_error
 from trivet_wire.process.files import SystemDisk
+
+# The helper of a program that has been killed holds the lock for a moment longer.
+_LOCK_WAIT_S: Final = 2.0
+_LOCK_POLL_S: Final = 0.01
 
 
 class DirectoryDisk(SystemDisk):
     """Relative paths begin at `path`, which no other embedded node can use until close(). Raises LocalServerError."""
 
     def __init__(self, path: Path) -> None:
-        self.path = path
+        self.path = path.resolve()
         self._files: weakref.WeakSet[BinaryIO] = weakref.WeakSet()
         self._directories: list[int] = []
         self._claimed: set[Path] = set()
         self._is_closed = False
+        # A second name of the snapshot that is_same() does not reveal, because the node would replace it by a copy.
+        self.shared_base: Path | None = None
         try:
-            path.mkdir(parents=True, exist_ok=True)
-            fcntl.flock(self.hold_directory(path), fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self.path.mkdir(parents=True, exist_ok=True)
+            self._directories.append(super().hold_directory(self.path))
+            self._lock()
         except OSError as error:
             self.close()
             if isinstance(error, BlockingIOError):
                 raise LocalServerError(f"another store uses the directory {path}; close() that one first") from None
             raise LocalServerError(f"cannot use {path} as a directory: {error.strerror}") from error
+
+    def _lock(self) -> None:
+        deadline_s = time.monotonic() + _LOCK_WAIT_S
+        while time.monotonic() < deadline_s:
+            with contextlib.suppress(BlockingIOError):
+                fcntl.flock(self._directories[0], fcntl.LOCK_EX | fcntl.LOCK_NB)
+                return
+            time.sleep(_LOCK_POLL_S)
+        raise BlockingIOError
+
+    @contextlib.contextmanager
+    def entered(self) -> Iterator[None]:
+        """Make it the current directory for a block, also after close_files(). No other node may run meanwhile."""
+        os.fchdir(self._directories[0])
+        try:
+            yield
+        finally:
+            os.chdir("/")
+
+    def is_deleted(self) -> bool:
+        with self.entered():
+            try:
+                return not os.path.samefile(os.getcwd(), ".")
+            except FileNotFoundError:
+                return True
 
     def close(self) -> None:
         """Do what close_files() does, and end all locks."""
@@ -49,7 +86,9 @@ class DirectoryDisk(SystemDisk):
     def _at(self, path: str | Path) -> Path:
         if self._is_closed:
             raise os_error(errno.EBADF, path)
-        return self.path / path
+        os.fchdir(self._directories[0])
+        path = Path(path)
+        return path.relative_to(self.path) if path.is_relative_to(self.path) else path
 
     def _found(self, file: Path | BinaryIO) -> Path | BinaryIO:
         return self._at(file) if isinstance(file, Path) else file
@@ -59,7 +98,7 @@ class DirectoryDisk(SystemDisk):
         return file
 
     def enter(self, name: str) -> None:
-        if self._at(name).resolve() != self.path:
+        if (self.path / name).resolve() != self.path:
             raise OSError(errno.EPERM, "an embedded store cannot change its directory")
 
     def absolute(self, name: str | Path) -> Path:
@@ -110,6 +149,8 @@ class DirectoryDisk(SystemDisk):
         return super().size(self._found(file))
 
     def is_same(self, file: Path | BinaryIO, path: Path) -> bool:
+        if isinstance(file, Path) and self._at(file) == self.shared_base:
+            return False
         return super().is_same(self._found(file), self._at(path))
 
     def is_executable(self, path: Path) -> bool:

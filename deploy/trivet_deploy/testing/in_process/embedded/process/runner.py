@@ -1,9 +1,6 @@
 """Runs servers by the real clock, on one background thread, behind real ports of 127.0.0.1."""
 
-import atexit
 import contextlib
-import ctypes
-import os
 import secrets
 import selectors
 import socket
@@ -14,11 +11,13 @@ from functools import partial
 from typing import ClassVar, Final, TypeVar
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.network import LOOPBACK, claim_ports, free_ports, release_ports
+from trivet_deploy.network import LOOPBACK, free_ports, release_ports
 from trivet_deploy.simulation.host.machine import Machine, World
+from trivet_deploy.testing.environment import Environment
 from trivet_deploy.testing.in_process.backend import InProcessBackend
-from trivet_deploy.testing.in_process.embedded.clock import RealClock, RealScheduler, monotonic_us
-from trivet_deploy.testing.in_process.embedded.host import EmbeddedHost
+from trivet_deploy.testing.in_process.embedded.originals import monotonic_us
+from trivet_deploy.testing.in_process.embedded.process.clock import OWNER_CLOCK, RealClock, RealScheduler
+from trivet_deploy.testing.in_process.embedded.process.host import EmbeddedHost
 from trivet_deploy.testing.in_process.loopback import LoopbackInterface
 from trivet_deploy.testing.in_process.machines import GroupMachine
 from trivet_deploy.testing.in_process.runner import RUNNING, Runner
@@ -28,49 +27,31 @@ from trivet_wire.units import US_PER_S
 T = TypeVar("T")
 
 _BACKLOG: Final = 511
+# The owner usually tells the time sooner than this, and timers can wait for so long.
+_ANSWER_S: Final = 0.001
 
 
 class EmbeddedRunner(Runner):
-    """The thread runs while there is a group. It belongs to this process, and not to the child of a fork()."""
+    """The thread runs while there is a group."""
 
     _current: ClassVar["EmbeddedRunner | None"] = None
     _joining: ClassVar = threading.Lock()
 
     @classmethod
-    def join(cls, backend: "EmbeddedBackend") -> "EmbeddedRunner":
+    def join(cls, backend: "ThreadBackend") -> "EmbeddedRunner":
         with cls._joining:
             cls._current = cls._current or cls()
             cls._current.backends[backend] = None
             backend.belong_to(cls._current)
             return cls._current
 
-    @classmethod
-    def close_all(cls) -> None:
-        """End all groups. At its exit, the interpreter would stop the thread at any point."""
-        with contextlib.ExitStack() as closing:
-            for backend in list(cls._current.backends if cls._current else ()):
-                closing.callback(backend.close)
-
-    @classmethod
-    def disown(cls) -> None:
-        """Close the sockets and files in the child of a fork(), so that only the parent holds ports and locks."""
-        runner, cls._current, cls._joining = cls._current, None, threading.Lock()
-        if runner is None:
-            return
-        runner.is_inherited = True
-        # If the garbage collector freed the tasks of the servers, their last steps would run here, too.
-        ctypes.pythonapi.Py_IncRef(ctypes.py_object(runner))
-        runner.clients.close()
-        runner._ringer.close()
-        for backend in runner.backends:
-            backend.disown()
-
     def __init__(self) -> None:
         self._scheduler = RealScheduler(self._wait_for_sockets)
         super().__init__(World(secrets.randbits(128), self._scheduler))
         self.world.network.latency_us = self.world.network.least_latency_us = 0
-        self.backends: dict[EmbeddedBackend, None] = {}
-        self.is_inherited = False
+        self.backends: dict[ThreadBackend, None] = {}
+        # The sockets that are ready, while the owner has not told the time yet.
+        self._held: list[Callable[[], None]] | None = None
         self._listeners: dict[int, socket.socket] = {}
         self._submitted: deque[Callable[[], object]] = deque()
         self._waiting: set[threading.Event] = set()
@@ -100,8 +81,6 @@ class EmbeddedRunner(Runner):
             return function()
 
     def _require_thread(self) -> None:
-        if self.is_inherited:
-            raise LocalServerError("these servers belong to the parent process; a child of fork() can only connect")
         if self._failure is not None:
             raise LocalServerError(f"the embedded servers have failed: {self._failure!r}") from self._failure
         if self._has_ended:
@@ -113,9 +92,6 @@ class EmbeddedRunner(Runner):
 
     def reserve_ports(self, count: int) -> list[int]:
         return sorted(free_ports(count))
-
-    def claim_ports(self, ports: list[int]) -> None:
-        claim_ports(ports, has_bus=False)
 
     def release_ports(self, ports: list[int]) -> None:
         release_ports(ports)
@@ -157,7 +133,7 @@ class EmbeddedRunner(Runner):
         with contextlib.suppress(OSError):
             sock, (_, source_port) = listener.accept()
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.clients.connect(sock, port, source_port)
+            self.clients.connect(sock, port, source_port, reads_at_once=False)
 
     def _take_submitted(self) -> None:
         self._bell.recv(4096)
@@ -167,13 +143,26 @@ class EmbeddedRunner(Runner):
     def _wait_for_sockets(self, timeout_s: float | None) -> None:
         RUNNING.release()
         try:
-            ready = self.clients.ready(0 if self._has_ended else timeout_s)
+            ready = self._ready(0 if self._has_ended else timeout_s)
         finally:
             RUNNING.acquire()
         for serve in ready:
             self._scheduler.call_soon(serve)
         if self._has_ended:
             self._scheduler.stop()
+
+    def _ready(self, timeout_s: float | None) -> list[Callable[[], None]]:
+        """A request must see the time that the owner has set before it was sent. So its socket waits for a reading."""
+        if self._held is None:
+            ready = self.clients.ready(timeout_s)
+            if not ready and not OWNER_CLOCK.is_old():
+                return []
+            self._held, timeout_s = ready, _ANSWER_S if ready else 0
+            OWNER_CLOCK.ask()
+        if not OWNER_CLOCK.wait(timeout_s):
+            return []
+        ready, self._held = self._held, None
+        return ready
 
     def _run(self) -> None:
         try:
@@ -192,13 +181,9 @@ class EmbeddedRunner(Runner):
         self.clients.close()
 
 
-class EmbeddedBackend(InProcessBackend):
+class ThreadBackend(InProcessBackend):
     name = "embedded"
     poll_interval_s = 0.001
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._is_inherited = False
 
     @property
     def has_runner(self) -> bool:
@@ -210,15 +195,6 @@ class EmbeddedBackend(InProcessBackend):
     def join(self) -> Runner:
         return EmbeddedRunner.join(self)
 
-    def close(self) -> None:
-        """In the child of a fork(), this leaves the parent's servers alone."""
-        if not self._is_inherited:
-            super().close()
-
-    def disown(self) -> None:
-        """This process is the child of a fork()."""
-        self._is_inherited = True
-
-
-atexit.register(EmbeddedRunner.close_all)
-os.register_at_fork(after_in_child=EmbeddedRunner.disown)
+    def claim_ports(self, ports: list[int], has_bus: bool) -> None:
+        self.join()
+        Environment.claim_ports(self, ports, has_bus)

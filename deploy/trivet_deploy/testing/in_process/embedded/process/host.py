@@ -5,7 +5,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Final, TypeVar
 
-from trivet_deploy.testing.in_process.embedded.clock import RealClock, monotonic_us
+from trivet_deploy.testing.in_process.embedded.originals import monotonic_us
+from trivet_deploy.testing.in_process.embedded.process.clock import RealClock
 from trivet_deploy.testing.in_process.host import PAUSE_S, GroupHost
 from trivet_deploy.testing.in_process.machines import GroupMachine, GroupNode
 
