@@ -12,7 +12,8 @@ from trivet_deploy.simulation.servers import NODE_FILE
 from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
 from trivet_node.cluster.heartbeats import next_check_ms
 from trivet_node.cluster.nodes import NEVER
-from trivet_sentinel.machine import selection
+from trivet_sentinel.machine import copies, selection
+from trivet_wire.promotion import Copy
 
 pytestmark = pytest.mark.long
 
@@ -20,8 +21,9 @@ ROUNDS = 3
 GROUP = Shape(replicas=2, mode="async")
 WATCHED_CLUSTER = attrs.evolve(GROUP, shards=3)
 SHAPES = [voting_cluster(3, 2), voting_cluster(5, 2), WATCHED_CLUSTER, GROUP, attrs.evolve(GROUP, sentinels=5)]
-# A second for down-after-milliseconds, five for outdated-replica-delay, and the rest for elections.
+# A second for down-after-milliseconds, five for a stale replica, and the rest for elections.
 SERVED_LIMIT_MS = 10_000
+IMPATIENT = ("sentinel stale-replica-delay group 5000",)
 
 
 def primary_in(system, shard):
@@ -162,13 +164,14 @@ def run_outages(system):
 
 @pytest.mark.parametrize("seed", range(scaled(15)))
 def test_after_any_order_of_kills_and_returns_the_latest_data_is_served(simulate, seed):
-    run_outages(simulate(WATCHED_CLUSTER if seed % 5 == 4 else GROUP, seed))
+    shape = WATCHED_CLUSTER if seed % 5 == 4 else GROUP
+    run_outages(simulate(attrs.evolve(shape, sentinel_lines=IMPATIENT), seed))
 
 
 def test_the_promotion_of_an_outdated_node_is_found(simulate, monkeypatch):
-    monkeypatch.setattr(selection, "is_outdated", lambda *_: False)
+    monkeypatch.setattr(copies, "judge", lambda *_: Copy.CURRENT)
     monkeypatch.setattr(selection, "_rank", lambda _, node: node.offset)
     with pytest.raises(AssertionError, match="is outdated"):
         # Seed 19 finds it, unless a change of the timing has moved it to another seed.
         for seed in (19, *range(30)):
-            run_outages(simulate(GROUP, seed))
+            run_outages(simulate(attrs.evolve(GROUP, sentinel_lines=IMPATIENT), seed))

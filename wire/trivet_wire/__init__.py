@@ -9,6 +9,7 @@ errors           the texts of errors
 reply_reader     reads replies from bytes
 reply_parsing    parses maps and INFO
 cluster_shards   parses CLUSTER SHARDS
+promotion        the rule that says which replica may replace a failed primary
 tracking         the options of CLIENT TRACKING
 slots            maps keys to hash slots
 glob             matches the patterns of KEYS and PSUBSCRIBE

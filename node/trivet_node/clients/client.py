@@ -74,6 +74,8 @@ class Client:
         self.address: str = address
         self.local_address: str = local_address
         self.name: bytes = b""
+        # What a sentinel has sent by REPLCONF ORDER, until its next promotion.
+        self.order: bytes = b""
         self.library_name: bytes = b""
         self.library_version: bytes = b""
         self.created_ms: int = now_ms

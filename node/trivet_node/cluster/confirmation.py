@@ -71,6 +71,7 @@ def _check_answers(state: ClusterState) -> None:
     is_confirmed = _is_confirmed(state, silent, valid_from_ms) and _newest_replica(state) is None
     if not state.myself.is_voter() or is_confirmed:
         state.unconfirmed_since_ms = NEVER
+        state.has_lost_data = False
         if any(replica.claim_confirmed_ms < valid_from_ms for replica in _replicas(state)):
             state.renews_claim = True
     elif state.now_ms >= state.claim_request_at_ms:
@@ -107,7 +108,8 @@ def _newest_replica(state: ClusterState) -> ClusterNode | None:
         has_answered = replica.claim_confirmed_ms >= state.unconfirmed_since_ms
         # A replica that has restarted, too, has not synchronized since. But its data can be the continuation.
         has_same_history = replica.is_synced or replica.continues(state.loaded_history_id, state.loaded_offset)
-        can_take_over = has_same_history and replica.offset > state.myself.offset and replica.flags & FAIL == 0
+        is_newer = (has_same_history or state.has_lost_data) and replica.offset > state.myself.offset
+        can_take_over = is_newer and replica.flags & FAIL == 0
         if has_answered and can_take_over and (newest is None or replica.has_more_data(newest)):
             newest = replica
     return newest

@@ -1,6 +1,7 @@
 """Elections without sentinels: a replica of a failed primary requests votes from the other primaries.
 
-The replica first waits until the other nodes know of the failure. It waits longer if other replicas have more data.
+Only a replica that trivet_wire/promotion.py permits becomes a candidate.
+It first waits until the other nodes know of the failure. It waits longer if other replicas have more data.
 Then it requests votes in a new epoch. A primary votes once in an epoch, and once within the node timeout for replicas
 of the same primary. With a majority the replica becomes the primary in that epoch. Without one it tries again after a
 random delay, so that two replicas do not split the votes again.
@@ -18,9 +19,10 @@ from trivet_node.cluster.effects import RequestPromotion
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.messages import Message
 from trivet_node.cluster.nodes import FAIL, NEVER, NO_FAILOVER, ClusterNode, same_shard
-from trivet_node.cluster.options import IN_SYNC
+from trivet_node.cluster.options import IN_SYNC, NO_FILES
 from trivet_node.cluster.state import SAVE, SAVE_DURABLY, Candidacy, ClusterState, Link
 from trivet_wire.host.steps import declare_step
+from trivet_wire.promotion import Copy, Wait, describe_copy, promotion_delay_ms
 
 _DELAY_MAX_MS: Final = 500
 _DELAY_DIVISOR: Final = 8
@@ -61,17 +63,37 @@ def start_forced(state: ClusterState) -> None:
 
 
 def _can_be_elected(state: ClusterState) -> bool:
+    """Apply the rule for promotions, and update what the shard waits for."""
     primary = state.primary_of(state.myself)
+    former_wait, state.standing.wait = state.standing.wait, None
     if primary is None or primary.slots == 0:
         return False
     if state.candidacy.forced:
         return True
-    if primary.flags & FAIL == 0 or state.options.replica_no_failover or state.has_foreign_data():
+    if primary.flags & FAIL == 0 or state.options.replica_no_failover or state.standing.is_unsettled:
         return False
+    copy = judge_copy(state)
+    stale_delay_ms = 0 if state.options.replica_validity_factor == 0 else None
+    delay_ms = promotion_delay_ms(copy, NO_FILES not in primary.metadata, stale_delay_ms=stale_delay_ms)
+    if delay_ms is not None:
+        return state.now_ms - max(primary.failed_since_ms, state.started_ms) >= delay_ms
+    if not state.follows_record:
+        address = f"{primary.host}:{primary.port}" if primary.host else primary.id
+        reason = f"the primary has failed and this replica {describe_copy(copy)}"
+        state.standing.wait = Wait(address, reason, "CLUSTER FAILOVER FORCE")
+        if former_wait is None:
+            state.log("warning", str(state.standing.wait))
+    return False
+
+
+def judge_copy(state: ClusterState) -> Copy:
+    """Return what this replica has of its primary's data. Without a stream since its start, any age is possible."""
+    if state.has_foreign_data() or not state.standing.has_copy:
+        return Copy.NONE
     factor = state.options.replica_validity_factor
     # One more node timeout: it takes that long to mark the primary as failed.
     oldest_ms = state.options.replica_ping_period_ms + state.options.node_timeout_ms * (factor + 1)
-    return factor == 0 or max(state.primary_link_down_ms, state.primary_silent_ms) <= oldest_ms
+    return Copy.CURRENT if max(state.primary_link_down_ms, state.primary_silent_ms) <= oldest_ms else Copy.STALE
 
 
 def _schedule_request(state: ClusterState) -> None:

@@ -7,6 +7,8 @@ ENDPOINT_HOSTNAME: Final = "hostname"
 ENDPOINT_UNKNOWN: Final = "unknown-endpoint"
 # The name in the metadata of a node whose shard has an in-sync set.
 IN_SYNC: Final = "in-sync"
+# The name in the metadata of a node that loses its data when it stops.
+NO_FILES: Final = "no-files"
 
 
 @final

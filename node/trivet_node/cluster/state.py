@@ -22,6 +22,7 @@ from trivet_node.cluster.nodes import MYSELF, NEVER, PRIMARY, REPLICA, ClusterNo
 from trivet_node.cluster.options import ClusterOptions
 from trivet_node.cluster.slots import SlotTable
 from trivet_node.cluster.timeline import Step, Timeline
+from trivet_wire.promotion import Wait
 from trivet_wire.slots import SLOT_COUNT
 
 # Work that is left for the end of a step.
@@ -96,6 +97,19 @@ class Candidacy:
 
 
 @final
+class Standing:
+    """What else decides whether this replica stands for election (election.py)."""
+
+    def __init__(self) -> None:
+        # False until it has finished a first copy.
+        self.has_copy: bool = True
+        # The server loads its data, or has not carried out a change of its primary yet.
+        self.is_unsettled: bool = False
+        # Why it does not stand, although its primary has failed.
+        self.wait: Wait | None = None
+
+
+@final
 class ManualFailover:
     """A manual failover, as its replica or its primary sees it (manual_failover.py)."""
 
@@ -143,6 +157,8 @@ class ClusterState:
         # replica can have newer data.
         self.loaded_history_id: str = ""
         self.loaded_offset: int = 0
+        # This primary has restarted without any data, and has not served since. Any replica's data are better.
+        self.has_lost_data: bool = False
         self.in_minority: bool = False
         # Since when this primary's claim on its slots needs confirmation; NEVER if it needs none (confirmation.py).
         self.unconfirmed_since_ms: int = NEVER
@@ -181,6 +197,7 @@ class ClusterState:
         self.primary_silent_ms: int = 0
         # The shard whose data this replica has, as the server reports it (replication/role.py); empty on a primary.
         self.data_shard_id: str = ""
+        self.standing: Standing = Standing()
         self.links: dict[int, Link] = {}
         # By the number of the probe's own link.
         self.probes: dict[int, Probe] = {}

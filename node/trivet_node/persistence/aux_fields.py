@@ -16,6 +16,9 @@ _CONTINUES: Final = b"repl-continues"
 _IS_FINAL: Final = b"repl-final"
 # Not in Redis, which ignores it: History.earlier_ids() as `ID:end ID:end`; in an annotation with commas.
 _EARLIER_IDS: Final = b"repl-earlier-ids"
+# Not in Redis either: Replication.source.
+_SOURCE: Final = b"repl-source"
+_SOURCE_MAX: Final = 300
 # Redis reads annotations of up to 1024 bytes.
 _ANNOTATED_IDS_MAX: Final = 8
 _LATER_OFFSET: Final = b"#repl-offset="
@@ -37,6 +40,8 @@ class HistoryPoint:
         self.earlier_ids: list[tuple[bytes, int]] = []
         # The data has further writes, whose offset is unknown: a crash has torn the last write of a replica's file.
         self.has_more: bool = False
+        # See Replication.source.
+        self.source: str = ""
 
 
 def snapshot_aux_fields(
@@ -64,11 +69,15 @@ def _history_fields(replication: Replication, selected: int) -> list[tuple[bytes
     if replication.backlog is None or (replication.role.is_replica and not replication.can_resume):
         return []
     database = max(0, selected) if replication.role.is_primary else replication.selected_database()
-    return [
+    fields = [
         (b"repl-stream-db", b"%d" % database),
         (b"repl-id", replication.history.id),
         (b"repl-offset", b"%d" % replication.history.offset),
     ]
+    source = replication.source
+    if 0 < len(source) <= _SOURCE_MAX and source.isascii() and source.isprintable() and " " not in source:
+        fields.append((_SOURCE, source.encode()))
+    return fields
 
 
 def history_annotation(replication: Replication, selected: int, is_final: bool) -> bytes:
@@ -165,6 +174,7 @@ def history_point(aux_fields: dict[bytes, bytes]) -> HistoryPoint | None:
         return None
     point = HistoryPoint(replication_id, offset, stream_database(aux_fields))
     point.earlier_ids = earlier_ids(aux_fields)
+    point.source = aux_fields.get(_SOURCE, b"").decode(errors="replace")
     return point
 
 

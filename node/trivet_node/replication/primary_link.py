@@ -37,6 +37,8 @@ class PrimaryLinkState:
         self.last_io_ms: int = 0
         # The snapshot has arrived, and is being loaded.
         self.is_loading: bool = False
+        # The primary has lost the data that this replica has, and does not take them back: see KEEP_DATA.
+        self.keeps_only_copy: bool = False
         # The primary has requested an acknowledgement.
         self.acknowledgement_due: bool = False
         # The last offset that this node has acknowledged as a member, and the unanswered lease request; -1 for none.
@@ -62,6 +64,7 @@ class PrimaryLinkState:
         self.client = client
         self.state = CONNECTED
         self.down_since_ms = 0
+        self.keeps_only_copy = False
         self.acknowledgement_due = False
         self.stored_offset = -1
         self.lease_asked_ms = -1

@@ -25,6 +25,17 @@ class Offer:
 
 
 @final
+class EmptyStart:
+    """A primary has started without data. It cannot know whether it is new, or has lost its files."""
+
+    def __init__(self, started_ms: int) -> None:
+        # Monotonic.
+        self.started_ms: int = started_ms
+        # How often it has begun to take the data of a replica.
+        self.attempts: int = 0
+
+
+@final
 class Recovery:
     """The state after a restart. Times are Unix milliseconds."""
 

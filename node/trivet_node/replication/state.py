@@ -8,7 +8,7 @@ from trivet_node.replication.backlog import Backlog
 from trivet_node.replication.failover import Failover
 from trivet_node.replication.history import History
 from trivet_node.replication.primary_link import PrimaryLinkState
-from trivet_node.replication.recovery import Recovery
+from trivet_node.replication.recovery import EmptyStart, Recovery
 from trivet_node.replication.replicas import Replicas
 from trivet_node.replication.role import Role
 
@@ -26,6 +26,14 @@ class Replication:
         self.withheld: list[Client] = []
         self.failover: Failover = Failover()
         self.recovery: Recovery = Recovery()
+        # None if this node has loaded data, has been a replica, or has dropped the history of its start.
+        self.empty_start: EmptyStart | None = None
+        # The primary whose stream has made this replica's data, as `host:port`. The files name it too. It is empty on a
+        # primary, and from an operator's REPLICAOF, which gives the data up, until the next synchronization.
+        self.source: str = ""
+        self.is_given_up: bool = False
+        # The latest file with data that a full synchronization has replaced (shell/replaced_data.py).
+        self.replaced_file: str = ""
         # Whether the data set is exactly at the offset of `history`, as a partial synchronization requires.
         self.can_resume: bool = False
         # Why the data differs from the primary's; empty if it does not. See server/replication/divergence.py.

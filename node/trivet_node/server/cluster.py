@@ -44,8 +44,8 @@ from trivet_node.cluster.effects import (
 from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT
 from trivet_node.cluster.machine import ClusterMachine
 from trivet_node.cluster.nodes import NEVER, new_id
-from trivet_node.cluster.options import IN_SYNC, ClusterOptions
-from trivet_node.cluster.slots import slot_flags, slot_ranges, slots_in
+from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
+from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slot_ranges, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState, new_state
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import flush_all
@@ -53,7 +53,7 @@ from trivet_node.keyspace.slot_migration import break_watches, drop_slots
 from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.role import Cause
-from trivet_node.server.failover import roles
+from trivet_node.server.failover import promotion, roles
 from trivet_node.server.monitoring import metrics
 from trivet_node.server.sessions import pause
 from trivet_node.server.sessions.pubsub import close_shard_channel, deliver, deliver_to_shard
@@ -62,6 +62,7 @@ from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Serve
 from trivet_node.server.synchronous.machine.held_replies import Publication
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.places import HOST_ID, ZONE, published_name
+from trivet_wire.promotion import Copy
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.replies import encode_command
 from trivet_wire.slots import key_slot
@@ -142,6 +143,8 @@ def _present_options(server: Server) -> ClusterOptions:
     options.replica_no_failover = _stays_replica(server)
     if server.synchronous.in_sync.members():
         options.metadata[IN_SYNC] = "1"
+    if not promotion.keeps_files(server):
+        options.metadata[NO_FILES] = "1"
     return options
 
 
@@ -285,6 +288,7 @@ def finish_loading(server: Server) -> None:
         history_id = server.replication.history.resume_id().decode()
         machine.state.loaded_history_id = history_id if _has_loaded_offset(server) else ""
         machine.state.loaded_offset = server.replication.history.offset
+        machine.state.has_lost_data = machine.state.restored and server.replication.empty_start is not None
     if machine is not None and server.role.is_primary:
         imports.end_followed(server, machine.state)
         exports.resume(server, machine.state)
@@ -299,8 +303,7 @@ def _has_loaded_offset(server: Server) -> bool:
     """
     if server.config.replica_recovery_wait == 0:
         return False
-    has_history = server.replication.history.previous_id != NO_ID
-    return has_history or (server.keyspace.size() == 0 and not server.config.appendonly)
+    return server.replication.history.previous_id != NO_ID or server.keyspace.size() == 0
 
 
 def carry_out_deferred(server: Server) -> None:
@@ -357,15 +360,17 @@ def _report_replication(server: Server, state: ClusterState) -> None:
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()
     if has_failed_disk(server) or (state.follows_record and not server.synchronous.in_sync.is_member()):
         state.accepts_handover = False
-    if state.options.replica_no_failover != _stays_replica(server):
+    state.standing.has_copy = primary_link is None or promotion.copy_of(server) is not Copy.NONE
+    state.standing.is_unsettled = server.checks & CHECK_LOADING != 0 or len(server.deferred_effects) != 0
+    announces_files = NO_FILES not in state.options.metadata
+    if state.options.replica_no_failover != _stays_replica(server) or announces_files != promotion.keeps_files(server):
         apply_options(state, _present_options(server))
     if replication.divergence:
         # It counts as a replica without data: clients do not read from it, and no primary hands over to it.
         state.myself.offset = 0
         state.myself.is_synced = False
         state.primary_link_down_ms = _LONG_MS
-    elif server.checks & CHECK_LOADING != 0 or server.deferred_effects:
-        # This node must not be elected yet. A deferred effect can be a change of its primary.
+    elif state.standing.is_unsettled:
         state.primary_link_down_ms = _LONG_MS
     elif primary_link is None or primary_link.state == CONNECTED:
         state.primary_link_down_ms = 0
@@ -425,8 +430,11 @@ def _apply(server: Server, effect: ServerEffect) -> None:
         roles.become_replica(server, effect.host, effect.port, Cause.CLUSTER, effect.shard_id)
         imports.end_after_demotion(server)
     elif isinstance(effect, BecomePrimary):
+        is_foreign_cache = server.role.has_foreign_data() and not promotion.keeps_files(server)
         roles.become_primary(server, Cause.CLUSTER)
         if server.cluster is not None:
+            if is_foreign_cache:
+                _drop_slots(server, ALL_SLOTS & ~server.cluster.state.myself.slots)
             imports.end_followed(server, server.cluster.state, may_wait=True)
             exports.resume(server, server.cluster.state)
             _drop_slots(server, outdated_slots(server.cluster.state))

@@ -22,6 +22,7 @@ from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.replication.handshake import (
     FULL_RESYNC,
+    KEEP_DATA,
     NOT_ANSWERED,
     TAKES_NEWER_DATA,
     Handshake,
@@ -81,8 +82,6 @@ class PrimaryLink(PrimaryLinkControl):
         self._failed_early = False
         self._resync_wait_s = 0
         self._has_just_diverged = False
-        # The node has started as a replica, and has only the data of its files so far.
-        self._has_loaded_data = False
         self._load_divergence()
 
     def _divergence_path(self) -> Path:
@@ -133,7 +132,6 @@ class PrimaryLink(PrimaryLinkControl):
     async def run(self) -> None:
         """Follow the primary. Call it when the data is loaded."""
         roles.accept_divergence(self.server)
-        self._has_loaded_data = self.server.role.is_replica
         while True:
             self._changed = self._host.event()
             link = self.server.replication.primary_link
@@ -209,7 +207,6 @@ class PrimaryLink(PrimaryLinkControl):
             else:
                 replica.continue_stream(self.server, handshake.replication_id)
                 rest = receiver.take_rest()
-            self._has_loaded_data = False
             self._pass_to_reactor(link, stream, rest)
 
     async def _do_handshake(self, link: PrimaryLinkState, receiver: "_Receiver") -> Handshake:
@@ -225,6 +222,8 @@ class PrimaryLink(PrimaryLinkControl):
                 if handshake.has_sent_psync():
                     if line[1:] != TAKES_NEWER_DATA:
                         failover.target_refused(self.server)
+                    if line[1:] == KEEP_DATA:
+                        recovery.keep_only_copy(self.server)
                     recovery.refused(self.server)
                 raise
         failover.target_accepted(self.server)
@@ -242,7 +241,7 @@ class PrimaryLink(PrimaryLinkControl):
             replication_id, offset = handshake.replication_id, handshake.offset
             if would_lose_data(self.server, offset):
                 await receiver.keep_alive_during(lambda: keep_replaced_data(self._host, self.server))
-            elif self._has_loaded_data and has_unrelated_data(self.server, replication_id, reader.aux_fields):
+            elif has_unrelated_data(self.server, replication_id, reader.aux_fields):
                 await receiver.keep_alive_during(lambda: keep_replaced_data(self._host, self.server, "other"))
             replica.replace_dataset(
                 self.server, keyspace, reader, replication_id, offset, snapshot=snapshot.synced_path

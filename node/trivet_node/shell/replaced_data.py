@@ -1,8 +1,9 @@
 """Keeps the data of a replica that a full synchronization would lose.
 
 A primary that has restarted with an old snapshot, or without data, has a lower offset than its replica. In Redis, the
-replica then deletes the newer data. Here it first writes them to a file of their own. A replica in a cluster
-does the same if it has loaded data that its primary never had, such as a snapshot that an operator has put in place.
+replica then deletes the newer data. Here it first writes them to a file of their own. It does the same with data
+that its primary never had, unless an operator has named that primary: a snapshot that someone has put in place, or the
+data of a primary that an empty replica has replaced.
 """
 
 import fnmatch
@@ -32,10 +33,14 @@ def would_lose_data(server: Server, offset: int) -> bool:
 
 
 def has_unrelated_data(server: Server, replication_id: bytes, aux_fields: dict[bytes, bytes]) -> bool:
-    """Return whether a cluster node has data outside the history of the snapshot with this ID and these fields."""
-    if server.cluster is None or server.config.replica_replaced_files == 0 or server.keyspace.size() == 0:
+    """Return whether the data share no history with this snapshot, and nobody has given them up."""
+    replication = server.replication
+    if replication.is_given_up or replication.divergence or server.role.has_foreign_data():
         return False
-    return server.replication.resume_point()[0] not in (replication_id, *dict(earlier_ids(aux_fields)))
+    if server.config.replica_replaced_files == 0 or server.keyspace.size() == 0:
+        return False
+    own = {replication.history.id, *dict(replication.history.earlier_ids())}
+    return own.isdisjoint([replication_id, *dict(earlier_ids(aux_fields))])
 
 
 async def keep_replaced_data(host: Host, server: Server, kind: str = "newer") -> None:
@@ -51,6 +56,7 @@ async def keep_replaced_data(host: Host, server: Server, kind: str = "newer") ->
         f"This replica has {kind} data than its primary: up to offset {offset}. It must follow the primary now. Its "
         f"old data is kept in {path.name}"
     )
+    server.replication.replaced_file = path.name
     _delete_oldest(host.disk, server, path.parent)
 
 

@@ -82,6 +82,8 @@ def _resume(server: Server, point: HistoryPoint | None, has_files: bool) -> bool
         return False
     if point is not None and not point.is_final and not has_record:
         recovery.begin(server, point if point.has_more else None)
+    elif point is None:
+        recovery.note_empty_start(server)
     return True
 
 

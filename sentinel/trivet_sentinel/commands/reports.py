@@ -1,6 +1,7 @@
 """The fields of SENTINEL MASTERS, REPLICAS and SENTINELS.
 
-The fields are those of Redis, in the same order, because programs read them. Times are milliseconds ago.
+The fields are those of Redis, in the same order, because programs read them. Times are milliseconds ago. While a group
+waits for its primary, three fields of Trivet follow.
 """
 
 from collections.abc import Iterable
@@ -45,6 +46,8 @@ def primary_fields(sentinel: Sentinel, group: Group, address: Address) -> Fields
         fields["notification-script"] = group.settings.notification_script
     if group.settings.client_reconfig_script:
         fields["client-reconfig-script"] = group.settings.client_reconfig_script
+    if group.wait is not None:
+        fields["waits-for"], fields["wait-reason"], fields["wait-command"] = group.wait
     return fields
 
 

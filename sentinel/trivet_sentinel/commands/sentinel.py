@@ -114,9 +114,9 @@ def _is_down_by_address(server: Server, client: Client, arguments: list[bytes]) 
 
 
 def _group_at(sentinel: Sentinel, address: Address) -> Group | None:
-    return next(
-        (group for group in sentinel.groups.values() if sentinel.same_address(group.primary.address, address)), None
-    )
+    """If another shard's primary has got the address of a failed one, the question is about the failed one."""
+    found = [group for group in sentinel.groups.values() if sentinel.same_address(group.primary.address, address)]
+    return min(found, key=lambda group: group.primary.down_since_ms is None, default=None)
 
 
 def _check_quorum(server: Server, client: Client, arguments: list[bytes]) -> None:

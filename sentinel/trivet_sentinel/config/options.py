@@ -105,6 +105,7 @@ SETTING_ROWS: Final = (
     _number_row("failover-timeout", "failover_timeout_ms", 180_000),
     _number_row("parallel-syncs", "parallel_syncs", 1),
     _number_row("outdated-replica-delay", "outdated_replica_delay_ms", 5000),
+    _number_row("stale-replica-delay", "stale_replica_delay_ms", 0, natural_number),
     _number_row("master-reboot-down-after-period", "reboot_down_after_ms", 0, natural_number),
     _number_row("forget-replicas-after", "forget_replicas_after_ms", 0, natural_number),
     _number_row("forget-sentinels-after", "forget_sentinels_after_ms", 0, natural_number),

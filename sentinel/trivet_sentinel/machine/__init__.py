@@ -12,7 +12,9 @@ detection.py   decides whether a node is subjectively or objectively down
 isolation.py   finds a cluster primary that is cut off from the cluster bus
 successors.py  finds a replica that has taken over without the sentinels
 election.py    asks for votes, gives them and counts them
-selection.py   chooses the replica to promote
+copies.py      judges what each node has of the primary's data
+shards.py      finds the nodes at a group's addresses that belong to another shard
+selection.py   chooses the replica to promote, or says what the group waits for
 failover.py    the leader promotes a replica, one function for each state
 handover.py    lets a primary that works change roles with a replica
 record.py      votes on the record of a group with synchronous replication, and follows it

@@ -17,6 +17,7 @@ import attrs
 
 from trivet_sentinel.machine import election, groups, isolation, links, record
 from trivet_sentinel.machine.events import Reply
+from trivet_sentinel.machine.shards import belongs_elsewhere
 from trivet_sentinel.machine.state import Cluster, Group, Link, Node, Sentinel, Settings
 from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import Shard, ShardNode, parse_shards
@@ -138,6 +139,11 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
         return
     cluster.refusal = ""
     shards = _monitored_shards(sentinel, cluster, parse_shards(reply, link.address)) if isinstance(reply, list) else []
+    member = _link_to_member(sentinel, cluster, link, shards)
+    if member is not None:
+        _use_link(sentinel, cluster, member)
+        cluster.asked_ms = sentinel.now_ms
+        return
     known = [node.address for shard in shards for node in shard.nodes]
     sentinel.external_endpoints.update(
         {node.address: node.external_endpoint for shard in shards for node in shard.nodes if node.external_endpoint}
@@ -152,6 +158,19 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
         _remove_missing_shards(sentinel, cluster, {_shard_id(sentinel, cluster, shard) for shard in shards})
     if cluster.is_cut_off:
         _ask_another_later(sentinel, cluster, link)
+
+
+def _link_to_member(sentinel: Sentinel, cluster: Cluster, link: Link, shards: list[Shard]) -> Link | None:
+    """Return the link to a better node to ask, if the reply on `link` has none of our shards.
+
+    That node has lost its files, or belongs to another cluster. If all nodes are such, the cluster was formed anew.
+    """
+    ours = groups_of(sentinel, cluster)
+    if not {group.shard_id for group in ours}.isdisjoint(_shard_id(sentinel, cluster, shard) for shard in shards):
+        return None
+    members = (node for group in ours for node in group.nodes() if node.own_shard_id == group.shard_id)
+    others = [node.link for node in members if node.link is not link and _is_responsive(sentinel, node.link)]
+    return sentinel.random.choice(others) if others else None
 
 
 def _monitored_shards(sentinel: Sentinel, cluster: Cluster, listed: list[Shard]) -> list[Shard]:
@@ -220,7 +239,8 @@ def _remove_missing_replicas(sentinel: Sentinel, group: Group, shard: Shard) -> 
         if any(replica is node for node in present):
             continue
         replica.missing_polls += 1
-        limit = MISSING_POLLS_MAX_DEMOTED if replica.was_demoted else MISSING_POLLS_MAX
+        may_return = replica.was_demoted and not belongs_elsewhere(sentinel, group, replica)
+        limit = MISSING_POLLS_MAX_DEMOTED if may_return else MISSING_POLLS_MAX
         if replica.missing_polls > limit and group.failover is None and group.primary.down_since_ms is None:
             groups.remove_replica(sentinel, group, replica)
 

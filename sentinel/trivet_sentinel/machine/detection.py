@@ -9,7 +9,7 @@ detect the failure within milliseconds of each other.
 
 from typing import Final
 
-from trivet_sentinel.machine import election, isolation, links, record, successors
+from trivet_sentinel.machine import election, isolation, links, record, shards, successors
 from trivet_sentinel.machine.state import Group, Instance, Node, Peer, Sentinel
 
 ASK_PERIOD_URGENT_MS: Final = 100
@@ -24,6 +24,7 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
     primary_failed = instance is group.primary and (
         _abandoned_its_role(sentinel, group, group.primary)
         or successors.is_primary_succeeded(sentinel, group)
+        or shards.has_stranger_as_primary(sentinel, group)
         or _reboots_too_long(sentinel, group, group.primary)
         or record.is_primary_replaced(sentinel, group)
         or isolation.is_isolated(sentinel, group)
@@ -96,7 +97,7 @@ def check_objectively_down(sentinel: Sentinel, group: Group) -> None:
             sentinel.announce_instance("+odown", group, group.primary, f" #quorum {agreeing}/{quorum}")
     elif group.objectively_down_since_ms is not None:
         group.objectively_down_since_ms = None
-        group.no_good_replica_announced = False
+        group.wait = None
         group.failed_attempts = 0
         sentinel.announce_instance("-odown", group, group.primary)
 

@@ -17,9 +17,20 @@ The other sentinels learn the new address from our hello messages, which contain
 from collections.abc import Callable
 from typing import Final
 
-from trivet_sentinel.machine import detection, election, groups, handover, hello, orders, record, successors
+from trivet_sentinel.machine import (
+    copies,
+    detection,
+    election,
+    groups,
+    handover,
+    hello,
+    orders,
+    record,
+    shards,
+    successors,
+)
 from trivet_sentinel.machine.events import Reply
-from trivet_sentinel.machine.selection import has_only_lost_its_disk, is_outdated, select_replica, synchronizes_soon
+from trivet_sentinel.machine.selection import explain_wait, select_replica, synchronizes_soon
 from trivet_sentinel.machine.state import (
     Failover,
     FailoverState,
@@ -31,6 +42,7 @@ from trivet_sentinel.machine.state import (
     SimulatedFailure,
 )
 from trivet_wire.host.steps import declare_step
+from trivet_wire.promotion import Copy, describe_copy
 
 PROMOTION_RESEND_MS: Final = 1000
 PROMOTION_TIMEOUT_MS: Final = 5000
@@ -66,9 +78,8 @@ def promote_member_early(sentinel: Sentinel, group: Group) -> None:
         return
     request = ("CLUSTER", "FAILOVER", "TAKEOVER") if group.cluster else ("SLAVEOF", "NO", "ONE")
     is_chosen = orders.while_chosen(group, member)
-    if orders.send(
-        sentinel, member.link, [request], lambda: group.objectively_down_since_ms == since_ms or is_chosen()
-    ):
+    requests = [*orders.describe(sentinel, group, member), request]
+    if orders.send(sentinel, member.link, requests, lambda: group.objectively_down_since_ms == since_ms or is_chosen()):
         group.promoted_early_for_ms = since_ms
         sentinel.announce_instance("+selected-slave", group, member)
         sentinel.reach(_EARLY_PROMOTION_SENT)
@@ -80,32 +91,24 @@ def start_if_due(sentinel: Sentinel, group: Group) -> None:
         return
     replica = select_replica(sentinel, group)
     if replica is None:
-        if not group.no_good_replica_announced and group.objectively_down_since_ms is not None:
-            sentinel.announce_instance("-failover-abort-no-good-slave", group, group.primary)
-            group.no_good_replica_announced = True
-            sentinel.log(_explain_no_good_replica(sentinel, group))
+        if group.objectively_down_since_ms is not None:
+            _announce_wait(sentinel, group)
         sentinel.wake_at(sentinel.now_ms + NO_GOOD_REPLICA_RECHECK_MS)
         return
+    group.wait = None
     if group.primary.down_since_ms is None or not _may_return_soon(sentinel, group, replica):
         election.start(sentinel, group)
         assert group.failover is not None
         group.failover.is_succession = replica is successors.find(sentinel, group)
 
 
-def _explain_no_good_replica(sentinel: Sentinel, group: Group) -> str:
-    present = record.active(sentinel, group)
-    if present is not None:
-        members = " or ".join(member.address for member in present.members)
-        return f"No member of '{group.name}' can be promoted. Waiting for {members} to return with its files"
-    if has_only_lost_its_disk(sentinel, group.primary):
-        return (
-            f"The primary of '{group.name}' cannot write its files, and no replica has its data. Waiting for one to "
-            "copy it. SENTINEL FAILOVER promotes an outdated one at once"
-        )
-    return (
-        f"No replica of '{group.name}' with its latest data can be promoted. An outdated one is promoted "
-        f"{group.settings.outdated_replica_delay_ms} ms after the failure, or at once by SENTINEL FAILOVER"
-    )
+def _announce_wait(sentinel: Sentinel, group: Group) -> None:
+    if group.wait is None:
+        sentinel.announce_instance("-failover-abort-no-good-slave", group, group.primary)
+    wait = explain_wait(sentinel, group)
+    if wait != group.wait:
+        group.wait = wait
+        sentinel.log(str(wait))
 
 
 def _may_return_soon(sentinel: Sentinel, group: Group, replica: Node) -> bool:
@@ -125,13 +128,14 @@ def _may_return_soon(sentinel: Sentinel, group: Group, replica: Node) -> bool:
 def force(sentinel: Sentinel, group: Group) -> None:
     """Start a failover without votes (SENTINEL FAILOVER)."""
     sentinel.log(f"Executing user requested FAILOVER of '{group.name}'")
+    group.wait = None
     election.start(sentinel, group, is_forced=True)
     sentinel.request_review(group)
 
 
 def run(sentinel: Sentinel, group: Group) -> None:
     """Advance the group's failover as far as possible now."""
-    if group.failover is not None and _has_lost_successor(sentinel, group, group.failover):
+    if group.failover is not None and misses_successor(sentinel, group, group.failover):
         _abort(sentinel, group, "-failover-abort-no-good-slave")
     while group.failover is not None:
         state = group.failover.state
@@ -140,11 +144,15 @@ def run(sentinel: Sentinel, group: Group) -> None:
             return
 
 
-def _has_lost_successor(sentinel: Sentinel, group: Group, failover: Failover) -> bool:
-    if not failover.is_succession or failover.is_promoted():
+def misses_successor(sentinel: Sentinel, group: Group, failover: Failover) -> bool:
+    """Return whether the successor is gone, or is another node than the one that this failover is about to promote."""
+    if failover.is_promoted():
         return False
     successor = successors.find(sentinel, group)
-    return successor is None or failover.promoted not in (None, successor)
+    if successor is None:
+        return failover.is_succession
+    has_promoted = failover.state is FailoverState.WAIT_PROMOTION and failover.handover is None
+    return failover.promoted not in (None, successor) and (failover.is_succession or not has_promoted)
 
 
 def _set_state(group: Group, state: FailoverState) -> None:
@@ -195,6 +203,10 @@ def _stays_primary(group: Group, failover: Failover) -> bool:
 
 
 def _select_replica(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+    if successors.is_awaited(sentinel, group):
+        # The successor runs writes already. The primary counts as down if there is none.
+        sentinel.wake_at(sentinel.now_ms + HANDOVER_RECHECK_MS)
+        return
     down_since = group.primary.down_since_ms
     # If the primary has failed while the failover waited, the operator did not decide to lose its writes.
     accepts_loss = failover.is_forced and (down_since is None or down_since <= failover.started_ms)
@@ -208,13 +220,15 @@ def _select_replica(sentinel: Sentinel, group: Group, failover: Failover) -> Non
             _abort(sentinel, group, "-failover-abort-no-good-slave")
         return
     failover.promoted, failover.selected_offset = replica, replica.offset
+    failover.selected_copy = copy = copies.judge(sentinel, group, replica)
+    failover.is_succession = replica is successors.find(sentinel, group)
     if failover.is_forced:
         # The time for the promotion begins after the wait.
         failover.started_ms = sentinel.now_ms
     sentinel.announce_instance("+selected-slave", group, replica)
-    if is_outdated(sentinel, group, replica) and not record.may_have_joined(sentinel, group, replica):
+    if copy is not Copy.CURRENT and not record.may_have_joined(sentinel, group, replica):
         assert record.active(sentinel, group) is None, "with synchronous replication only a member is promoted"
-        sentinel.log(f"{replica.address} is outdated: it lacks writes that {group.primary.address} has acknowledged")
+        sentinel.log(f"{replica.address} is outdated: it {describe_copy(copy)}")
     _enter(sentinel, group, FailoverState.SEND_PROMOTION, replica)
     sentinel.reach(_REPLICA_SELECTED)
 
@@ -281,7 +295,7 @@ def _promotion_timeout_ms(group: Group) -> int:
 def _promotion_failed(sentinel: Sentinel, group: Group, failover: Failover) -> bool:
     """Abort the failover if the replica is down, has lost data, or takes too long. Return whether that happened."""
     replica, deadline = failover.replica, failover.started_ms + _promotion_timeout_ms(group)
-    if _depends_on_offset(sentinel, group) and replica.role == "slave" and replica.offset < failover.selected_offset:
+    if _depends_on_offset(sentinel, group) and _has_lost_data(sentinel, group, failover):
         sentinel.log(f"{replica.address} has lost data since it was selected, probably in a restart")
     elif not detection.is_silent(sentinel, group, replica) and sentinel.now_ms < deadline:
         sentinel.wake_at(deadline)
@@ -289,6 +303,14 @@ def _promotion_failed(sentinel: Sentinel, group: Group, failover: Failover) -> b
     handover.cancel(sentinel, group, failover)
     _abort(sentinel, group, "-failover-abort-slave-timeout")
     return True
+
+
+def _has_lost_data(sentinel: Sentinel, group: Group, failover: Failover) -> bool:
+    replica = failover.replica
+    if replica.role != "slave":
+        return False
+    is_worse = copies.judge(sentinel, group, replica) > max(failover.selected_copy, Copy.BEHIND)
+    return is_worse or replica.offset < failover.selected_offset or shards.belongs_elsewhere(sentinel, group, replica)
 
 
 def _depends_on_offset(sentinel: Sentinel, group: Group) -> bool:
@@ -309,13 +331,14 @@ def _promote(sentinel: Sentinel, group: Group, failover: Failover, replica: Node
 def _take_over(sentinel: Sentinel, group: Group, replica: Node, epoch: str) -> bool:
     """Make a cluster's replica take its primary's slots in our epoch. Redis refuses that: it chooses its own."""
     request, is_wanted = ("CLUSTER", "FAILOVER", "TAKEOVER"), orders.while_chosen(group, replica)
+    order = orders.describe(sentinel, group, replica)
 
     def refused(reply: Reply) -> None:
         if isinstance(reply, Exception):
             sentinel.log(f"{replica.address} refuses epoch {epoch}: {reply}")
-            orders.send(sentinel, replica.link, [request], is_wanted)
+            orders.send(sentinel, replica.link, [*order, request], is_wanted)
 
-    return orders.send(sentinel, replica.link, [(*request, epoch)], is_wanted, refused)
+    return orders.send(sentinel, replica.link, [*order, (*request, epoch)], is_wanted, refused)
 
 
 def send_replicaof(sentinel: Sentinel, group: Group, node: Node, primary: Node | None) -> bool:
@@ -329,7 +352,8 @@ def send_replicaof(sentinel: Sentinel, group: Group, node: Node, primary: Node |
     if primary is not None:
         announced = sentinel.announced_address(primary.address)
         target = (announced.host, str(announced.port))
-    requests = (("MULTI",), ("SLAVEOF", *target), _SAVE_ROLE, *orders.CLOSE_CLIENTS, ("EXEC",))
+    order = orders.describe(sentinel, group, node) if primary is None else []
+    requests = (*order, ("MULTI",), ("SLAVEOF", *target), _SAVE_ROLE, *orders.CLOSE_CLIENTS, ("EXEC",))
 
     def missed() -> None:
         if primary is not None:

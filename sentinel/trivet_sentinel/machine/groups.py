@@ -39,6 +39,7 @@ def reset_group(sentinel: Sentinel, group: Group) -> None:
     group.peers.clear()
     group.failover = None
     group.objectively_down_since_ms = None
+    group.wait = None
     group.leader = ""
     group.history_id = ""
     group.failed_attempts = 0
@@ -127,7 +128,7 @@ def switch_primary(sentinel: Sentinel, group: Group, new_primary: Node) -> None:
     group.failover = None
     group.next_attempt_ms = None
     group.failed_attempts = 0
-    group.no_good_replica_announced = False
+    group.wait = None
     for peer in group.peers.values():
         peer.says_down = False
     for node in group.nodes():

@@ -72,9 +72,8 @@ def ask_if_due(sentinel: Sentinel, group: Group, handover: Handover, replica: No
             handover.ask_at_ms = sentinel.now_ms + _RETRY_MS
 
     if group.cluster:
-        is_sent = orders.send(
-            sentinel, replica.link, [("CLUSTER", "FAILOVER")], orders.while_chosen(group, replica), answered
-        )
+        requests = [*orders.describe(sentinel, group, replica), ("CLUSTER", "FAILOVER")]
+        is_sent = orders.send(sentinel, replica.link, requests, orders.while_chosen(group, replica), answered)
     else:
         target = replica.listed_as or sentinel.announced_address(replica.address)
         # The primary must give up before this sentinel does.

@@ -14,10 +14,11 @@ needs only that confirmation.
 
 from typing import Final
 
-from trivet_sentinel.machine import failover, groups, links, orders, record, selection, successors
+from trivet_sentinel.machine import copies, failover, groups, links, orders, record, selection, shards, successors
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import FailoverState, Group, Node, Reconfiguration, Sentinel
 from trivet_wire.addresses import Address
+from trivet_wire.promotion import Copy
 from trivet_wire.record.messages import Member
 from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.units import MS_PER_S
@@ -33,13 +34,15 @@ CORRECTION_DELAY_PERIODS: Final = 4
 # An old primary is not demoted this shortly before it may be promoted again: the two commands could cross.
 PROMOTION_MARGIN_MS: Final = 500
 
+_SIGNS_OF_FILES: Final = ("aof_enabled", "rdb_saves", "rdb_last_load_keys_loaded")
+
 
 def ask_info_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
     """Ask `node` for INFO if the latest one is too old."""
     period = _info_period_ms(sentinel, group, node)
     due = (node.info_sent_ms or 0) + period
     slack = links.slack_ms(sentinel, period) if period >= INFO_PERIOD_TROUBLE_MS else 0
-    if node.info_sent_ms is not None and sentinel.now_ms < due - slack:
+    if node.info_sent_ms is not None and sentinel.now_ms < due - slack and not _has_missed_loss(group, node):
         sentinel.wake_at(due)
         return
     if len(node.link.pending) >= INFO_IN_FLIGHT_MAX:
@@ -48,6 +51,12 @@ def ask_info_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
     if links.send(sentinel, node.link, request, lambda reply: _handle_info(sentinel, group, node, reply)):
         node.info_sent_ms = sentinel.now_ms
         sentinel.wake_at(sentinel.now_ms + period)
+
+
+def _has_missed_loss(group: Group, node: Node) -> bool:
+    """Return whether the connection to the primary has broken since the latest INFO of this replica: see copies.py."""
+    link = group.primary.link
+    return node is not group.primary and not link.is_open and (node.info_sent_ms or 0) < (link.waiting_since_ms or 0)
 
 
 def _info_period_ms(sentinel: Sentinel, group: Group, node: Node) -> int:
@@ -125,6 +134,9 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     has_restarted = False
     if "run_id" in fields:
         node.info_text, node.is_loading = text, fields.get("loading") == "1"
+        if not node.run_id and "uptime_in_seconds" in fields:
+            # This sentinel may have restarted together with the node.
+            node.restarted_ms = sentinel.now_ms - MS_PER_S * _number(fields["uptime_in_seconds"])
         has_restarted = _update_run_id(sentinel, group, node, fields["run_id"])
     _update_role(sentinel, group, node, fields["role"], has_restarted)
     node.has_role_by_failover = fields.get("last_switch") == "failover"
@@ -132,8 +144,12 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     if node.was_demoted and successors.has_taken_role_back(group, node):
         node.was_demoted = False
     _update_replication(sentinel, node, fields)
-    if _knows_latest_history(sentinel, group, node, fields):
-        group.history_id = node.history_ids[0]
+    _update_shard(sentinel, group, node, fields)
+    if not shards.belongs_elsewhere(sentinel, group, node):
+        _update_files(node, fields)
+        if _knows_latest_history(sentinel, group, node, fields):
+            group.history_id = node.history_ids[0]
+        copies.note_final_point(sentinel, group, node)
     if node is group.primary and node.role == "master" and not group.cluster:
         _discover_replicas(sentinel, group, fields)
     node.replication_mode = fields.get("replication_mode", "")
@@ -194,6 +210,22 @@ def _update_history(node: Node, fields: dict[str, str]) -> None:
     node.promotion_offset = _number(fields.get("second_repl_offset")) - 1
 
 
+def _update_shard(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> None:
+    ids = (fields.get("shard_id", ""), fields.get("node_id", ""))
+    if ids != (node.own_shard_id, node.own_node_id):
+        node.own_shard_id, node.own_node_id = ids
+        sentinel.request_review(group)
+
+
+def _update_files(node: Node, fields: dict[str, str]) -> None:
+    """Redis and older nodes do not tell their save points, but whether they have written or loaded a snapshot."""
+    node.has_started_empty = fields.get("started_empty") == "1"
+    if "keeps_files" in fields:
+        node.keeps_files = fields["keeps_files"] == "1"
+    elif "run_id" in fields:
+        node.keeps_files = any(_number(fields.get(name)) for name in _SIGNS_OF_FILES)
+
+
 def _knows_latest_history(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> bool:
     """Return whether `node` has the replication ID of the present primary: it is the primary, or follows it now."""
     if not node.history_ids or fields.get("loading") == "1":
@@ -212,6 +244,8 @@ def _update_replication(sentinel: Sentinel, node: Node, fields: dict[str, str]) 
         node.primary_address_since_ms = sentinel.now_ms
     node.primary_link_up = fields.get("master_link_status") == "up"
     node.primary_link_down_ms = MS_PER_S * _number(fields.get("master_link_down_since_seconds"))
+    node.has_had_stream = node.primary_link_down_ms >= 0
+    node.own_copy = Copy.__members__.get(fields.get("copy_state", "").upper())
     node.priority = _number(fields.get("slave_priority", "100"))
     node.offset = _number(fields.get("slave_repl_offset"))
     node.is_announced = fields.get("replica_announced", "1") == "1"
@@ -238,7 +272,7 @@ def _discover_replicas(sentinel: Sentinel, group: Group, fields: dict[str, str])
 def _act_on_role(sentinel: Sentinel, group: Group, node: Node) -> None:
     running = group.failover
     if running is not None and running.promoted is node:
-        if not record.may_be_primary(sentinel, group, node):
+        if not record.may_be_primary(sentinel, group, node) or shards.belongs_elsewhere(sentinel, group, node):
             return
         if node.role == "master":
             failover.handle_promotion(sentinel, group, node)
@@ -258,7 +292,7 @@ def _correct_role(sentinel: Sentinel, group: Group, node: Node) -> None:
     if node.role == "slave" and sentinel.follows(node, group.primary):
         node.has_missed_order = False
         return
-    if node.down_since_ms is not None or node.is_loading:
+    if node.down_since_ms is not None or node.is_loading or shards.belongs_elsewhere(sentinel, group, node):
         return
     if node.reattached_ms is not None and sentinel.now_ms - node.reattached_ms < _correction_delay_ms(sentinel):
         return
@@ -308,7 +342,7 @@ def _must_be_fenced(sentinel: Sentinel, group: Group, node: Node) -> bool:
     if max([group.leader_epoch, *(peer.leader_epoch for peer in group.peers.values())]) > group.config_epoch:
         # A later leader may have promoted the node.
         return False
-    promotion_ms = selection.outdated_promotion_ms(sentinel, group)
+    promotion_ms = selection.promotion_due_ms(sentinel, group, node)
     if promotion_ms is not None and sentinel.now_ms >= promotion_ms - PROMOTION_MARGIN_MS:
         return False
     return _is_confirmed_since(group, node.link.opened_ms)

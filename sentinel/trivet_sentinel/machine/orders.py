@@ -15,9 +15,11 @@ FAILOVER is no such order: FAILOVER ABORT follows it on the same connection, and
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from trivet_sentinel.machine import links
+from trivet_sentinel.machine import links, shards
 from trivet_sentinel.machine.events import Reply, ResetOnClose
 from trivet_sentinel.machine.state import Group, Link, Node, OnReply, Order, Sentinel
+from trivet_wire.promotion import Order as PromotionOrder
+from trivet_wire.promotion import encode_order
 
 CLOSE_CLIENTS: Final = (("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub"))
 
@@ -52,6 +54,29 @@ def send(
     for request in requests[:-1]:
         links.send(sentinel, link, request)
     return links.send(sentinel, link, requests[-1], answered)
+
+
+def can_describe(node: Node) -> bool:
+    """Return whether `node` knows REPLCONF ORDER, and permits this sentinel's user to send it."""
+    return node.own_copy is not None and not node.report_refusal.startswith("NOPERM")
+
+
+def describe(sentinel: Sentinel, group: Group, node: Node) -> list[tuple[str, ...]]:
+    """Return the requests that precede a promotion. They tell the node for which shard and primary it is meant.
+
+    A member of a record checks all but the shard by its membership. Redis and older nodes check nothing.
+    """
+    if not can_describe(node) or node.role != "slave":
+        return []
+    shard = group.shard_id if group.cluster else "".join(node.history_ids[:1])
+    if group.cluster and not shards.has_own_id(group):
+        shard = node.own_shard_id
+    vote = sentinel.votes.get(group.name)
+    if vote is not None and vote.decided is not None and vote.decided.members:
+        order = PromotionOrder(shard if group.cluster else "")
+    else:
+        order = PromotionOrder(shard, f"{node.primary_host}:{node.primary_port}", node.run_id)
+    return [("REPLCONF", "ORDER", encode_order(order))]
 
 
 def while_chosen(group: Group, primary: Node) -> Callable[[], bool]:

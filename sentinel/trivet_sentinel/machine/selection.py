@@ -1,23 +1,20 @@
 """The choice of the node to promote.
 
-A replica is up to date if it has followed the present primary until the primary failed. The replication IDs in INFO
-tell that: a replica takes the ID of its primary, and a promoted node keeps it as its second one.
+copies.py judges each node's copy, and trivet_wire/promotion.py says from when on such a copy may be promoted. Until
+then the group waits. SENTINEL FAILOVER ends the wait, and accepts the loss. While the primary works, that command takes
+only a current copy, and waits for a replica that synchronizes. A primary that is down only because it cannot write its
+files still has its data, so the wait for a replica that has copied them has no limit.
+(Redis Sentinel documentation, "Replica selection and priority". Redis promotes a restarted or empty replica at once.)
 
-Other nodes are outdated: a former primary that has returned, or a replica that had lost its primary long before. Writes
-that the failed primary has acknowledged are missing there. So the primary gets `outdated-replica-delay` to come back.
-After that, or when an operator sends SENTINEL FAILOVER, an outdated node is promoted, and those writes are lost. While
-the primary works, SENTINEL FAILOVER waits for a replica that synchronizes. A primary that is down only because it
-cannot write its files still has its data, so the wait for a replica that has copied it has no limit.
-(Redis Sentinel documentation, "Replica selection and priority". Redis promotes outdated nodes without a delay.)
-
-With synchronous replication, the members of the record are up to date, and no other node is ever promoted.
-If there is none, a node that the failed primary was adding is asked. It finds out itself whether that was decided.
+With synchronous replication, only a member of the record is ever promoted. If there is none, a node that the failed
+primary was adding is asked. It finds out itself whether that was decided.
 """
 
 from typing import Final
 
-from trivet_sentinel.machine import detection, record, successors
+from trivet_sentinel.machine import copies, detection, orders, record, shards, successors
 from trivet_sentinel.machine.state import Group, Node, Sentinel
+from trivet_wire.promotion import Copy, Wait, describe_copy, promotion_delay_ms
 
 # A replica with an older INFO is not promoted: the limits while the primary is down, and while it is up.
 INFO_VALID_MS: Final = 5000
@@ -29,20 +26,75 @@ _SYNC_START_MS: Final = 10_000
 def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False) -> Node | None:
     """Return the best node to promote, or None if there is no suitable one. An operator forces a failover.
 
-    A replica that another leader has promoted comes first, because a second promotion would make two primaries. Then
-    the lowest priority wins (0 means never), then the highest replication offset, then the smallest run ID. The primary
-    itself is the last choice, if it reports the role of a replica, unless it follows a replica with less data.
-    If the primary has a successor, only an operator can choose another node.
+    The best copy wins. Among equal ones, a replica that another leader has promoted comes first, because a second
+    promotion would make two primaries. Then the lowest priority wins (0 means never), then the highest replication
+    offset, then the smallest run ID. The primary itself is the last choice, if it reports the role of a replica, unless
+    it follows a replica with less data. If the primary has a successor, no other node is chosen: it has the writes.
     """
-    successor = None if is_forced else successors.find(sentinel, group)
-    candidates = group.nodes() if successor is None else [successor]
-    suitable = [node for node in candidates if _is_suitable(sentinel, group, node)]
-    up_to_date = [node for node in suitable if not is_outdated(sentinel, group, node)]
-    if not up_to_date and record.active(sentinel, group) is None and _may_promote_outdated(sentinel, group, is_forced):
-        up_to_date = suitable
-    if not up_to_date and group.primary.down_since_ms is not None:
-        up_to_date = [node for node in suitable if record.may_have_joined(sentinel, group, node)]
-    return min(up_to_date, key=lambda node: _rank(group, node), default=None)
+    successor = successors.find(sentinel, group)
+    suitable = _suitable_nodes(sentinel, group, group.nodes() if successor is None else [successor])
+    permitted = [node for node in suitable if _may_promote(sentinel, group, node, is_forced)]
+    if not permitted and group.primary.down_since_ms is not None:
+        permitted = [node for node in suitable if record.may_have_joined(sentinel, group, node)]
+    return min(permitted, key=lambda node: (copies.judge(sentinel, group, node), _rank(group, node)), default=None)
+
+
+def _suitable_nodes(sentinel: Sentinel, group: Group, nodes: list[Node]) -> list[Node]:
+    return [node for node in nodes if _is_suitable(sentinel, group, node)]
+
+
+def _may_promote(sentinel: Sentinel, group: Group, node: Node, is_forced: bool) -> bool:
+    if copies.judge(sentinel, group, node) is Copy.CURRENT:
+        return True
+    if record.active(sentinel, group) is not None:
+        return False
+    if is_forced:
+        return group.primary.down_since_ms is not None
+    due_ms = promotion_due_ms(sentinel, group, node)
+    if due_ms is not None and sentinel.now_ms < due_ms:
+        sentinel.wake_at(due_ms)
+    return due_ms is not None and sentinel.now_ms >= due_ms
+
+
+def promotion_due_ms(sentinel: Sentinel, group: Group, node: Node) -> int | None:
+    """Return from when on `node` may be promoted, or None if the primary works or is awaited without a limit."""
+    missing_since_ms = copies.primary_missing_since_ms(group.primary)
+    if missing_since_ms is None or copies.has_only_lost_its_disk(sentinel, group.primary):
+        return None
+    settings = group.settings
+    delay_ms = promotion_delay_ms(
+        copies.judge(sentinel, group, node),
+        copies.primary_has_files(group),
+        settings.outdated_replica_delay_ms,
+        settings.stale_replica_delay_ms or None,
+    )
+    return None if delay_ms is None else missing_since_ms + delay_ms
+
+
+def explain_wait(sentinel: Sentinel, group: Group) -> Wait:
+    """Return what the group waits for. Call this if its primary is down, and select_replica() finds no node."""
+    address = str(sentinel.announced_address(group.primary.address))
+    present = record.active(sentinel, group)
+    if present is not None:
+        members = " or ".join(member.address for member in present.members)
+        reason = f"No member of '{group.name}' can be promoted until one returns with its files"
+        return Wait(members, reason, "FAILOVER ACCEPT-LOSS")
+    best = select_replica(sentinel, group, is_forced=True)
+    if best is None:
+        return Wait(address, f"'{group.name}' has no replica that answers and may be promoted", "")
+    command = f"SENTINEL FAILOVER {group.name}"
+    if copies.has_only_lost_its_disk(sentinel, group.primary):
+        return Wait(
+            address, f"the primary of '{group.name}' cannot write its files, and no replica has its data", command
+        )
+    lack = describe_copy(copies.judge(sentinel, group, best))
+    reason = f"the primary of '{group.name}' has failed, and its best replica {best.address} {lack}"
+    if best.own_copy is Copy.NONE and best.keeps_files and not orders.can_describe(best):
+        # The replica cannot tell this sentinel from one that does not know what it lacks.
+        request = "CLUSTER FAILOVER TAKEOVER" if group.cluster else "REPLICAOF NO ONE"
+        return Wait(address, f"{reason}. To accept the loss, send {request} to that replica", "")
+    is_limited = promotion_due_ms(sentinel, group, best) is not None
+    return Wait(address, f"{reason}. It is promoted after a delay" if is_limited else reason, command)
 
 
 def synchronizes_soon(sentinel: Sentinel, group: Group) -> bool:
@@ -70,69 +122,11 @@ def _is_suitable(sentinel: Sentinel, group: Group, node: Node) -> bool:
     now = sentinel.now_ms
     if node is group.primary and (node.role != "slave" or group.cluster):
         return False
-    if detection.is_silent(sentinel, group, node) or not node.link.is_open or node.priority == 0:
+    if detection.is_silent(sentinel, group, node) or not node.link.is_open:
+        return False
+    if not successors.is_permitted(node) or shards.belongs_elsewhere(sentinel, group, node):
         return False
     info_valid_ms = INFO_VALID_PRIMARY_UP_MS if group.primary.down_since_ms is None else INFO_VALID_MS
     if node.info_received_ms is None or now - node.info_received_ms > info_valid_ms:
         return False
     return now - node.link.last_valid_pong_ms <= INFO_VALID_MS
-
-
-def is_outdated(sentinel: Sentinel, group: Group, node: Node) -> bool:
-    """Return whether the failed primary may have acknowledged writes that `node` lacks, besides the latest ones."""
-    present = record.active(sentinel, group)
-    if present is not None:
-        return node.member not in present.members
-    if node is successors.find(sentinel, group):
-        return False
-    latest = _latest_history_ids(group)
-    if node.was_demoted or (latest and latest.isdisjoint(node.history_ids)):
-        return True
-    if has_only_lost_its_disk(sentinel, group.primary) and not (node.primary_link_up or node.was_promoted):
-        return True
-    down_since = _primary_missing_since_ms(group.primary)
-    down_for_ms = 0 if down_since is None else sentinel.now_ms - down_since
-    return node.primary_link_down_ms > down_for_ms + group.settings.down_after_ms * 10
-
-
-def has_only_lost_its_disk(sentinel: Sentinel, primary: Node) -> bool:
-    """Return whether the primary refuses writes because of its files. It has its data, and replicas can copy that."""
-    link = primary.link
-    # The connection may be closed: it is renewed again and again while no valid answer comes.
-    is_current = sentinel.now_ms - link.last_pong_ms <= INFO_VALID_MS
-    return is_current and primary.role == "master" and link.last_disk_error_ms == link.last_pong_ms
-
-
-def _latest_history_ids(group: Group) -> set[str]:
-    """Return the replication ID of the primary. If it failed before it reported one, return the IDs of the replicas."""
-    if group.history_id:
-        return {group.history_id}
-    return {node.history_ids[0] for node in group.replicas.values() if node.role == "slave" and node.history_ids}
-
-
-def _primary_missing_since_ms(primary: Node) -> int | None:
-    """Return since when the replicas have had no primary: it is silent, or was a replica or loaded its data before."""
-    if primary.down_since_ms is None:
-        return None
-    role_since = primary.role_since_ms if primary.role == "slave" else primary.down_since_ms
-    return min(primary.down_since_ms, role_since, primary.rebooted_ms or primary.down_since_ms)
-
-
-def outdated_promotion_ms(sentinel: Sentinel, group: Group) -> int | None:
-    """Return from when on an outdated node may be promoted, or None if the primary is awaited without a limit."""
-    missing_since = _primary_missing_since_ms(group.primary)
-    if missing_since is None or has_only_lost_its_disk(sentinel, group.primary):
-        return None
-    return missing_since + group.settings.outdated_replica_delay_ms
-
-
-def _may_promote_outdated(sentinel: Sentinel, group: Group, is_forced: bool) -> bool:
-    if is_forced:
-        return group.primary.down_since_ms is not None
-    due = outdated_promotion_ms(sentinel, group)
-    if due is None:
-        return False
-    if sentinel.now_ms < due:
-        sentinel.wake_at(due)
-        return False
-    return True

@@ -23,6 +23,7 @@ from trivet_sentinel.machine.events import Announce, Crash, Effect, LogLine, Rea
 from trivet_sentinel.machine.timeline import Timeline
 from trivet_sentinel.machine.timing import Timing
 from trivet_wire.addresses import Address
+from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy, Wait
 from trivet_wire.record.messages import Member, Report, Vote
 
 NEVER_DUE_MS = 2**62
@@ -110,6 +111,15 @@ class Reconfiguration(enum.Enum):
     DONE = enum.auto()
 
 
+@attrs.frozen
+class FinalPoint:
+    """A replica's replication ID and offset during the silence of its primary that has begun at `silent_since_ms`."""
+
+    silent_since_ms: int
+    history_id: str
+    offset: int
+
+
 @attrs.define(eq=False)
 class Node(Instance):
     """A data server, with fields of its latest INFO. `role` is `master` or `slave`, as in INFO."""
@@ -127,6 +137,18 @@ class Node(Instance):
     primary_address_since_ms: int = 0
     primary_link_up: bool = False
     primary_link_down_ms: int = 0
+    # As a replica, it has been connected to a primary since its start or its demotion.
+    has_had_stream: bool = False
+    # How it judges its own data as a replica; None for Redis and for older nodes.
+    own_copy: Copy | None = None
+    # What it had after the primary's last answer, if its copy was current then: see copies.py.
+    final_point: FinalPoint | None = None
+    # None until its first INFO.
+    keeps_files: bool | None = None
+    has_started_empty: bool = False
+    # The IDs in its own INFO, if it is a node of a cluster and tells them.
+    own_shard_id: str = ""
+    own_node_id: str = ""
     priority: int = 100
     offset: int = 0
     # The replication IDs of its data (master_replid and master_replid2), without those of only zeros.
@@ -213,7 +235,9 @@ class Settings:
     down_after_ms: int = 30_000
     failover_timeout_ms: int = 180_000
     parallel_syncs: int = 1
-    outdated_replica_delay_ms: int = 5000
+    outdated_replica_delay_ms: int = OUTDATED_DELAY_MS
+    # 0: only an operator promotes a stale copy while the primary has files.
+    stale_replica_delay_ms: int = 0
     # 0: a primary that restarts may load its data for any time.
     reboot_down_after_ms: int = 0
     # 0: they never expire.
@@ -267,8 +291,9 @@ class Failover:
     is_succession: bool = False
     handover: Handover | None = None
     promoted: Node | None = None
-    # The replication offset of that node when it was selected.
+    # The replication offset and the copy of that node when it was selected.
     selected_offset: int = 0
+    selected_copy: Copy = Copy.CURRENT
     promotion_sent_ms: int | None = None
 
     @property
@@ -303,7 +328,8 @@ class Group:
     failover: Failover | None = None
     next_attempt_ms: int | None = None
     failed_attempts: int = 0
-    no_good_replica_announced: bool = False
+    # Why no failover begins, although the primary is objectively down.
+    wait: Wait | None = None
     # When the latest stale sentinel was removed.
     peer_expired_ms: int | None = None
     timeline: Timeline = attrs.field(factory=Timeline)

@@ -9,7 +9,8 @@ successor, they would then demote it, and its writes would be lost. So the prima
   replicas, it runs no writes. Once it has written more than it had lost, it stays the primary. Here the successor's
   INFO must say that FAILOVER has promoted it: a replica that someone has detached may have any data.
 
-The usual election follows. Its leader selects no other node and sends no promotion. It gives up if the successor loses
+The usual election follows, or SENTINEL FAILOVER. The leader selects no other node
+ and sends no promotion. It gives up if the successor loses
 its role, for example by a second FAILOVER. Otherwise it lets both nodes save their roles.
 
 Shards of a cluster and groups with synchronous replication follow such changes in clusters.py and record.py.
@@ -50,9 +51,21 @@ def has_taken_role_back(group: Group, node: Node) -> bool:
     return node.role == "master" and node.has_role_by_failover and is_continued
 
 
+def is_permitted(node: Node) -> bool:
+    """Return whether `node` may become the group's primary. Priority 0 does not undo an operator's FAILOVER."""
+    return node.priority != 0 or (node.role == "master" and node.has_role_by_failover)
+
+
+def is_awaited(sentinel: Sentinel, group: Group) -> bool:
+    """Return whether the primary has handed its role over, and no INFO has shown yet who has it."""
+    primary = group.primary
+    has_stepped_down = primary.role == "slave" and primary.has_role_by_failover and primary.down_since_ms is None
+    return has_stepped_down and find(sentinel, group) is None
+
+
 def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
     primary = group.primary
-    if node.role != "master" or node.was_demoted or node.priority == 0 or node.down_since_ms is not None:
+    if node.role != "master" or node.was_demoted or not is_permitted(node) or node.down_since_ms is not None:
         return False
     if not node.history_ids or not primary.history_ids:
         return False
@@ -65,9 +78,12 @@ def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
 def _has_all_data(group: Group, node: Node) -> bool:
     """A restarted primary has a new replication ID. The second one is that of its files, if they have one."""
     new_id, *loaded_ids = group.primary.history_ids
-    if not loaded_ids or new_id in node.history_ids:
-        # The offsets cannot be compared, or the node was promoted after the restart.
+    if new_id in node.history_ids:
+        # The node was promoted after the restart.
         return False
+    if not loaded_ids:
+        # The offsets cannot be compared.
+        return group.primary.has_started_empty
     # After FAILOVER ABORT or FORCE, another replica can have writes that the node lacks.
     others = (each for each in group.replicas.values() if each.role == "slave")
     if any(each.offset > node.promotion_offset and node.history_ids[0] not in each.history_ids for each in others):

@@ -96,9 +96,9 @@ def test_a_demotion_that_was_refused_is_repeated_within_a_second(simulate):
     assert not old.is_primary
 
 
-def replaced_primary_and_successor(simulate):
+def replaced_primary_and_successor(simulate, lines=()):
     """Return a system whose first node is dead, and whose second one has replaced it and has a newer key."""
-    system = settled(simulate, Shape(mode="async"))
+    system = settled(simulate, Shape(mode="async", sentinel_lines=lines))
     old, new = system.nodes
     old.kill()
     system.wait_until_whole(without={old})
@@ -123,7 +123,7 @@ def test_the_old_primary_accepts_no_write_while_its_successor_is_silent(simulate
 
 @pytest.mark.parametrize("absent_ms", [0, 4200, 4800, 5500, 8000])
 def test_the_old_primary_is_promoted_once_if_its_successor_stays_away(simulate, absent_ms):
-    system = replaced_primary_and_successor(simulate)
+    system = replaced_primary_and_successor(simulate, (f"sentinel stale-replica-delay {GROUP} 5000",))
     old, new = system.nodes
     new.kill()
     due_ms = system.world.now_ms + max(DOWN_AFTER_MS + 5000, absent_ms + RETURN_DELAY_MS + 100)
@@ -134,7 +134,7 @@ def test_the_old_primary_is_promoted_once_if_its_successor_stays_away(simulate, 
     demand(system, old, "SET", "newest", "1")
 
 
-def test_a_former_primary_is_promoted_if_all_newer_nodes_are_lost(simulate):
+def test_an_operator_promotes_a_former_primary_if_all_newer_nodes_are_lost(simulate):
     system = settled(simulate, TWO_REPLICAS)
     old, *replicas = system.nodes
     old.kill()
@@ -142,6 +142,9 @@ def test_a_former_primary_is_promoted_if_all_newer_nodes_are_lost(simulate):
     for node in replicas:
         node.kill()
     old.start()
+    system.world.run(10_000)
+    assert promoted_at(old) == []
+    demand(system, system.sentinels[0], "SENTINEL", "FAILOVER", GROUP)
     system.wait_until_whole(without=set(replicas))
     assert [named(system, sentinel) for sentinel in system.sentinels] == [{GROUP: old.address}] * 3
 

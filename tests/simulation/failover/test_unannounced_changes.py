@@ -58,7 +58,7 @@ def test_after_that_both_nodes_restart_in_their_new_roles(simulate):
     successor.kill()
     successor.start()
     system.expect(lambda: successor.is_ready, "the start")
-    assert successor.is_primary
+    assert_whole(system, successor, b"old")
 
 
 def test_sentinel_failover_needs_no_second_failover(simulate):

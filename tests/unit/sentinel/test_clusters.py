@@ -54,6 +54,8 @@ class ClusterHarness(SentinelHarness):
             ("10.2.0.4", "slave"),
         ):
             self.info[host] = {"role": role, "run_id": host, "master_link_status": "up"}
+        for host, primary in (("10.2.0.3", "10.2.0.1"), ("10.2.0.4", "10.2.0.2")):
+            self.info[host] |= {"master_host": primary, "master_port": "7000"}
         self.sentinel.wake_at(self.now_ms)
         self.run(3000)
 

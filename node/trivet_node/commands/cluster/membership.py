@@ -9,6 +9,7 @@ from trivet_node.command import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, Comman
 from trivet_node.commands.arguments import integer
 from trivet_node.commands.cluster.lookup import as_text, cluster_state
 from trivet_node.server.cluster import commit
+from trivet_node.server.failover import promotion
 from trivet_node.server.replication import divergence
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
@@ -77,7 +78,9 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     option = arguments[2].lower() if len(arguments) > 2 else b""
     epoch = _parse_failover_epoch(arguments, option)
     administration.check_may_fail_over(state, needs_primary=not option)
-    if option != b"takeover" or epoch is not None or client.is_sentinel():
+    if epoch is not None or client.is_sentinel():
+        promotion.check_order(server, client)
+    elif option != b"takeover":
         divergence.refuse_promotion(server)
     synchronous.require_member(server)
     if option and synchronous.promote(server):

@@ -16,12 +16,12 @@ from trivet_node.command import (
     CommandError,
 )
 from trivet_node.commands.arguments import integer, integer_in, parse_timeout_ms
-from trivet_node.replication.handshake import FAILOVER, RECOVERY, TAKES_NEWER_DATA, TORN, WRONG_NODE
+from trivet_node.replication.handshake import FAILOVER, OWN_DATA, RECOVERY, TAKES_NEWER_DATA, TORN, WRONG_NODE
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server import shutdown
-from trivet_node.server.failover import failover, recovery, roles
+from trivet_node.server.failover import failover, promotion, recovery, roles
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import divergence, sync
 from trivet_node.server.replication.wait import AofWait, ReplicaWait, request_acknowledgements
@@ -60,7 +60,7 @@ def _become_primary(server: Server, client: Client) -> None:
     # A primary that takes newer data only looks like a replica. It becomes the primary again by itself.
     goes_on_recovering = client.is_sentinel() and server.role.is_recovering()
     if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
-        divergence.refuse_promotion(server)
+        promotion.check_order(server, client)
     if not synchronous.promote(server) and server.role.is_replica and not goes_on_recovering:
         server.log.notice(f"MASTER MODE enabled (user request from '{_describe(client)}')")
         roles.become_primary(server, Cause.REPLICAOF)
@@ -82,16 +82,23 @@ def _become_replica(server: Server, client: Client, arguments: list[bytes]) -> N
     is_same = primary_link is not None and primary_link.host.lower() == host.lower() and primary_link.port == port
     if is_same and not server.replication.divergence and not failover.is_under_way(server):
         roles.keep_primary(server, Cause.REPLICAOF)
+        _accept_loss(server, client)
         client.reply.simple(b"OK Already connected to specified master")
         return
     roles.become_replica(server, host, port, Cause.REPLICAOF)
+    _accept_loss(server, client)
     failover.give_way(server)
     server.log.notice(f"REPLICAOF {host}:{port} enabled (user request from '{_describe(client)}')")
     client.reply.ok()
 
 
+def _accept_loss(server: Server, client: Client) -> None:
+    if not client.is_sentinel():
+        roles.give_up_data(server)
+
+
 def psync(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """PSYNC replicationid offset [FAILOVER | RECOVERY | TORN]."""
+    """PSYNC replicationid offset [FAILOVER | RECOVERY | TORN] [OWN-DATA]."""
     purpose = arguments[3].upper() if len(arguments) > 3 else b""
     next_offset = parse_integer(arguments[2])
     if purpose == FAILOVER and not _is_successor_already(server, client, arguments[1], next_offset):
@@ -100,6 +107,8 @@ def psync(server: Server, client: Client, arguments: list[bytes]) -> None:
         if next_offset is None:
             raise CommandError(errors.NOT_AN_INTEGER)
         replica = server.replication.replicas.get_or_create(client)
+        if len(arguments) > 3 and arguments[-1].upper() == OWN_DATA:
+            recovery.save_only_copy(server, replica, arguments[1], next_offset)
         if recovery.take_newer_data(server, replica, arguments[1], next_offset, purpose == TORN):
             raise CommandError(TAKES_NEWER_DATA)
         sync.synchronize_replica(server, client, arguments[1], next_offset)
@@ -204,7 +213,10 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
         if option == b"record":
             _receive_report(server, client, value)
             return
-        _set_replica_property(server, client, option, value)
+        if option == b"order":
+            promotion.receive_order(client, value)
+        else:
+            _set_replica_property(server, client, option, value)
     client.reply.ok()
 
 

@@ -9,6 +9,12 @@ whose end was not on disk. In Redis, the replicas then delete their newer data t
     end()                REPLICAOF gives this node another role
     refused()            the replica does not send its data: it is a redis-server, or its data have another origin
 
+A primary that has lost all its files looks new, so it serves at once. Only its replicas know better:
+
+    note_empty_start()   this node has loaded nothing
+    mention_own_data()   a replica says in PSYNC that its keys have come from this address
+    save_only_copy()     this node takes them as above. If it has served other data for long, the replica keeps them
+
 The ID and the offset in the files on disk tell which history the old data belongs to. No other node decides anything,
 so this works with and without sentinels. In a cluster, the replica takes over instead (cluster/confirmation.py).
 """
@@ -16,13 +22,15 @@ so this works with and without sentinels. In a cluster, the replica takes over i
 from typing import Final
 
 from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
+from trivet_node.command import CommandError
 from trivet_node.metrics.clock import is_wait_over
 from trivet_node.persistence.aux_fields import HistoryPoint
+from trivet_node.replication.handshake import KEEP_DATA, TAKES_NEWER_DATA, Handshake
 from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLinkState
-from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, Offer, Recovery
+from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, EmptyStart, Offer, Recovery
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
-from trivet_node.server.failover import roles
+from trivet_node.server.failover import promotion, roles
 from trivet_node.server.sessions import pause
 from trivet_node.server.state import Server
 from trivet_wire.units import MS_PER_S
@@ -30,6 +38,10 @@ from trivet_wire.units import MS_PER_S
 # How long a replica may refuse connections.
 _PATIENCE_MS: Final = 5000
 _TICK_MAX_MS: Final = 300
+# For so long after an empty start, this node gives up its own writes for the data of a replica.
+_EMPTY_START_MS: Final = 10_000
+# Clients wait during each attempt, and a replica that refuses this node's credentials would cause them without end.
+_EMPTY_START_ATTEMPTS_MAX: Final = 3
 
 
 def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
@@ -52,6 +64,49 @@ def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
     server.replication.recovery = recovery
     server.log.notice(f"Waiting {wait_ms} ms for replicas, which may have newer data than this primary has loaded")
     pause.pause(server, BY_RECOVERY, DATA, NO_END_MS)
+
+
+def note_empty_start(server: Server) -> None:
+    """Call this if the files name no point of a history."""
+    if server.role.is_primary and server.keyspace.size() == 0 and server.config.replica_recovery_wait != 0:
+        server.replication.empty_start = EmptyStart(server.stopwatch.clock.monotonic_ms())
+
+
+def mention_own_data(server: Server, handshake: Handshake) -> None:
+    """A cluster knows an emptied primary by its ID, and an in-sync set by its data ID."""
+    link = server.role.link
+    if link is None or server.cluster is not None or server.synchronous.in_sync.members():
+        return
+    if server.replication.source == link.name() and not server.replication.divergence and server.keyspace.size() != 0:
+        handshake.mention_own_data()
+
+
+def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next_offset: int) -> None:
+    """Raise CommandError if the replica has data that this primary had before it started empty."""
+    start = server.replication.empty_start
+    offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
+    if start is None or server.cluster is not None or server.synchronous.in_sync.members() or server.role.is_replica:
+        return
+    if server.config.replica_recovery_wait == 0 or server.replication.history.can_continue(replication_id, 0):
+        return
+    is_young = server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
+    if (is_young or server.keyspace.size() == 0) and offer.port != 0 and start.attempts < _EMPTY_START_ATTEMPTS_MAX:
+        start.attempts += 1
+        server.log.warning(f"This primary has started without data, and replica {offer.name()} has its former data")
+        # As with torn data, only a full synchronization helps.
+        begin(server, HistoryPoint(offer.replication_id, 0, 0))
+        _take(server, server.replication.recovery, offer)
+        raise CommandError(TAKES_NEWER_DATA)
+    if promotion.keeps_files(server):
+        raise CommandError(KEEP_DATA)
+
+
+def keep_only_copy(server: Server) -> None:
+    """Note that the primary has answered KEEP_DATA."""
+    link = server.role.link
+    if link is not None and not link.keeps_only_copy and not server.replication.is_given_up:
+        link.keeps_only_copy = True
+        server.log.warning(str(promotion.wait(server)))
 
 
 def may_keep_torn_point(server: Server) -> bool:

@@ -3,6 +3,7 @@
     take_configured_role()   the node starts
     resume_history()         the node has loaded a snapshot with its point in the replication history
     become_replica()         a primary is demoted, or a replica gets another primary
+    give_up_data()           an operator has named the primary
     become_primary()         a replica is promoted
     accept_divergence()      a replica whose data differs from its primary's has become a primary
 
@@ -56,6 +57,8 @@ def become_replica(server: Server, host: str, port: int, cause: Cause, shard_id:
     _disconnect_primary(server)
     _close_blocked_clients(server)
     server.role.change(PrimaryLinkState(host, port), cause, shard_id)
+    if cause is not Cause.RECOVERY:
+        replication.empty_start = None
     if was_primary:
         # The data may be an earlier point of the new primary's history: try a partial synchronization first.
         replication.create_backlog(server.config.repl_backlog_size)
@@ -66,7 +69,17 @@ def become_replica(server: Server, host: str, port: int, cause: Cause, shard_id:
 def keep_primary(server: Server, cause: Cause) -> None:
     """Stay the replica of the current primary for good, although this node may have meant to take only newer data."""
     server.role.keep_primary(cause)
+    server.replication.empty_start = None
     _update_setting(server)
+
+
+def give_up_data(server: Server) -> None:
+    """Let the next synchronization replace this replica's data, whatever they are: an operator has asked for it."""
+    link = server.role.link
+    if link is not None and link.client is None:
+        server.replication.source, server.replication.is_given_up = "", True
+        link.keeps_only_copy = False
+        aof.record_point(server)
 
 
 def become_primary(server: Server, cause: Cause) -> None:
@@ -74,6 +87,7 @@ def become_primary(server: Server, cause: Cause) -> None:
     replication = server.replication
     _disconnect_primary(server)
     server.role.change(None, cause)
+    replication.source, replication.is_given_up = "", False
     history = replication.history
     history.branch(new_replication_id(server.random))
     server.log.warning(
@@ -116,6 +130,7 @@ def resume_history(server: Server, point: HistoryPoint) -> None:
     replication.no_replicas_since_ms = int(server.keyspace.now_ms)
     if server.role.is_replica:
         replication.can_resume = True
+        replication.source = point.source
     elif not point.has_more:
         history.branch(own_id)
     aof.record_point(server)

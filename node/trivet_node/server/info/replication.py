@@ -1,4 +1,4 @@
-"""INFO replication. Sentinels read it: all fields but master_link_error and last_switch are those of Redis."""
+"""INFO replication. Sentinels read it: master_link_error, last_switch and _promotion_fields() are not in Redis."""
 
 from typing import Final
 
@@ -6,6 +6,7 @@ from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLin
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.checks import count_good_replicas
+from trivet_node.server.failover import promotion
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.info import in_sync_fields
 from trivet_wire.units import MS_PER_S
@@ -38,8 +39,26 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
         ("repl_backlog_size", str(server.config.repl_backlog_size)),
         ("repl_backlog_first_byte_offset", "0" if backlog is None else str(backlog.first_offset())),
         ("repl_backlog_histlen", "0" if backlog is None else str(backlog.length)),
+        *_promotion_fields(server),
         *in_sync_fields(server),
     ]
+    return fields
+
+
+def _promotion_fields(server: Server) -> list[tuple[str, str]]:
+    replication = server.replication
+    fields = [("keeps_files", "1" if promotion.keeps_files(server) else "0")]
+    if server.role.is_replica:
+        fields.append(("copy_state", promotion.copy_of(server).name.lower()))
+    if server.cluster is not None:
+        fields += [("shard_id", promotion.shard_of(server)), ("node_id", server.cluster.state.myself.id)]
+    elif replication.empty_start is not None:
+        fields.append(("started_empty", "1"))
+    if replication.replaced_file:
+        fields.append(("replaced_file", replication.replaced_file))
+    wait = promotion.wait(server)
+    if wait is not None:
+        fields += [("waits_for", wait.address), ("wait_reason", wait.reason), ("wait_command", wait.command)]
     return fields
 
 

@@ -126,5 +126,6 @@ def _free_unused_backlog(server: Server, now_ms: int) -> None:
     # Writes are no longer counted, so no replica may continue this history.
     replication.history.start_new(new_replication_id(server.random))
     replication.drop_backlog()
+    replication.empty_start = None
     aof.record_point(server)
     server.log.notice(f"Replication backlog freed after {ttl_s} seconds without connected replicas.")

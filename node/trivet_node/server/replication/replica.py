@@ -81,6 +81,9 @@ def link_connected(server: Server, client: Client) -> None:
     divergence.end(server)
     replication.create_backlog(server.config.repl_backlog_size)
     server.role.mark_connected(client)
+    assert replication.primary_link is not None
+    replication.source, replication.is_given_up = replication.primary_link.name(), False
+    replication.empty_start = None
     cluster.report_link(server)
     aof.record_point(server)
 

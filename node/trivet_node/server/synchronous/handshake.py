@@ -42,6 +42,8 @@ def new_handshake(server: Server) -> Handshake:
     if not purpose and server.replication.history.has_torn_end():
         purpose = TORN
     handshake = Handshake(identity, replication_id, next_offset, purpose)
+    if not purpose or purpose == TORN:
+        recovery.mention_own_data(server, handshake)
     message = HandshakeMessage(
         server.synchronous.voting.decided(), replication_id.decode(errors="replace"), next_offset
     )

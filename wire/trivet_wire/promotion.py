@@ -1,0 +1,97 @@
+"""The one rule that says who may replace a failed primary, for sentinels and for the cluster's vote.
+
+The promoted node's data replace those of the whole shard, also those of the primary when it returns. So the rule looks
+at the node's copy, and at whether the primary can bring more back from its files:
+
+    copy      the node                                                primary with files   primary without files
+    CURRENT   has followed the primary until it failed                at once              at once
+    BEHIND    has followed the previous primary until a moment ago    after a delay        after a delay
+    STALE     may lack the writes of any length of time               never                after a delay
+    NONE      has not finished its first copy of this shard           never                after a delay
+
+"Never" means that the shard waits for its primary, or for an operator who accepts the loss (Wait).
+
+A sentinel judges by INFO, which is old when its promotion arrives. So it first sends an Order, and the node refuses the
+promotion if the order does not describe it any more.
+"""
+
+import json
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+OUTDATED_DELAY_MS: Final = 5000
+
+
+class Copy(IntEnum):
+    """What a node has of its shard's data. A lower value is better. INFO has the name in lower case."""
+
+    CURRENT = 0
+    BEHIND = 1
+    STALE = 2
+    NONE = 3
+
+
+_LACKS: Final = {
+    Copy.BEHIND: "has not followed the latest primary yet",
+    Copy.STALE: "has not followed the primary up to its failure",
+    Copy.NONE: "has no complete copy of the data",
+}
+
+
+def promotion_delay_ms(
+    copy: Copy, primary_has_files: bool, outdated_delay_ms: int = OUTDATED_DELAY_MS, stale_delay_ms: int | None = None
+) -> int | None:
+    """Return how long after the primary's failure a node may be promoted without an operator; None for never.
+
+    With `stale_delay_ms`, an operator has accepted the loss of a stale copy in advance.
+    """
+    if copy is Copy.CURRENT:
+        return 0
+    if copy is Copy.STALE and stale_delay_ms is not None:
+        return stale_delay_ms
+    return outdated_delay_ms if copy is Copy.BEHIND or not primary_has_files else None
+
+
+def describe_copy(copy: Copy) -> str:
+    """Return the rest of a sentence that begins with a node whose copy is not current."""
+    return _LACKS[copy]
+
+
+class Wait(NamedTuple):
+    """A shard waits for the node at `address`. `command` ends the wait and accepts the loss; it may be empty."""
+
+    address: str
+    reason: str
+    command: str
+
+    def __str__(self) -> str:
+        remedy = f". To accept the loss, send {self.command}" if self.command else ""
+        return f"Waiting for {self.address}: {self.reason}{remedy}"
+
+
+class Order(NamedTuple):
+    """What a sentinel believes of the node that it promotes next. The node does not check an empty field.
+
+    `shard` is the shard's ID in a cluster, and otherwise the replication ID. `primary` is `host:port`, as in the node's
+    INFO.
+    """
+
+    shard: str
+    primary: str = ""
+    run_id: str = ""
+
+
+def encode_order(order: Order) -> str:
+    """Return the argument of REPLCONF ORDER."""
+    return json.dumps(order._asdict(), separators=(",", ":"))
+
+
+def parse_order(text: bytes) -> Order:
+    """Ignores unknown fields. Raises ValueError."""
+    try:
+        fields = json.loads(text)
+    except RecursionError as error:
+        raise ValueError("it is nested too deeply") from error
+    if not isinstance(fields, dict) or not all(isinstance(fields.get(name), str) for name in Order._fields):
+        raise ValueError(f"it needs the texts {', '.join(Order._fields)}")
+    return Order(*(fields[name] for name in Order._fields))
