@@ -49,8 +49,9 @@ def test_a_terminal_shows_the_seeds_and_the_shrinking_and_ends_with_the_usual_ou
     shown = UPDATE.findall(output)
     assert shown[:4] == ["0 of 3 seeds done", "1 of 3 seeds done", "2 of 3 seeds done", ""]
     assert shown[4:7] == ["0 of 9 seeds done", "1 of 9 seeds done", "2 of 9 seeds done"]
-    assert shown[7:] == [*(f"seed 2 has failed, shrinking: run {n}" for n in range(1, len(shown) - 7)), ""]
-    assert len(shown) > 9
+    assert shown[7:-3] == [f"seed 2 has failed, shrinking: run {n}" for n in range(1, len(shown) - 9)]
+    assert shown[-3:] == ["", "seed 2 has failed, replaying it in a new process", ""]
+    assert len(shown) > 11
 
     def report(text):
         return re.sub(r" in \d.*|0x\w+", "", text)

@@ -178,7 +178,6 @@ class SimulatedRunner(Runner):
 class SimulatedBackend(InProcessBackend):
     name = "simulated"
     poll_interval_s = 0.01
-    time_limit_s = 600.0
 
     def __init__(self, seed: int) -> None:
         super().__init__()
