@@ -22,7 +22,7 @@ class NotTried(Exception):
     """The new process has not run the test. The text says why."""
 
 
-def replay_command(item: pytest.Item, seed_options: Sequence[str]) -> list[str]:
+def replay_command(item: Any, seed_options: Sequence[str]) -> list[str]:
     config = item.config
     words = ["pytest", str(config.cwd_relative_nodeid(item.nodeid)), *_kept_options(config)]
     for name in ("server", "primaries", "replicas", "down-after-ms"):

@@ -119,6 +119,7 @@ def _connect_to_world(turns: Turns, sock: socket.socket, port: int) -> None:
     end.timeline = turns.timeline
     source_port = clients.loopback.source_port()
     usage.addresses = (LOOPBACK, port), (LOOPBACK, source_port)
+    turns.processes.connected(turns.process(), sock, source_port)
     turns.timeline.submitted.append(partial(clients.connect, end, port, source_port))
 
 
