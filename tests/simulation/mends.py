@@ -3,16 +3,19 @@
 from collections.abc import Callable
 
 import attrs
+from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy
 
 from trivet_node.clients.client import Client
+from trivet_node.cluster import introductions, slot_export
 from trivet_node.cluster.claims import abandoned_slots, dead_claims
 from trivet_node.commands.streams.delivery import Delivery
 from trivet_node.server import checks, cluster, output
-from trivet_node.server.slot_migration import fencing
+from trivet_node.server.failover import handover, promotion, recovery
+from trivet_node.server.slot_migration import fencing, imports
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.in_sync_set import InSyncSet
 from trivet_node.shell.reactor import Reactor
-from trivet_sentinel.machine import record
+from trivet_sentinel.machine import copies, failover, isolation, record, selection, shards, successors
 
 
 def returning(value):
@@ -27,25 +30,46 @@ def store_only(reactor):
     output.prepare(reactor.engine.server)
 
 
+def any_copy_after_a_delay(copy, *_, **__):
+    return 0 if copy is Copy.CURRENT else OUTDATED_DELAY_MS
+
+
+def tick_without_more_time(server, state, tick=imports.tick):
+    limits = [(each, each.claim_until_ms) for each in server.slot_imports]
+    tick(server, state)
+    for each, limit_ms in limits:
+        each.claim_until_ms = limit_ms
+
+
+UNCHECKED_ORDERS = (promotion, "check_order", returning(None))
+WATCHED = ("async", "sentinels", "files")
+
+
 @attrs.frozen
 class Mend:
     """Without it, `owner.name` is `stand_in`, and a failure begins with `damage`.
 
-    To save time, only seeds run whose plans have all `needs`: a mode, a topology, workloads, and faults.
+    `also` are further such triples, where a mend has a second line of defence. To save time, only seeds run whose plans
+    have all `needs`: a mode, a topology, workloads, and faults.
     """
 
     owner: object
     name: str
     stand_in: Callable
-    damage: str
+    damage: str | tuple[str, ...]
     needs: tuple[str, ...] = ()
+    also: tuple[tuple[object, str, object], ...] = ()
 
     def take_out(self, monkeypatch):
-        monkeypatch.setattr(self.owner, self.name, self.stand_in)
+        for owner, name, stand_in in ((self.owner, self.name, self.stand_in), *self.also):
+            monkeypatch.setattr(owner, name, stand_in)
 
     def concerns(self, plan):
         facts = {plan.shape.mode, ("one primary", "one shard", "shards")[min(2, plan.shape.shards)], *plan.workloads}
         facts |= {fact for fault in plan.faults for fact in (fault.kind, f"{fault.kind} at {fault.step}")}
+        facts |= {f"lasting {fault.kind}" for fault in plan.faults if fault.is_permanent}
+        facts |= {"sentinels" if plan.shape.sentinels else "no sentinels", f"{plan.shape.replicas} replicas"}
+        facts |= {f"{plan.shape.shards} shards", "files" if plan.shape.has_files else "no files"}
         return facts.issuperset(self.needs)
 
 
@@ -89,4 +113,58 @@ MENDS = {
     ),
     "consumer groups": Mend(Delivery, "finish", lambda self: self._effects.commands, "replica differs", ("group",)),
     "the stream before replies": Mend(Reactor, "_flush_writes", store_only, "reply before the stream", ("async",)),
+    "a replica of another shard": Mend(
+        shards,
+        "belongs_elsewhere",
+        returning(False),
+        ("needless loss", "not healed"),
+        (*WATCHED, "shards", "other shard", "slow copies"),
+        ((copies, "judge", returning(Copy.CURRENT)), UNCHECKED_ORDERS),
+    ),
+    "a replica in its first copy": Mend(
+        selection,
+        "promotion_delay_ms",
+        any_copy_after_a_delay,
+        "needless loss",
+        (*WATCHED, "0 replicas", "new replica"),
+        (UNCHECKED_ORDERS,),
+    ),
+    "a replica that has restarted": Mend(
+        selection,
+        "promotion_delay_ms",
+        any_copy_after_a_delay,
+        "needless loss",
+        (*WATCHED, "1 replicas", "absent replica", "restart of everything"),
+    ),
+    "a blocked bus port": Mend(
+        isolation, "is_isolated", returning(False), "not served", ("sentinels", "3 shards", "lasting blocked bus port")
+    ),
+    "an empty primary in a cluster": Mend(
+        shards, "has_stranger_as_primary", returning(False), "not served", (*WATCHED, "shards", "lasting empty disk")
+    ),
+    "an empty primary without a cluster": Mend(
+        recovery, "save_only_copy", returning(None), "needless loss", ("async", "one primary", "empty disk")
+    ),
+    "SENTINEL FAILOVER during FAILOVER": Mend(
+        failover,
+        "misses_successor",
+        returning(False),
+        "needless loss",
+        (*WATCHED, "one primary", "2 replicas", "handover", "sentinel failover"),
+        ((successors, "is_awaited", returning(False)), UNCHECKED_ORDERS),
+    ),
+    "a full disk without sentinels": Mend(
+        handover, "leave_failed_disk", returning(None), "not served", ("no sentinels", "shards", "lasting full disk")
+    ),
+    "a move to a distant shard": Mend(
+        imports,
+        "tick",
+        tick_without_more_time,
+        "waited 30 s in vain for the end of the slot moves",
+        ("sync", "lasting distant replica"),
+        ((slot_export, "_PAUSES_MAX", 0),),
+    ),
+    "a replica that has missed the successor": Mend(
+        introductions, "meet_if_due", returning(None), "not healed", ("one shard", "absent replica", "lasting outage")
+    ),
 }

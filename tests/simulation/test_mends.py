@@ -23,6 +23,16 @@ FOUND_AT = {
     "expired data": 76,
     "a torn script": 147,
     "WATCH on a moved slot": 59,
+    "a replica of another shard": 144,
+    "a replica in its first copy": 63,
+    "a replica that has restarted": 660,
+    "a blocked bus port": 54,
+    "an empty primary in a cluster": 360,
+    "an empty primary without a cluster": 27,
+    "SENTINEL FAILOVER during FAILOVER": 207,
+    "a full disk without sentinels": 582,
+    "a move to a distant shard": 864,
+    "a replica that has missed the successor": 555,
 }
 TRIES = 250
 

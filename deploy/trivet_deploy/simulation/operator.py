@@ -8,12 +8,17 @@ from trivet_deploy.admin.queries.runtime import Request
 from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_deploy.simulation.system import GROUP, System
 from trivet_deploy.simulation.tools import FAILURES, Tools
+from trivet_node.server.failover import promotion
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, ErrorReply
+from trivet_wire.promotion import Wait
 from trivet_wire.record.messages import sentinel_id
 
 _WAIT_MS: Final = 100
 _RETRY_MS: Final = 500
+_ACCEPTED_MS: Final = 3000
+# Faults must be able to outlast it.
+_MIGRATE_TIMEOUT_MS: Final = 700
 # After this time the operator interrupts a command, and runs it again.
 _PATIENCE_S: Final = 8
 
@@ -26,7 +31,7 @@ class Operator:
         self.running: list[str] = []
         # Why the last command has failed.
         self.problem = ""
-        self._tools = Tools(system.operator)
+        self._tools = Tools(system.operator, migrate_timeout_ms=_MIGRATE_TIMEOUT_MS)
         self._tools.runtime.watchers.append(self._note_request)
 
     def _note_request(self, address: Address, request: Request) -> None:
@@ -148,6 +153,24 @@ class Operator:
                 await self._succeeds(node, "REPLICAOF", host, NODE_PORT)
                 await self._succeeds(node, "CONFIG", "REWRITE")
             await self._pause()
+
+    def reported_wait(self, shard: list[SimulatedNode]) -> tuple[SimulatedServer, list[str]] | None:
+        """Return a server that says that a shard waits, and the command that it names to accept the loss."""
+        addresses = {node.address for node in shard}
+        waits: list[tuple[SimulatedServer, Wait | None]] = [
+            (node, promotion.wait(node.server)) for node in self._reachable(shard) if node.is_ready
+        ]
+        for sentinel in (each for each in self.system.sentinels if each.is_running):
+            groups = sentinel.state.groups.values()
+            waits += [(sentinel, group.wait) for group in groups if group.primary.address.host in addresses]
+        return next(((server, wait.command.split()) for server, wait in waits if wait and wait.command), None)
+
+    async def accept_loss(self, shard: list[SimulatedNode]) -> None:
+        """Send the command that ends the wait of a shard, until nobody reports one."""
+        while found := self.reported_wait(shard):
+            self.system.forced_ms |= dict.fromkeys(shard, self.system.world.now_ms)
+            await self.system.request(found[0], *found[1])
+            await self.system.operator.sleep(_ACCEPTED_MS)
 
     async def replace_voter(self, sentinel: SimulatedSentinel, former_id: str) -> None:
         """Give the vote of a sentinel that has lost its file to its successor."""

@@ -55,7 +55,11 @@ class Conditions:
 
     def has_followed(self, node: SimulatedNode) -> bool:
         """Return whether a node has had the stream of its shard since it has started, or has last been a primary."""
-        return node in self._followers and node.is_ready and self._followers[node][0] is node.server
+        return node in self._followers and node.is_up and self._followers[node][0] is node.server
+
+    def last_follower(self, node: SimulatedNode) -> Server | None:
+        """Return the last process of a replica that has had the stream of its shard. It may have ended."""
+        return self._followers[node][0] if node in self._followers else None
 
     def in_step_ms(self, node: SimulatedNode) -> float:
         """Return when a replica was last connected to its primary while both were settled."""
@@ -65,10 +69,17 @@ class Conditions:
         """Return whether a node has ever got the data of its shard, and has not lost its disk since."""
         return node in self._copies
 
+    def is_leader(self, node: SimulatedNode) -> bool:
+        """Return whether a node is the last one of its shard that was promoted, and still has its data."""
+        return node in self._leaders and node in self._copies
+
     def can_lead(self, node: SimulatedNode) -> bool:
         """Return whether a shard must go on with this node. Any other could destroy the only copy of its data."""
         if node.is_primary:
-            return node in self._leaders and node in self._copies
+            return self.is_leader(node)
+        if not self._system.shape.has_files:
+            # A cache heals by itself, with any replica that its shard has had.
+            return node.has_run and node.server.role.is_replica and node in self._copies
         led_ms = max(self._led_ms.get(each, _NEVER) for each in self._system.shard_of(node))
         return self.has_followed(node) and self._followers[node][1] > led_ms - _VALID_MS
 

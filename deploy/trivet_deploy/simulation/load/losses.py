@@ -3,8 +3,9 @@
 Each lost write to the plain log needs an excuse (excuses.py). Only these events grant one:
 
     event                                       the writes that it excuses                            reason
-    a replica that has followed its shard is    those that it lacks, unless a settled node has them   LAG
-    promoted after a fault                      those of a replica that the leader does not know      UNKNOWN_REPLICA
+    a replica is promoted after a fault         those that it lacks and that a running replica has    LAG
+                                                missed, unless a settled node has them
+                                                those of a replica that the leader does not know      UNKNOWN_REPLICA
                                                 the later ones of a primary that has not settled      REPLACED
                                                 the same, if that primary has restarted               RETURNED
     an operator forces a promotion              all of these                                          FORCED
@@ -17,8 +18,8 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     a primary is replaced or restarts while a   those to that slot until the move has ended           KEY_MOVE
     slot moves key by key
 
-So nothing excuses the promotion of a node that has restarted, is empty or has the data of another shard, and nothing
-excuses a handover without a fault. conditions.py says what a fault is, and when a node is settled.
+So nothing excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
+nothing excuses a handover without a fault. conditions.py says what a fault is, and when a node is settled.
 """
 
 import itertools
@@ -50,6 +51,8 @@ _REPLICATION_LAG_MS: Final = 500
 _AFTERMATH_MS: Final = 8000
 # What `appendfsync everysec` may lose on a disk that works.
 _UNSYNCED_MS: Final = 2000
+# After this time, an empty primary no longer gives up its own writes for those of a replica.
+_EMPTY_SERVICE_MS: Final = 10_000
 _LOSSES: Final = frozenset(Reason) - {Reason.OPEN_IMPORT, Reason.SHARED_EPOCH}
 
 
@@ -85,12 +88,14 @@ class Losses:
         self._writes: dict[int, list[Operation]] = {}
         self._keys: dict[str, int] = {}
         self._lives: dict[SimulatedNode, _Life] = {}
+        self._ended_ms: dict[Server, float] = {}
         self._watched: set[SimulatedNode] = set()
         self._replaced: dict[SimulatedNode, _Replacement] = {}
         # When each node was promoted, until the others have heard of it.
         self._unheard_ms: dict[SimulatedNode, float] = {}
         # The values that a primary has lost in a restart, until it serves again.
         self._forgotten: dict[SimulatedNode, set[str]] = {}
+        self._empty_ms: dict[SimulatedNode, float] = {}
         self._interrupted: dict[Move, Excuse] = {}
         self._world.step_watchers.append(self._note_promotion)
         self._sample()
@@ -124,9 +129,17 @@ class Losses:
         lost = self._values(node)
         self._lives[node].has_files = False
         if not self._system.shape.shards:
-            self._replaced[node] = _Replacement(Reason.EMPTY_PRIMARY, self._world.now_ms, None)
+            self._note_empty(node)
         self._grant(Reason.LOST_DISK, node, lost - self._values(*self._system.nodes))
         self._interrupt_moves(node, self._world.now_ms)
+
+    def may_give_up(self, replica: SimulatedNode) -> bool:
+        """Excuse the loss of a replica's data, if its primary has started empty and has served alone for long."""
+        starts_ms = [self._empty_ms.get(each, math.inf) for each in self._system.shard_of(replica) if each.is_primary]
+        if self._world.now_ms - min(starts_ms, default=math.inf) < _EMPTY_SERVICE_MS:
+            return False
+        self._grant(Reason.FORCED, replica, self._values(replica))
+        return True
 
     def check(self, nodes: list[SimulatedNode]) -> None:
         """Raises BrokenRule."""
@@ -145,7 +158,9 @@ class Losses:
 
     def _values(self, *nodes: SimulatedNode) -> set[str]:
         """Return the values that some nodes have. Those that are down count with what they had last."""
-        servers = [life.server for node in nodes if (life := self._lives.get(node)) and life.has_files]
+        return self._values_in([life.server for node in nodes if (life := self._lives.get(node)) and life.has_files])
+
+    def _values_in(self, servers: list[Server]) -> set[str]:
         return {value for server in servers for key in self._keys for value in entries(log_in(server, key))}
 
     def _select(self, condition: Callable[[Operation], object]) -> set[str]:
@@ -168,6 +183,8 @@ class Losses:
                 self._watched.add(node)
                 node.watchers.append(partial(self._note_life, node))
                 self._note_life(node)
+            if not node.is_up and node in self._lives:
+                self._ended_ms[self._lives[node].server] = self._lives[node].seen_ms
         for node in list(self._unheard_ms):
             if self._is_heard(node):
                 del self._unheard_ms[node]
@@ -209,9 +226,7 @@ class Losses:
             self._grant(reason, node, self._lacking(node))
         elif self._has_cause(node, now_ms):
             reason = Reason.REPLACED
-            # A cache does not wait for its primary.
-            if self._conditions.has_followed(node) or not self._system.shape.has_files:
-                self._excuse_lag(node)
+            self._excuse_lag(node)
         else:
             return
         self._interrupt_moves(node, self._conditions.in_step_ms(node))
@@ -233,6 +248,9 @@ class Losses:
             return self._select(lambda write: write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS)
 
         lacking = self._lacking(node) - acknowledged_before(self._conditions.in_step_ms(node))
+        # A cache does not wait for its primary.
+        if self._system.shape.has_files:
+            lacking &= self._missed_by_followers(node)
         # An operator who gives a replica a better priority accepts that it may have less data.
         priority = node.server.config.replica_priority
         rivals = self._settled_nodes()
@@ -242,6 +260,17 @@ class Losses:
         unknown = self._unknown_to_leader(node, settled)
         known = self._values(*(each for each in settled if each not in unknown))
         self._grant(Reason.UNKNOWN_REPLICA, node, (lacking & passed_over) - known)
+
+    def _missed_by_followers(self, node: SimulatedNode) -> set[str]:
+        """Return the values that a replica of a node's shard has missed while it followed the shard and ran."""
+        missed: set[str] = set()
+        for server in filter(None, map(self._conditions.last_follower, self._system.shard_of(node))):
+            end_ms = self._ended_ms.get(server, math.inf)
+            sent = {
+                str(each.argument) for writes in self._writes.values() for each in writes if _start_ms(each) < end_ms
+            }
+            missed |= sent - self._values_in([server])
+        return missed
 
     def _unknown_to_leader(self, promoted: SimulatedNode, nodes: Iterable[SimulatedNode]) -> list[SimulatedNode]:
         """Outside a cluster, return those of some nodes that the sentinel which has promoted a node does not know."""
@@ -295,6 +324,7 @@ class Losses:
         self._forgotten.setdefault(node, set())
         if life is None or node not in self._system.nodes:
             return
+        self._ended_ms[life.server] = life.seen_ms
         saved_ms = self._saved_ms(node, life)
         lost = (before - self._values(node)) & self._select(lambda write: write.acknowledged_s * MS_PER_S >= saved_ms)
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
@@ -302,9 +332,13 @@ class Losses:
             self._forgotten[node] |= lost
         elif lost and node.is_primary:
             self._conditions.note_lost_files(node)
-            self._replaced[node] = _Replacement(Reason.EMPTY_PRIMARY, now_ms, None)
+            self._note_empty(node)
         if node.is_primary:
             self._interrupt_moves(node, min(saved_ms, life.seen_ms - SETTLED_MS))
+
+    def _note_empty(self, node: SimulatedNode) -> None:
+        self._empty_ms[node] = self._world.now_ms
+        self._replaced[node] = _Replacement(Reason.EMPTY_PRIMARY, self._world.now_ms, None)
 
     def _saved_ms(self, node: SimulatedNode, life: _Life) -> float:
         """Return the time before which the files of an ended process must have each write that it had."""

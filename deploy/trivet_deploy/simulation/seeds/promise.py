@@ -74,6 +74,18 @@ class Promise:
         # Without sentinels, most primaries must be left to vote.
         return self.gone.isdisjoint(system.nodes) and any(map(self._conditions.can_lead, others))
 
+    def must_wait_for(self, machine: Machine) -> bool:
+        """Return whether a machine is a primary with the only current copy, and an operator could do without it."""
+        system, conditions = self.system, self._conditions
+        if not isinstance(machine, SimulatedNode) or machine not in system.nodes or not conditions.is_leader(machine):
+            return False
+        if system.was_sync or self.has_lost_sentinel or not (system.shape.shards or system.sentinels):
+            return False
+        others = [node for node in system.shard_of(machine) if node is not machine]
+        are_replicas = all(node.has_run and node.server.role.is_replica for node in others)
+        are_outdated = are_replicas and not any(map(conditions.has_followed, others))
+        return system.shape.has_files and bool(others) and are_outdated and self.gone.isdisjoint(system.nodes)
+
     def _possible_members(self, node: SimulatedNode) -> list[set[str]]:
         """Return the data IDs in the latest decided configuration of a shard, and in each that may follow it."""
         proposers = [each.server.synchronous.voting.proposer for each in self.system.shard_of(node) if each.has_run]

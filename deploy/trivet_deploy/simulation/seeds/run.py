@@ -7,7 +7,7 @@ import traceback
 from collections import Counter
 from functools import partial
 from random import Random
-from typing import Final
+from typing import Final, cast
 
 import attrs
 
@@ -25,6 +25,8 @@ from trivet_deploy.simulation.system import HEALED_LIMIT_MS, System
 _WARM_UP_MS: Final = 200
 # The load goes on for this time after the faults, while late bytes arrive.
 _AFTER_FAULTS_MS: Final = 500
+# Longer than any delay after which an outdated replica could be promoted.
+_WAIT_MS: Final = 8000
 
 
 @attrs.define
@@ -102,15 +104,50 @@ class _Run:
         world.network.latency_us = calm_us
         for node, impose in scene.handicaps:
             self._check_service(node, impose)
-        for machine in () if scene.handicaps else scene.unhealed:
-            is_away = not machine.is_running or not all(world.is_open(machine, each) for each in self._system.servers)
-            if is_away and not scene.operator.needs_all() and scene.promise.may_lose(machine):
-                scene.promise.gone.add(machine)
-                world.note("stays away", machine.name, "fault")
+        self._let_machines_stay_away()
         if scene.promise.gone:
             self._heal_and_check(frozenset(scene.promise.gone))
             scene.load.start()
         self._heal_and_check(frozenset())
+
+    def _let_machines_stay_away(self) -> None:
+        world, scene = self._world, self._scene
+        awaited: list[Machine] = []
+        for machine in () if scene.handicaps else scene.unhealed:
+            is_away = not machine.is_running or not all(world.is_open(machine, each) for each in self._system.servers)
+            if not is_away or scene.operator.needs_all():
+                continue
+            if scene.promise.must_wait_for(machine):
+                awaited.append(machine)
+            elif not scene.promise.may_lose(machine):
+                continue
+            scene.promise.gone.add(machine)
+            world.note("stays away", machine.name, "fault")
+        for machine in awaited:
+            self._check_wait(cast(SimulatedNode, machine))
+
+    def _check_wait(self, primary: SimulatedNode) -> None:
+        """A shard waits for its only current copy, and says so. Then that returns, or the operator accepts the loss."""
+        system, scene = self._system, self._scene
+        shard = system.shard_of(primary)
+        system.heal(without=frozenset(scene.promise.gone))
+        self._world.run(_WAIT_MS)
+
+        def is_replaced() -> bool:
+            # A replica may prove that its restart has lost nothing. The check of losses judges that.
+            return any(node.is_primary and node is not primary for node in shard)
+
+        def is_reported() -> object:
+            self._supervise(frozenset(scene.promise.gone))
+            return is_replaced() or scene.operator.reported_wait(shard)
+
+        system.expect(is_reported, f"a report that its shard waits for {primary}")
+        if is_replaced():
+            return
+        if self._world.random_for("wait").random() < 0.5:
+            scene.operator.start(scene.operator.accept_loss(shard))
+        else:
+            scene.promise.gone.remove(primary)
 
     def _aim(self, machine: Machine, step: str) -> None:
         self._reached[step] += 1
@@ -159,6 +196,15 @@ class _Run:
             scene.load.start()
         end()
 
+    def _choose_between_copies(self) -> None:
+        """If a primary has started empty and has served for long, an operator must give up its replica's data."""
+        system, scene = self._system, self._scene
+        for node in system.nodes:
+            link = node.server.role.link if node.is_ready else None
+            if link is not None and link.keeps_only_copy and scene.load.losses.may_give_up(node):
+                scene.operator.start(scene.operator.accept_loss([node]))
+                return
+
     def _heal_and_check(self, gone: frozenset[Machine]) -> None:
         system, scene = self._system, self._scene
         system.heal(without=gone)
@@ -167,6 +213,8 @@ class _Run:
 
         def has_settled() -> bool:
             self._supervise(gone)
+            if not scene.operator.running:
+                self._choose_between_copies()
             if scene.operator.running or system.defect(gone):
                 return False
             if system.shape.shards and system.was_async and scene.operator.has_open_slots():
