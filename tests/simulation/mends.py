@@ -3,7 +3,6 @@
 from collections.abc import Callable
 
 import attrs
-from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy
 
 from trivet_node.clients.client import Client
 from trivet_node.cluster import introductions, slot_export
@@ -16,6 +15,7 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous.machine.in_sync_set import InSyncSet
 from trivet_node.shell.reactor import Reactor
 from trivet_sentinel.machine import copies, failover, isolation, record, selection, shards, successors
+from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy
 
 
 def returning(value):
