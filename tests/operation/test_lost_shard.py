@@ -7,8 +7,11 @@ import shutil
 
 import pytest
 
-from tests.operation.site import Site, contents
+from tests.operation.site import TIMEOUT_S, Site, contents
 from tests.support.manual import examples
+from tests.support.processes import wait_until
+from trivet_wire.addresses import parse_address
+from trivet_wire.connection import ErrorReply
 from trivet_wire.slots import key_slot
 
 
@@ -60,3 +63,46 @@ def test_up_names_the_command_that_rebuilds_an_emptied_shard(site, mode):
     assert [len(site.primaries()), len(site.replicas()), len(site.plan.nodes)] == [2, 2, 4]
     assert [len(site.call(each.address, "SENTINEL", "MASTERS")) for each in site.plan.sentinels] == [2, 2, 2]
     assert_served(site, others)
+
+
+def test_status_and_check_say_what_a_shard_waits_for(site):
+    (primary, replica), _ = fill(site, "--primaries", 2)
+    wait_until(
+        lambda: len({site.call(node.address, "DBSIZE") for node in (primary, replica)}) == 1, TIMEOUT_S, "a copy"
+    )
+    site.trivet("down", "--dir", site.folder)
+    for server in site.plan.servers:
+        if server != primary:
+            site.trivet("restart", server.name, "--dir", site.folder)
+    sentence = rf"a shard waits for {primary.address}: .* send `(.*)` to the sentinel (\S+)"
+    wait_until(lambda: re.search(sentence, site.trivet("status", "--dir", site.folder, status=1)), TIMEOUT_S, "a wait")
+    command, sentinel = re.search(sentence, site.trivet("cluster", "check", "--dir", site.folder, status=2)).groups()
+    site.call(parse_address(sentinel), *command.split())
+    wait_until(lambda: site.call(replica.address, "ROLE")[0] == b"master", TIMEOUT_S, "the replica takes over")
+    assert_served(site, site.expected)
+
+
+def test_without_a_cluster_check_reports_data_that_are_out_of_service(site):
+    site.create("--no-cluster", "--sentinels", 0)
+    primary, replica = site.plan.nodes
+    site.call(primary.address, "SET", "key", "old")
+    wait_until(lambda: site.call(replica.address, "DBSIZE") == 1, TIMEOUT_S, "a copy")
+    site.trivet("pause", replica.name, "--dir", site.folder)
+    site.trivet("kill", primary.name, "--dir", site.folder)
+    shutil.rmtree(site.folder / primary.name)
+    site.trivet("restart", primary.name, "--dir", site.folder)
+
+    def has_written():
+        with contextlib.suppress(OSError, ErrorReply):
+            return site.call(primary.address, "SET", "other", "new")
+
+    wait_until(has_written, TIMEOUT_S, "the empty primary accepts a write")
+    site.trivet("resume", replica.name, "--dir", site.folder)
+
+    def is_reported():
+        # Which of the two writes is out of service depends on how soon the replica is back.
+        return re.search(
+            "waits-for-data|replaced-data", site.trivet("cluster", "check", "--dir", site.folder, status=None)
+        )
+
+    wait_until(is_reported, TIMEOUT_S, "check names the missing data")

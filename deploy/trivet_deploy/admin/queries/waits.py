@@ -9,7 +9,10 @@ from trivet_wire.addresses import Address
 
 @attrs.frozen
 class Wait:
-    """A shard waits for the nodes in `missing`. Sending `command` to `receiver` accepts the loss of their data."""
+    """A shard waits for the nodes in `missing`. Sending `command` to `receiver` accepts the loss of their data.
+
+    There is no command if no node of the shard answers, or if the reason names it.
+    """
 
     missing: str
     reason: str
@@ -17,10 +20,10 @@ class Wait:
     receiver: str
 
     def __str__(self) -> str:
-        return (
-            f"a shard waits for {self.missing}: {self.reason.rstrip('.')}. "
-            f"To accept the loss, send `{self.command}` to {self.receiver}"
-        )
+        text = f"a shard waits for {self.missing}: {self.reason.rstrip('.')}. "
+        if self.command:
+            return f"{text}To accept the loss, send `{self.command}` to {self.receiver}"
+        return f"{text}If all nodes of a cluster's shard are lost, `trivet cluster give-up-shard` accepts that"
 
 
 def waits_of_node(address: Address, info: Mapping[str, str]) -> list[Wait]:

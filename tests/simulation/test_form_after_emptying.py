@@ -1,0 +1,88 @@
+"""`trivet form` lets an emptied primary rejoin. It promotes a replica only if no failover does."""
+
+import pytest
+
+from trivet_deploy.admin.cluster.formation import NotReady
+from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.tools import Tools
+
+long = pytest.mark.long
+
+
+def start(simulate, shape):
+    """Return the system, its tools, and a list that gets each CLUSTER FAILOVER of these."""
+    system = simulate(shape)
+    tools, promotions = Tools(system.operator), []
+    tools.runtime.watchers.append(lambda address, request: "FAILOVER" in request and promotions.append(address.host))
+    assert system.call(system.nodes[0], "SET", "b", "1") == b"OK"
+    system.world.run(1100)
+    return system, tools, promotions
+
+
+def empty(node):
+    node.kill()
+    node.storage.wipe()
+    node.start()
+
+
+def assert_whole(system):
+    system.wait_until_whole()
+    assert not system.nodes[0].is_primary
+    assert [system.call(node, "GET", "b") for node in system.shards[0] if node.is_primary] == [b"1"]
+    assert system.call(system.nodes[0], "DBSIZE") == 1
+
+
+@pytest.mark.parametrize(
+    "shape",
+    [
+        pytest.param(Shape(shards=2, mode="async"), id="sentinels"),
+        pytest.param(Shape(shards=3, mode="async", sentinels=0), id="votes", marks=long),
+        pytest.param(Shape(shards=2), id="sync", marks=long),
+    ],
+)
+def test_form_leaves_the_promotion_to_the_failover(simulate, shape):
+    system, tools, promotions = start(simulate, shape)
+    empty(system.nodes[0])
+    system.operator.complete(tools.form(system.shards, system.sentinels))
+    assert promotions == []
+    assert_whole(system)
+
+
+@long
+def test_form_promotes_if_the_vote_has_no_majority(simulate):
+    system, tools, promotions = start(simulate, Shape(shards=2, mode="async", sentinels=0))
+    empty(system.nodes[0])
+    system.operator.complete(tools.form(system.shards))
+    assert promotions == [system.nodes[1].address]
+    assert_whole(system)
+
+
+@long
+@pytest.mark.parametrize("mode", ["async", "sync"])
+def test_a_restarted_replica_takes_over_from_a_primary_that_has_returned_empty(simulate, mode):
+    system, tools, _ = start(simulate, Shape(shards=2, mode=mode))
+    for server in system.servers:
+        server.kill()
+    system.nodes[0].storage.wipe()
+    system.heal()
+    system.operator.complete(tools.form(system.shards, system.sentinels))
+    assert_whole(system)
+
+
+@long
+def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
+    system, tools, promotions = start(simulate, Shape(shards=2, mode="async"))
+    (primary, replica), (_, newcomer) = system.shards
+    replica.kill()
+    system.shards[0].remove(replica)
+    primary.job_s = (30, 30)
+    system.call(newcomer, "CLUSTER", "REPLICATE", primary.state.myself.id)
+    system.world.run(1000)
+    empty(primary)
+
+    async def form():
+        with pytest.raises(NotReady, match=f"no complete copy.* `CLUSTER FAILOVER TAKEOVER` to {newcomer.address}"):
+            await tools.form(system.shards)
+
+    system.operator.complete(form())
+    assert promotions == []
