@@ -23,10 +23,10 @@ import attrs
 import pytest
 from _pytest.runner import runtestprotocol
 
+from trivet_deploy.histories.shrinking import shrink
 from trivet_deploy.pytest_plugin import remarks, subtests
 from trivet_deploy.pytest_plugin.progress import Progress
 from trivet_deploy.pytest_plugin.replay import NotTried, failure_in_new_process, replay_command, result_file
-from trivet_deploy.testing.chaos.shrinking import shrink
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.chaos.telling import doubts, tell
 from trivet_deploy.testing.in_process.simulated.findings import Findings
