@@ -50,7 +50,7 @@ _PAUSE_MS: Final = 50
 _PAUSE_MAX_MS: Final = 1000
 _PAUSE_AGAIN_MS: Final = 500
 _PAUSES_UNTIL_WARNING: Final = 4
-# Each pause delays clients. After so many, about half a minute, the cause is not a passing one.
+# Each pause delays clients. After so many, which takes over a minute, the cause is not a passing one.
 _PAUSES_MAX: Final = 20
 # How often an idle connection shows that the source is alive.
 _ALIVE_EVERY_MS: Final = 1000
@@ -215,7 +215,7 @@ class Export:
         return len(self._awaited)
 
     def _can_pause(self, now_ms: int, may_pause: bool) -> bool:
-        may_pause = may_pause and is_wait_over(self._pause_again_ms, _PAUSE_AGAIN_MS, now_ms)
+        may_pause = may_pause and is_wait_over(self._pause_again_ms, self._retry_delay_ms(), now_ms)
         return may_pause and self.stream.waiting_bytes <= _BATCH_BYTES
 
     def _choose_request(self, now_ms: int) -> bytes:
@@ -333,8 +333,12 @@ class Export:
         self.migration.change_state(WAITS_TO_PAUSE, now_ms, self._retry_message)
         self.epoch = 0
         self._is_synced = False
-        self._pause_again_ms = now_ms + _PAUSE_AGAIN_MS
+        self._pause_again_ms = now_ms + self._retry_delay_ms()
         self._pause_limit_ms = min(2 * self._pause_limit_ms, _PAUSE_MAX_MS)
+
+    def _retry_delay_ms(self) -> int:
+        """The delay grows after the first warning, so that the attempts outlast the failover of another shard."""
+        return _PAUSE_AGAIN_MS * max(1, self._failed_pauses + 1 - _PAUSES_UNTIL_WARNING)
 
     def take_warning(self) -> str:
         """Return why the move does not end, once after 4, 8 and 16 failed pauses. Otherwise return nothing."""

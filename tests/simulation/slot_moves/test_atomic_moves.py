@@ -179,6 +179,8 @@ def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
 
     world.step_watchers.append(stall)
     demand(system, move.source, *move.request)
+    world.run(60_000)
+    assert move.state(move.source) != "failed"
     run_until_logged(system, move.source, "failed: Gave up after 20 attempts. The target replied: TRYAGAIN")
     move.check_owner(move.source)
     move.check_target_is_empty()
