@@ -54,7 +54,7 @@ def test_a_lost_reply_is_told_with_the_command_and_its_repetition():
         with server.chaos(kinds=["lost_reply"], rate=1) as chaos:
             assert client.incr("charges") == 7
         name = server.nodes[0].name
-    assert [line[12:] for line in chaos.story.splitlines()] == [
+    assert [line[12:].partition("  (")[0] for line in chaos.story.splitlines()] == [
         f"INCRBY charges 1 ran on {name} and returned 6; its reply was lost",
         f"the client sent it again; it ran on {name} and returned 7",
     ]

@@ -2,7 +2,7 @@
 
 import contextlib
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from typing import Self
 
@@ -10,12 +10,15 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.launcher.plan import Shape
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.chaos.block import Chaos, run_chaos
+from trivet_deploy.testing.chaos.stage import Setting
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.faults import refusals
+from trivet_deploy.testing.faults.insight import Insight
 from trivet_deploy.testing.faults.rules import Rule
 from trivet_deploy.testing.group import ServerGroup, ServerKind
 from trivet_deploy.testing.reset import Baseline, settings_changed
 from trivet_deploy.testing.servers import Node, Server, failing_as
+from trivet_deploy.testing.workers import Worker
 from trivet_wire.config_text import config_lines
 from trivet_wire.connection import ErrorReply
 from trivet_wire.units import MS_PER_S
@@ -54,6 +57,7 @@ class BreakableGroup(ServerGroup):
         # How far the clocks of the nodes are ahead. None: they have never moved.
         self._ahead_ms: int | None = None
         self._story = Story()
+        self._workers: list[Worker] = []
 
     def start(self) -> Self:
         super().start()
@@ -66,9 +70,19 @@ class BreakableGroup(ServerGroup):
         return self
 
     def close(self) -> None:
-        super().close()
-        self._ahead_ms = None
-        self._story = Story()
+        try:
+            self._stop_workers()
+        finally:
+            super().close()
+            self._ahead_ms = None
+            self._story = Story()
+
+    @property
+    def url(self) -> str:
+        """`redis://host:port` of a running node, for any client. In chaos(), that of the first node if none runs."""
+        nodes = self._nodes()
+        is_in_chaos = self._links is not None and self._links.observer is not None
+        return self._url(nodes[0]) if is_in_chaos and all(each.state != "running" for each in nodes) else super().url
 
     @property
     def is_whole(self) -> bool:
@@ -82,13 +96,31 @@ class BreakableGroup(ServerGroup):
         """Draw faults from the seed, and aim them at the commands of clients. The end of the block heals all.
 
         kinds  some of "lost_reply", "lost_request", "delay", "kill", "pause", "partition", "lag", "failover" and
-               "slot_move"; by default all that these servers survive. A kind that they cannot have raises
-               LocalServerError.
+               "slot_move"; for the commands of a worker(), "worker_crash", "worker_pause" and "worker_clock"; and the
+               faults of data, "eviction" and "expiry". The default is all that these servers survive, without those
+               of data. A kind that they cannot have raises LocalServerError.
         rate   the share of commands that get a fault
         only   the numbers of the commands that keep their faults, from `Chaos.faults` of an earlier run
         """
-        with run_chaos(self, self._shape, self._proxy(), self._story, kinds=kinds, rate=rate, only=only) as chaos:
+        setting = Setting(self, self._shape, self._proxy(), self._insight(), self._workers)
+        with run_chaos(setting, self._story, kinds=kinds, rate=rate, only=only) as chaos:
             yield chaos
+
+    def worker(self, function: Callable[..., object], *arguments: object, name: str | None = None) -> Worker:
+        """Start `function(*arguments)` as a process of the application, which chaos() can crash, pause and restart.
+
+        The function runs on a thread, and should make its own clients. An `async def` runs in an event loop of its own:
+        that of trio if the caller runs in trio, and otherwise that of asyncio. `name` is for the story.
+
+        Only simulated servers have workers. All others raise LocalServerError. The workers end with the servers.
+        """
+        if (insight := self._insight()) is None:
+            raise LocalServerError(
+                f"worker() needs simulated servers, because only a simulation can crash or pause a thread. These are "
+                f"{self.backend.name!r}. Use the marker trivet_seeds, `--trivet-server simulated` or server='simulated'"
+            )
+        self._workers.append(worker := Worker(insight, function, arguments, name))
+        return worker
 
     def partition(self, nodes: Nodes, from_nodes: Nodes | None = None) -> None:
         """Cut the links between `nodes` and `from_nodes`, until heal() or restore(). Clients still reach all nodes.
@@ -232,6 +264,7 @@ class BreakableGroup(ServerGroup):
         if self._baselines.keys() != self._servers.keys():
             return False
         self._story = Story()
+        self._stop_workers()
         try:
             if self._links is not None:
                 self._links.remove(self._links.rules)
@@ -247,6 +280,21 @@ class BreakableGroup(ServerGroup):
         except (LocalServerError, ErrorReply, OSError):
             return False
         return True
+
+    def _insight(self) -> Insight | None:
+        if self.backend.name != "simulated":
+            return None
+        from trivet_deploy.testing.in_process.simulated.insight import SimulatedInsight  # noqa: PLC0415 (it is slow)
+
+        return SimulatedInsight(self.backend)
+
+    def _stop_workers(self) -> None:
+        """Raises the error of a worker if the test has not seen it."""
+        workers, self._workers = self._workers, []
+        with contextlib.ExitStack() as stops:
+            for worker in workers:
+                stops.callback(worker.stop)
+                worker.kill()
 
     def _reset(self, ports: Iterable[int]) -> None:
         for port in ports:

@@ -1,12 +1,14 @@
 """The parts of chaos() that need no servers: drawing faults, shrinking them, and telling the story."""
 
+import attrs
 import pytest
 
 from trivet_deploy.drills.report.story import write_page
 from trivet_deploy.testing.chaos.draw import Kind, draw
 from trivet_deploy.testing.chaos.shrinking import shrink
 from trivet_deploy.testing.chaos.story import Attempt, Event, Outcome, RoleSeen, Story
-from trivet_deploy.testing.chaos.telling import command_text, reply_text, tell
+from trivet_deploy.testing.chaos.telling import tell
+from trivet_deploy.testing.chaos.words import command_text, reply_text
 
 
 def attempt(number, result="ran", outcome=Outcome.RAN, *, is_repeat=False, fault="", words=None):
@@ -34,14 +36,10 @@ def test_shrinking_ends_after_100_runs():
     assert len(runs) == 100
 
 
-def test_plain_commands_and_equal_retries_are_counted():
+def test_equal_retries_are_counted():
     refused = [attempt(9, "was refused", Outcome.REFUSED, is_repeat=True)] * 3
     lost, killed = attempt(9, fault="its reply was lost"), Event(0.5, "fault", "node was killed")
-    assert texts(*map(attempt, range(1, 9)), lost, *refused, killed, attempt(9, is_repeat=True)) == [
-        "SET 1 ran",
-        "SET 2 ran",
-        "... 4 more commands ran",
-        "SET 7 ran",
+    assert texts(attempt(8), lost, *refused, killed, attempt(9, is_repeat=True)) == [
         "SET 8 ran",
         "SET 9 ran; its reply was lost",
         "the client sent it again, 3 times; it was refused",
@@ -51,15 +49,26 @@ def test_plain_commands_and_equal_retries_are_counted():
 
 
 def test_the_command_at_which_a_fault_has_struck_is_always_told():
-    story = Story(entries=[*map(attempt, range(1, 20))], faults=[9])
-    assert "SET 9 ran" in tell(story)
-    assert "SET 4 ran" not in tell(story)
+    story = Story(entries=[*map(attempt, range(1, 200))], faults=[99])
+    assert "SET 99 ran" in tell(story)
+    assert "SET 49 ran" not in tell(story)
+    assert tell(story).count(" more commands ran") == 2
 
 
 def test_polls_are_counted():
     polls = [attempt(number, "returned nil", words="SET lock") for number in range(9)]
     told = texts(*polls, attempt(9, "returned OK", words="SET lock"), *map(attempt, range(10, 20)))
-    assert told[:3] == ["SET lock returned nil (9 times)", "SET lock returned OK", "... 8 more commands ran"]
+    assert told[:3] == ["SET lock returned nil (9 times)", "SET lock returned OK", "SET 10 ran"]
+
+
+def test_nothing_is_folded_across_a_change():
+    def read(result, words="GET a"):
+        return attrs.evolve(attempt(0, result, words=words), is_write=False)
+
+    old, new, other, write = read("returned 1"), read("returned 2"), read("returned 3", "GET b"), attempt(5)
+    assert texts(old, other, old, other) == ["GET a returned 1 (2 times)", "GET b returned 3 (2 times)"]
+    for entries in [(old, new, old), (old, write, old), (write, old, write), (write, attempt(6), write)]:
+        assert len(texts(*entries)) == 3
 
 
 def test_a_long_story_keeps_its_beginning_and_its_end():

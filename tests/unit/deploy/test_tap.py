@@ -3,7 +3,8 @@
 import pytest
 
 from trivet_deploy.testing.faults.conversation import Conversation
-from trivet_deploy.testing.faults.tap import Tap, Verdict
+from trivet_deploy.testing.faults.exchanges import Verdict
+from trivet_deploy.testing.faults.tap import Tap
 from trivet_wire.replies import encode_command
 
 

@@ -1,7 +1,8 @@
 """Which fault a seed has for each command.
 
 The commands of a run have numbers from 1; a command that the client repeats keeps its number. A fault depends only on
-the seed and that number. So a run without one of its faults still has the others, at the same commands.
+the seed, that number, and whether a worker has sent the command. So a run without one of its faults still has the
+others, at the same commands.
 """
 
 from collections.abc import Iterable, Mapping
@@ -25,6 +26,11 @@ class Kind(StrEnum):
     LAG = auto()
     FAILOVER = auto()
     SLOT_MOVE = auto()
+    WORKER_CRASH = auto()
+    WORKER_PAUSE = auto()
+    WORKER_CLOCK = auto()
+    EVICTION = auto()
+    EXPIRY = auto()
 
 
 class Moment(Enum):
@@ -38,8 +44,11 @@ class Moment(Enum):
     ANSWERED = auto()
 
 
-# Faults of one connection can overlap with others. Of the remaining ones there is one at a time.
 OF_CONNECTIONS: Final = frozenset([Kind.LOST_REPLY, Kind.LOST_REQUEST, Kind.DELAY])
+# Only the commands of workers get these.
+OF_WORKERS: Final = frozenset([Kind.WORKER_CRASH, Kind.WORKER_PAUSE, Kind.WORKER_CLOCK])
+# A block has these only if it names them.
+OF_DATA: Final = frozenset([Kind.EVICTION, Kind.EXPIRY])
 
 # For each kind its weight and its moments.
 _KINDS: Final = {
@@ -52,11 +61,16 @@ _KINDS: Final = {
     Kind.LAG: (1, [Moment.SENT]),
     Kind.FAILOVER: (1, [Moment.SENT, Moment.ANSWERED]),
     Kind.SLOT_MOVE: (1, [Moment.SENT, Moment.ANSWERED]),
+    Kind.WORKER_CRASH: (5, [Moment.SENT, Moment.RAN, Moment.ANSWERED]),
+    Kind.WORKER_PAUSE: (3, [Moment.SENT, Moment.RAN, Moment.ANSWERED]),
+    Kind.WORKER_CLOCK: (2, [Moment.RAN]),
+    Kind.EVICTION: (3, [Moment.SENT, Moment.SENT, Moment.ANSWERED]),
+    Kind.EXPIRY: (3, [Moment.SENT, Moment.SENT, Moment.ANSWERED]),
 }
 
 
 @attrs.frozen
-class Fault:
+class Draw:
     """The fault of the command with this number. `random` is for its further choices, such as its length."""
 
     command: int
@@ -65,12 +79,12 @@ class Fault:
     random: Random
 
 
-def draw(seed: int, command: int, kinds: list[Kind], rate: float) -> Fault | None:
+def draw(seed: int, command: int, kinds: list[Kind], rate: float) -> Draw | None:
     random = Random(f"{seed} chaos {command}")
-    if random.random() >= rate:
+    if random.random() >= rate or not kinds:
         return None
     (kind,) = random.choices(kinds, [_KINDS[kind][0] for kind in kinds])
-    return Fault(command, kind, random.choice(_KINDS[kind][1]), random)
+    return Draw(command, kind, random.choice(_KINDS[kind][1]), random)
 
 
 def replaces_primaries(shape: Shape) -> bool:
@@ -78,12 +92,15 @@ def replaces_primaries(shape: Shape) -> bool:
     return shape.replicas > 0 and (shape.sentinels > 0 or shape.primaries >= 3)
 
 
-def chosen_kinds(named: Iterable[str] | None, shape: Shape, keeps_data: bool) -> list[Kind]:
+def chosen_kinds(
+    named: Iterable[str] | None, shape: Shape, keeps_data: bool, *, is_simulated: bool, is_trivet: bool
+) -> list[Kind]:
     """Return the kinds that the user has named, or by default all that these servers survive."""
-    obstacles = _obstacles(shape)
+    obstacles = _obstacles(shape, is_simulated, is_trivet)
     if named is None:
         survives_kills = keeps_data or replaces_primaries(shape)
-        return [kind for kind in Kind if kind not in obstacles and (survives_kills or kind is not Kind.KILL)]
+        left_out = {*obstacles, *OF_DATA, *([] if survives_kills else [Kind.KILL])}
+        return [kind for kind in Kind if kind not in left_out]
     names = [named] if isinstance(named, str) or not isinstance(named, Iterable) else list(named)
     for name in names:
         if name not in list(Kind):
@@ -95,12 +112,14 @@ def chosen_kinds(named: Iterable[str] | None, shape: Shape, keeps_data: bool) ->
     return [kind for kind in Kind if kind in names]
 
 
-def _obstacles(shape: Shape) -> Mapping[Kind, str]:
+def _obstacles(shape: Shape, is_simulated: bool, is_trivet: bool) -> Mapping[Kind, str]:
     """Return what is missing for each kind that these servers cannot have."""
     needs = {
         Kind.PARTITION: (shape.node_count + shape.sentinels > 1, "several servers"),
         Kind.LAG: (shape.replicas > 0, "replicas"),
         Kind.FAILOVER: (shape.replicas > 0, "replicas"),
         Kind.SLOT_MOVE: (shape.is_cluster and shape.primaries > 1, "a cluster with at least two primaries"),
+        Kind.EXPIRY: (is_trivet, "Trivet's servers, because others cannot move their clocks"),
+        **dict.fromkeys(OF_WORKERS, (is_simulated, "workers, which need server='simulated'")),
     }
     return {kind: text for kind, (is_met, text) in needs.items() if not is_met}

@@ -1,5 +1,10 @@
-"""What has happened in a run: the commands of the application with their outcomes, and the faults between them."""
+"""What has happened in a run: the commands of the application with their outcomes, and the faults between them.
 
+A simulated node reports each command when it runs it, and the entries are in that order. With other servers, a command
+enters the story when its reply passes the tap.
+"""
+
+import itertools
 from collections.abc import Collection, Sequence
 from enum import Enum, auto
 from typing import ClassVar
@@ -14,11 +19,13 @@ class Outcome(Enum):
     UNANSWERED = auto()
 
 
-@attrs.frozen
+@attrs.define
 class Attempt:
     """One request for the command with this `number`. `result` continues a sentence that begins with the command.
 
     `words` and `result` are short, and safe for a terminal. `fault` says what has happened to the request or the reply.
+    `place` is the line of the application, if it is known. Two attempts with the same `content` have the same request
+    and the same reply, to the last byte.
     """
 
     sent_s: float
@@ -30,13 +37,19 @@ class Attempt:
     outcome: Outcome
     result: str
     fault: str = ""
+    client: str = ""
+    place: str = ""
+    content: object = None
+    # None: only a simulated node tells whether a command has changed something.
+    is_write: bool | None = None
+    is_lost: bool = False
 
     @property
     def is_plain(self) -> bool:
         return self.outcome is Outcome.RAN and not self.is_repeat and not self.fault
 
 
-@attrs.frozen
+@attrs.define
 class Event:
     """`kind` is `fault`, `repair`, or `nodes` for what the servers have done by themselves."""
 
@@ -70,14 +83,28 @@ class Story:
     roles: list[RoleSeen] = attrs.field(factory=list, repr=False)
     faults: list[int] = attrs.Factory(list)
     commands: int = 0
+    # The name of each thread, task, worker or connection that has sent a command.
+    clients: dict[object, str] = attrs.field(factory=dict, repr=False)
+    # With a single client, the story leaves out its name.
+    names_clients: bool = False
     # Why the simulation cannot repeat the run. None: the servers are not simulated.
     unrepeatable: Sequence[str] | None = None
     # The reading of the group's clock at time 0. None: no block has begun.
     began_s: float | None = attrs.field(default=None, repr=False)
 
+    def name_of(self, client: object, name: str) -> str:
+        """Return the name of a client. A new one gets `name`, with a number if another has that."""
+        if client not in self.clients:
+            taken = set(self.clients.values())
+            numbered = (f"{name}-{number}" for number in itertools.count(2))
+            self.clients[client] = next(each for each in itertools.chain([name], numbered) if each not in taken)
+        return self.clients[client]
+
     def outline(self) -> list[object]:
         """Return what two runs have in common if one repeats the other. Random tokens and IDs may differ."""
         return [
-            each if isinstance(each, Event) else (each.time_s, each.node, each.words.split()[0], each.outcome)
+            (each.time_s, each.kind)
+            if isinstance(each, Event)
+            else (each.time_s, each.node, each.words.split()[0], each.outcome)
             for each in self.entries
         ]

@@ -1,25 +1,16 @@
-"""Tells a story in few lines: the faults, the commands that they have hit, and some commands around them."""
+"""Tells a story in few lines. It counts what repeats, and leaves out commands only if the story is still too long."""
 
-import contextlib
-import re
 from collections.abc import Iterator, Sequence
-from functools import partial
 from itertools import groupby
 from typing import Final
 
 import attrs
 
-from trivet_deploy.tables import key_text, printable
 from trivet_deploy.testing.chaos.story import Attempt, Event, Outcome, Story
-from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, reply_reader
 
-_WORD_MAX: Final = 40
-_WORDS_MAX: Final = 100
-_REPLY_MAX: Final = 70
-# So many plain commands are told at each end of a series.
-_CONTEXT: Final = 2
 _LINES_MAX: Final = 60
-_NEEDS_NO_QUOTES: Final = re.compile(r"""[^\s"';]+""")
+# So many plain commands are told before and after each other line: the first number with which the story fits.
+_CONTEXTS: Final = (_LINES_MAX, 20, 10, 5, 2)
 
 
 @attrs.frozen
@@ -29,6 +20,17 @@ class Line:
     time_s: float
     kind: str
     text: str
+
+
+@attrs.define
+class _Series:
+    """Attempts that mean the same. They are told at the place of the first."""
+
+    first: Attempt
+    until_s: float
+    # Whether a fault has struck at this command. If it ran as usual, it is told all the same.
+    is_struck: bool
+    times: int = 1
 
 
 def tell(story: Story) -> str:
@@ -46,83 +48,90 @@ def doubts(story: Story) -> list[str]:
     return [f"This run cannot be repeated exactly. {reason}" for reason in story.unrepeatable]
 
 
-def lines_of(story: Story) -> Iterator[Line]:
+def lines_of(story: Story) -> list[Line]:
+    folded = _folded(story)
+    for context in (len(folded), *_CONTEXTS):
+        if len(lines := list(_lines(folded, context, story.names_clients))) <= _LINES_MAX:
+            break
+    return lines
+
+
+def _folded(story: Story) -> list[_Series | Event]:
+    """Join each attempt to an earlier one that means the same, unless something has changed between the two.
+
+    So clients that poll at the same time get one line each, and every write stays at its place.
+    """
+    folded: list[_Series | Event] = []
+    # The series since the last change, by their meaning; and the last reply that each client has read since then.
+    current: dict[object, _Series] = {}
+    replies: dict[object, object] = {}
+    struck = set(story.faults)
+    for entry in list(story.entries):
+        if isinstance(entry, Event):
+            folded.append(entry)
+            current, replies = {}, {}
+            continue
+        is_struck = entry.number in struck
+        content = (entry.words, entry.result, entry.content)
+        command = entry.number if is_struck or entry.is_repeat else None
+        meaning = (entry.client, entry.place, content, entry.fault, entry.is_lost, entry.is_repeat, command)
+        has_run = entry.outcome is Outcome.RAN
+        is_write = _may_write(entry)
+        is_news = has_run and replies.setdefault((entry.client, entry.node, entry.words), content) != content
+        if is_news or (is_write and meaning not in current):
+            current, replies = {}, {(entry.client, entry.node, entry.words): content}
+        elif not is_write and meaning not in current:
+            # The same write again would come after this line.
+            current = {key: each for key, each in current.items() if not _may_write(each.first)}
+        if series := current.get(meaning):
+            series.times, series.until_s = series.times + 1, entry.time_s
+        else:
+            current[meaning] = series = _Series(entry, entry.time_s, is_struck)
+            folded.append(series)
+    return folded
+
+
+def _may_write(attempt: Attempt) -> bool:
+    return attempt.outcome is Outcome.RAN and attempt.is_write is not False
+
+
+def _lines(folded: Sequence[_Series | Event], context: int, names_clients: bool) -> Iterator[Line]:
     # The number of the command that the last line was about.
     subject = 0
-    for _, series in groupby(list(story.entries), partial(_series_of, set(story.faults))):
-        entries = list(series)
-        attempts = [each for each in entries if isinstance(each, Attempt)]
-        if not attempts:
-            yield from (Line(each.time_s, each.kind, each.text) for each in entries if isinstance(each, Event))
-            subject = 0
-        elif not attempts[0].is_plain:
-            yield _line(attempts[0], subject, len(attempts))
-            subject = attempts[0].number
-        else:
-            # A client that polls gets one line, so that the reply which ends its wait is told.
-            polls = [list(same) for _, same in groupby(attempts, lambda each: (each.words, each.result))]
-            told = [_line(same[0], 0, len(same)) for same in polls]
-            if len(told) > 2 * _CONTEXT + 1:
-                untold = sum(map(len, polls[_CONTEXT:-_CONTEXT]))
-                told[_CONTEXT:-_CONTEXT] = [attrs.evolve(told[_CONTEXT], text=f"... {untold} more commands ran")]
-            yield from told
-            subject = 0
+    for (is_plain, are_lost), group in groupby(folded, _sort_of):
+        entries = list(group)
+        untold = entries[context:-context] if is_plain and len(entries) > 2 * context + 1 else []
+        for index, entry in enumerate(entries):
+            if isinstance(entry, Event):
+                yield Line(entry.time_s, entry.kind, entry.text)
+                subject = 0
+            elif not context <= index < context + len(untold):
+                yield _line(entry, subject, names_clients)
+                subject = entry.first.number
+            elif index == context:
+                count = sum(each.times for each in untold if isinstance(each, _Series))
+                text = f"... {count} more commands ran{'; a failover lost them' if are_lost else ''}"
+                yield Line(entry.first.time_s, "application", text)
 
 
-def _series_of(struck: set[int], entry: Attempt | Event) -> object:
-    """Neighbors with the same result are told together: events, plain commands, and retries that end alike.
-
-    A command at which a fault has `struck` stands alone, even if it ran as usual: its write may be lost later.
-    """
+def _sort_of(entry: _Series | Event) -> tuple[bool, bool]:
+    """Return whether a line may be left out, and whether it is of a lost write."""
     if isinstance(entry, Event):
-        return "events"
-    if entry.is_plain and entry.number not in struck:
-        return "plain"
-    return entry.number, entry.is_repeat, entry.result, entry.fault
+        return False, False
+    return entry.first.is_plain and not entry.is_struck, entry.first.is_lost
 
 
-def _line(attempt: Attempt, subject: int, times: int) -> Line:
-    text = f"{attempt.words} {attempt.result}{f' ({times} times)' if times > 1 else ''}"
+def _line(series: _Series, subject: int, names_clients: bool) -> Line:
+    attempt = series.first
+    client = attempt.client if names_clients else ""
+    until = f", until {series.until_s:.3f} s" if round(series.until_s, 3) != round(attempt.time_s, 3) else ""
+    times = f"{series.times} times{until}" if series.times > 1 else ""
     if attempt.is_repeat:
-        again = "again" if times == 1 else f"again, {times} times"
-        text = f"the client sent {'it' if attempt.number == subject else attempt.words} {again}; it {attempt.result}"
-    kind = "fault" if attempt.fault and attempt.outcome is not Outcome.REFUSED else "application"
-    return Line(attempt.time_s, kind, f"{text}; {attempt.fault}" if attempt.fault else text)
-
-
-def command_text(requests: Sequence[Sequence[bytes]]) -> str:
-    """Return a command, or those of a transaction, as one short line without control characters."""
-    texts = (" ".join(map(_word, request[:_WORDS_MAX])) for request in requests[:_WORDS_MAX])
-    return _shortened("; ".join(texts), _WORDS_MAX)
-
-
-def reply_text(reply: bytes) -> str:
-    """Do the same for a reply, or for its beginning."""
-    reader = reply_reader()
-    reader.feed(reply)
-    # A map whose keys are lists raises TypeError.
-    with contextlib.suppress(ConnectionClosed, TypeError):
-        if (value := reader.gets()) is not INCOMPLETE:
-            return _shortened(_value(value), _REPLY_MAX)
-    return "a long reply"
-
-
-def _value(value: object) -> str:
-    if isinstance(value, ErrorReply):
-        return printable(str(value))
-    if isinstance(value, bytes):
-        return _word(value)
-    if isinstance(value, list | set):
-        return f"[{', '.join(map(_value, value))}]"
-    if isinstance(value, dict):
-        return f"{{{', '.join(f'{_value(key)}: {_value(each)}' for key, each in value.items())}}}"
-    return "nil" if value is None else printable(str(value))
-
-
-def _word(word: bytes) -> str:
-    text = printable(_shortened(key_text(word[: 4 * _WORD_MAX + 1]), _WORD_MAX))
-    return text if _NEEDS_NO_QUOTES.fullmatch(text) else '"{}"'.format(text.replace('"', '\\"'))
-
-
-def _shortened(text: str, limit: int) -> str:
-    return text if len(text) <= limit else f"{text[: limit - 3]}..."
+        words = "it" if attempt.number == subject else attempt.words
+        text = f"{client or 'the client'} sent {words} again{times and f', {times}'}; it {attempt.result}"
+    else:
+        text = f"{client and f'{client}: '}{attempt.words} {attempt.result}{times and f' ({times})'}"
+    parts = [text, attempt.fault, "a failover lost this write" if attempt.is_lost else ""]
+    is_fault = attempt.is_lost or (attempt.fault and attempt.outcome is not Outcome.REFUSED)
+    place = f"  ({attempt.place})" if attempt.place else ""
+    return Line(attempt.time_s, "fault" if is_fault else "application", "; ".join(filter(None, parts)) + place)

@@ -4,7 +4,8 @@ disk            a full disk for one server
 clock           a clock of its own for one server
 links           starts the proxy in front of all servers, and sends it the `rules`
 proxy           that process: `relay` delays a connection, `conversation` refuses its requests and loses its replies
-tap             shows the commands of a connection to chaos(); remote_observer carries them out of the proxy
+tap             shows the `exchanges` of a connection to chaos(); remote_observer carries them out of the proxy
+insight         what only a simulation shows: the senders of commands, their order in a node, and processes of workers
 refusals        LOADING, BUSY, OOM, READONLY and CLUSTERDOWN
 slots           a slot that moves in steps
 

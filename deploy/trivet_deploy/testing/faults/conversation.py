@@ -103,6 +103,9 @@ class Conversation:
         self.rules: Sequence[Rule] = ()
         self.is_lost = False
         self.has_begun = False
+        # The last request, if it is the only one since the server has last sent something.
+        self.lone_request: list[bytes] | None = None
+        self._has_server_sent_last = True
         self._has_pairs = True
         self._loses = loses
         self._requests = Requests()
@@ -127,6 +130,7 @@ class Conversation:
 
     def from_server(self, data: bytes) -> bytes:
         """Return what the client receives."""
+        self.lone_request, self._has_server_sent_last = None, True
         is_read_only = any(rule.kind == "read-only" for rule in self.rules)
         if not (self._markers or is_read_only or self._unparsed or self._bulk_left):
             self._last_lines = (b"", b"")
@@ -150,6 +154,7 @@ class Conversation:
 
     def _forward(self, request: list[bytes], raw: bytes) -> bytes:
         self.has_begun = True
+        self.lone_request, self._has_server_sent_last = request if self._has_server_sent_last else None, False
         self._has_pairs = self._has_pairs and not ends_pairs(request)
         for rule in self.rules:
             if rule.kind == "refuse" and _is_refused(rule, request):

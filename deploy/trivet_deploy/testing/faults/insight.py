@@ -6,6 +6,9 @@ from typing import Protocol
 
 import attrs
 
+# It gets the result of a function, and its exception or None.
+Ended = Callable[[object, BaseException | None], None]
+
 
 @attrs.define(eq=False)
 class Process:
@@ -13,6 +16,8 @@ class Process:
 
     name: str
     owner: object
+    # Whether its coroutine is for trio, and not for asyncio.
+    uses_trio: bool = False
     is_killed: bool = False
     # In microseconds of the simulation. None: it is not paused.
     paused_at_us: int | None = None
@@ -85,12 +90,11 @@ class Insight(ABC):
         """Let the time of day jump forward for all of the application."""
 
     @abstractmethod
-    def start(self, process: Process, function: Callable[[], object]) -> None:
-        """Call a function on a new thread of a process."""
+    def start(self, process: Process, function: Callable[[], object], ended: Ended) -> None:
+        """Call a function on a new thread of a process, and then `ended`, unless the process has been killed.
 
-    @abstractmethod
-    def report(self, process: Process, error: BaseException) -> None:
-        """Tell the witnesses that a worker has failed."""
+        If the function returns a coroutine, an event loop runs that.
+        """
 
     @abstractmethod
     def kill(self, process: Process) -> None:

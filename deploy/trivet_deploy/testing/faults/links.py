@@ -15,9 +15,9 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.supervisor.owner import supervisor
 from trivet_deploy.local.supervisor.programs import Program
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.testing.faults.exchanges import Exchange, Observer, Verdict
 from trivet_deploy.testing.faults.remote_observer import OwnerSide
 from trivet_deploy.testing.faults.rules import SHARED_HOST, Delays, LinkFaults, Rule, Upstream
-from trivet_deploy.testing.faults.tap import Exchange, Observer, Verdict
 from trivet_wire.config_text import config_lines
 from trivet_wire.process import linux
 

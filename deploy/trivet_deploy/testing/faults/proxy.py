@@ -160,6 +160,7 @@ class _Connection:
     def _accepted(self) -> None:
         assert self.near.transport is not None
         self._peer = self.near.transport.get_extra_info("peername") or self._peer
+        self._tap.connection = self._peer[1]
         if self._port == self._target_port and self._peer[0] == LOOPBACK:
             self.near.convert, self._far.convert = self._from_client, self._from_server
             self.near.finish, self._far.finish = self._client_ended, self._server_ended
@@ -180,12 +181,16 @@ class _Connection:
                 return
             await asyncio.sleep(_RETRY_S)
 
-    def _from_client(self, data: bytes) -> bytes:
+    def _follow_observer(self) -> None:
         proxy = self._proxy
         self._tap.observer = proxy.observer if proxy.observer and self._sender == CLIENTS else None
+
+    def _from_client(self, data: bytes) -> bytes:
+        self._follow_observer()
         return self._tap.from_client(data)
 
     def _from_server(self, data: bytes) -> bytes:
+        self._follow_observer()
         passed = self._tap.from_server(data)
         if self._tap.is_lost and self._far.transport is not None:
             self._far.transport.close()

@@ -12,7 +12,7 @@ import socket
 import threading
 from functools import partial
 
-from trivet_deploy.testing.faults.tap import Exchange, Observer, Verdict
+from trivet_deploy.testing.faults.exchanges import Exchange, Observer, Verdict
 
 
 class ProxySide:
@@ -36,14 +36,17 @@ class ProxySide:
 
     def sent(self, exchange: Exchange) -> Verdict:
         self._numbers[exchange] = next(self._count)
-        requests = [[word.decode("latin-1") for word in request] for request in exchange.requests]
-        return self._ask("sent", exchange, exchange.port, requests)
+        return self._ask("sent", exchange, _encoded(exchange))
 
     def answered(self, exchange: Exchange, reply: bytes) -> Verdict:
         return self._ask("answered", exchange, reply.decode("latin-1"))
 
     def broken(self, exchange: Exchange, by_client: bool) -> None:
         self._tell("broken", exchange, by_client)
+
+    def overheard(self, exchange: Exchange, reply: bytes) -> None:
+        self._numbers[exchange] = next(self._count)
+        self._tell("overheard", exchange, _encoded(exchange), reply.decode("latin-1"))
 
     def _ask(self, event: str, exchange: Exchange, *details: object) -> Verdict:
         if self._writer.is_closing():
@@ -89,17 +92,27 @@ class OwnerSide:
         with contextlib.suppress(OSError), self._sock.makefile("rb") as lines:
             for line in itertools.takewhile(lambda line: line.endswith(b"\n"), lines):
                 match json.loads(line):
-                    case "sent", number, port, requests:
-                        words = [[word.encode("latin-1") for word in request] for request in requests]
-                        exchanges[number] = exchange = Exchange(port, words)
+                    case "sent", number, fields:
+                        exchanges[number] = exchange = _decoded(*fields)
                         exchange.release = partial(self._send, number)
                         self._send(number, self._observer.sent(exchange))
                     case "answered", number, reply:
                         self._send(number, self._observer.answered(exchanges[number], reply.encode("latin-1")))
                     case "broken", number, by_client:
                         self._observer.broken(exchanges[number], by_client)
+                    case "overheard", _, fields, reply:
+                        self._observer.overheard(_decoded(*fields), reply.encode("latin-1"))
 
     def _send(self, number: int, verdict: Verdict) -> None:
         if verdict is not Verdict.HOLD:
             with self._sending, contextlib.suppress(OSError):
                 self._sock.sendall(json.dumps([number, verdict.name]).encode() + b"\n")
+
+
+def _encoded(exchange: Exchange) -> list[object]:
+    requests = [[word.decode("latin-1") for word in request] for request in exchange.requests]
+    return [exchange.port, requests, exchange.connection]
+
+
+def _decoded(port: int, requests: list[list[str]], connection: int) -> Exchange:
+    return Exchange(port, [[word.encode("latin-1") for word in request] for request in requests], connection)

@@ -4,15 +4,13 @@ import math
 import secrets
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import attrs
 
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.testing.faults.exchanges import Exchange, Observer, Verdict
 from trivet_wire.units import MS_PER_S
-
-if TYPE_CHECKING:
-    from trivet_deploy.testing.faults.tap import Exchange, Observer, Verdict
 
 # The end of a link that means all clients. The other ends are the ports of servers.
 CLIENTS = 0
@@ -62,7 +60,7 @@ class Rule:
 class LinkFaults(ABC):
     """Stands between the servers of a group, and before them. A change is in effect when its method returns."""
 
-    observer: "Observer | None" = None
+    observer: Observer | None = None
 
     @property
     @abstractmethod
@@ -78,12 +76,12 @@ class LinkFaults(ABC):
     def remove(self, rules: Iterable[Rule]) -> int:
         """End rules. Return how many replies were lost because of them."""
 
-    def observe(self, observer: "Observer | None") -> None:
+    def observe(self, observer: Observer | None) -> None:
         """Show the commands of all clients to an observer, or no longer."""
         self.observer = observer
 
     @abstractmethod
-    def release(self, exchange: "Exchange", verdict: "Verdict") -> None:
+    def release(self, exchange: Exchange, verdict: Verdict) -> None:
         """Give the verdict on a request or a reply that the observer has held."""
 
     # Only a proxy in another process needs the remaining methods.

@@ -7,18 +7,15 @@ from the error that names it. After SUBSCRIBE, MONITOR or CLIENT REPLY there are
 
 import secrets
 from collections import deque
-from collections.abc import Callable, Sequence
-from enum import Enum, auto
+from collections.abc import Callable
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 import attrs
 
 from trivet_deploy.testing.faults.conversation import Conversation, Requests, ends_pairs
+from trivet_deploy.testing.faults.exchanges import REPLY_MAX_BYTES, Exchange, Observer, Verdict
 from trivet_wire.replies import encode_command
-
-# An observer gets so much of a reply.
-REPLY_MAX_BYTES: Final = 1000
 
 _MARKER: Final = b"trivet-tap-" + secrets.token_hex(8).encode()
 # What clients send by themselves, to log in and to find nodes. It passes unseen, and so do the passwords in it.
@@ -26,38 +23,9 @@ _UNSEEN: Final = frozenset(
     b"acl asking auth client cluster command config echo hello info ping quit readonly readwrite role script select "
     b"sentinel".split()
 )
-
-
-class Verdict(Enum):
-    PASS = auto()
-    HOLD = auto()
-    # The connection closes, and the request or reply is lost.
-    CLOSE = auto()
-
-
-@attrs.define(eq=False)
-class Exchange:
-    """One request to the server with `port`, or the requests from MULTI to EXEC.
-
-    After HOLD, the observer gives its next verdict to LinkFaults.release(), which calls `release`.
-    """
-
-    port: int
-    requests: Sequence[Sequence[bytes]]
-    release: Callable[[Verdict], None] = attrs.field(init=False, repr=False)
-
-
-class Observer(Protocol):
-    """Its methods must not block."""
-
-    def sent(self, exchange: Exchange) -> Verdict:
-        """The request is about to go to the server."""
-
-    def answered(self, exchange: Exchange, reply: bytes) -> Verdict:
-        """The reply is about to go to the client."""
-
-    def broken(self, exchange: Exchange, by_client: bool) -> None:
-        """One side has closed the connection before the client had the reply."""
+_BLOCKING: Final = frozenset(
+    b"blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin wait waitaof xread xreadgroup".split()
+)
 
 
 @attrs.define
@@ -77,6 +45,8 @@ class Tap:
 
     def __init__(self, port: int, conversation: Conversation, released: Callable[[], None]) -> None:
         self.observer: Observer | None = None
+        # The port of the client's end.
+        self.connection = 0
         self._port = port
         self._conversation = conversation
         self._released = released
@@ -122,6 +92,8 @@ class Tap:
 
     def from_server(self, data: bytes) -> bytes:
         """Return what the client receives."""
+        if self.observer is not None and data:
+            self._overhear(data)
         data = self._conversation.from_server(data) if data else data
         if not self._is_on:
             return data
@@ -138,6 +110,7 @@ class Tap:
 
     def ended(self, *, by_client: bool) -> None:
         """One side has closed the connection. A request of the client can still run."""
+        self._overhear(b"")
         waiting, self._open = self._open, {}
         for exchange, observer in waiting.items():
             observer.broken(exchange, by_client)
@@ -147,6 +120,14 @@ class Tap:
         held = b"".join(piece.data for piece in self._to_server)
         self._to_server.clear()
         return b"" if self._is_closed else self._conversation.from_client(held)
+
+    def _overhear(self, reply: bytes) -> None:
+        """Report the end of a blocking command that was sent before the observer came."""
+        request, self._conversation.lone_request = self._conversation.lone_request, None
+        if self.observer is None or self._is_on or request is None or reply.startswith(b">"):
+            return
+        if request[0].lower() in _BLOCKING and self._conversation.is_at_rest:
+            self.observer.overheard(Exchange(self._port, [request], self.connection), reply[:REPLY_MAX_BYTES])
 
     def _expect(self, request: list[bytes]) -> Exchange | None:
         """Note that a request will have a reply. Return its exchange, if it is a command of the application."""
@@ -162,7 +143,7 @@ class Tap:
             self._queued = [request]
         elif name not in _UNSEEN:
             requests = [request]
-        self._expected.append(None if requests is None else Exchange(self._port, requests))
+        self._expected.append(None if requests is None else Exchange(self._port, requests, self.connection))
         return self._expected[-1]
 
     def _take(self, pieces: deque[_Piece], ask: Callable[[Exchange, bytes], Verdict]) -> bytes:

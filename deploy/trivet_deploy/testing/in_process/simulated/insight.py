@@ -1,12 +1,18 @@
 """Lets chaos() and workers look into the simulated nodes, and act on the processes of the application."""
 
+import inspect
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
+from typing import Any
+
+import trio
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.simulation.host.machine import World
+from trivet_deploy.local.backends.backend import Backend
+from trivet_deploy.testing.faults import insight
 from trivet_deploy.testing.faults.insight import Effect, Insight, Process, Sender, Witness
+from trivet_deploy.testing.in_process.backend import InProcessBackend
 from trivet_deploy.testing.in_process.machines import GroupNode
 from trivet_deploy.testing.in_process.simulated.processes import until_killed
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns
@@ -17,11 +23,11 @@ from trivet_wire.units import US_PER_S
 
 
 class SimulatedInsight(Insight):
-    """It belongs to the simulation that runs when it is made."""
-
-    def __init__(self, world: World) -> None:
+    def __init__(self, backend: Backend) -> None:
+        """Raises LocalServerError if the servers have not been started."""
+        assert isinstance(backend, InProcessBackend)
+        self._world = backend.runner.world
         assert Turns.current is not None
-        self._world = world
         self._turns = Turns.current
         self._processes = self._turns.processes
 
@@ -58,7 +64,7 @@ class SimulatedInsight(Insight):
     def move_time_of_day(self, seconds: float) -> None:
         self._processes.clock_offset_us += round(seconds * US_PER_S)
 
-    def start(self, process: Process, function: Callable[[], object]) -> None:
+    def start(self, process: Process, function: Callable[[], object], ended: insight.Ended) -> None:
         # Thread.start() waits for the thread, which the world cannot do. So an actor calls it.
         def launch() -> None:
             actor = self._turns.actor()
@@ -66,14 +72,28 @@ class SimulatedInsight(Insight):
             if not process.is_killed:
                 actor.process = process
                 with until_killed(process):
-                    threading.Thread(target=function, name=process.name, daemon=True).start()
+                    threading.Thread(
+                        target=self._run, args=(process, function, ended), name=process.name, daemon=True
+                    ).start()
 
         self._turns.add_greenlet(process.name, launch)
         self._turns.timeline.interrupt()
 
-    def report(self, process: Process, error: BaseException) -> None:
-        for witness in self._processes.witnesses:
-            witness.failed(process, error)
+    def _run(self, process: Process, function: Callable[[], object], ended: insight.Ended) -> None:
+        """No other frame of the kit may lie below the function. For the kit, time.sleep() would be real."""
+        result: object = None
+        error: BaseException | None = None
+        try:
+            result = None if process.is_killed else function()
+            if inspect.iscoroutine(result):
+                result = _run_coroutine(result, process)
+        except BaseException as raised:
+            result, error = None, None if isinstance(raised, SystemExit) and not raised.code else raised
+        if not process.is_killed:
+            ended(result, error)
+            if error is not None:
+                for witness in self._processes.witnesses:
+                    witness.failed(process, error)
 
     def kill(self, process: Process) -> None:
         process.is_killed, process.paused_at_us = True, None
@@ -115,6 +135,14 @@ class SimulatedInsight(Insight):
         effect = Effect(is_waiting, is_write, server.role.is_primary, (history.id, history.offset))
         for witness in self._processes.witnesses:
             witness.ran(port, _connection(client), request, effect)
+
+
+def _run_coroutine(coroutine: Coroutine[Any, Any, object], process: Process) -> object:
+    if process.uses_trio:
+        return trio.run(lambda: coroutine)
+    import asyncio  # noqa: PLC0415 (most tests do not need it, and it takes long to import)
+
+    return asyncio.run(coroutine)
 
 
 def _ids_of(node: GroupNode) -> list[tuple[bytes, int]]:

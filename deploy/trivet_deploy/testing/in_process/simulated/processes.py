@@ -58,6 +58,10 @@ class Processes:
             self._count(process)
             raise Killed
 
+    def connected(self, process: Process | None, sock: socket.socket, connection: int) -> None:
+        """trio sends without the stand-ins, so its connections belong to the process that has opened them."""
+        self.senders[connection], self._sockets[connection] = Sender(process=process), sock
+
     def refused(self, process: Process | None, port: int) -> None:
         for witness in self.witnesses:
             witness.refused(port, self._sender(process))

@@ -1,0 +1,71 @@
+"""The faults of data: a key of the command is evicted, or expires. If no key can, nothing happens."""
+
+import contextlib
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from trivet_deploy.testing.chaos.action import Action
+from trivet_deploy.testing.chaos.words import command_text
+from trivet_wire.connection import ErrorReply
+from trivet_wire.units import MS_PER_S
+
+_KEYS_MAX: Final = 20
+_JUMP_MAX_MS: Final = 31 * 24 * 3600 * MS_PER_S
+# What PTTL returns for a key without a time to live.
+_PERSISTENT: Final = -1
+
+
+class DataAction(Action):
+    def _eviction(self) -> None:
+        # A replica refuses the deletion, and so does a node that has just lost the slot.
+        with contextlib.suppress(OSError, ErrorReply):
+            is_volatile = self._node.call("CONFIG", "GET", "maxmemory-policy")[1].startswith(b"volatile")
+            lowest_ms = 0 if is_volatile else _PERSISTENT
+            if keys := [key for key, ttl_ms in self._ttls_ms().items() if ttl_ms >= lowest_ms]:
+                key = self._fault.random.choice(keys)
+
+                def tell(has_deleted: bool) -> None:
+                    if has_deleted:
+                        self._stage.note("fault", f"{self._node.name} evicted the key {command_text([[key]])}")
+
+                with self._told_when_run((b"DEL", key), tell) as tell_otherwise:
+                    tell_otherwise(bool(self._node.call("DEL", key)))
+
+    def _expiry(self) -> None:
+        ttls_ms = {}
+        with contextlib.suppress(OSError, ErrorReply):
+            ttls_ms = {key: ttl_ms for key, ttl_ms in self._ttls_ms().items() if 0 <= ttl_ms <= _JUMP_MAX_MS}
+        if not ttls_ms or not self._group.is_whole:
+            return
+        key = self._fault.random.choice(list(ttls_ms))
+        jump_s = (ttls_ms[key] + 1) / MS_PER_S
+
+        def tell(_: bool) -> None:
+            self._stage.note("fault", f"{jump_s:.3f} s passed at once, the time to live of {command_text([[key]])}")
+            if self._stage.insight is not None:
+                self._stage.insight.move_time_of_day(jump_s)
+
+        with self._told_when_run((b"CONFIG", b"SET", b"test-clock-offset-ms"), tell) as tell_otherwise:
+            self._group.advance_time(jump_s)
+            tell_otherwise(True)
+
+    def _ttls_ms(self) -> dict[bytes, int]:
+        keys = list(dict.fromkeys(self._keys(self._exchange)))[:_KEYS_MAX]
+        return dict(zip(keys, self._node.call_all(*(("PTTL", key) for key in keys)), strict=True)) if keys else {}
+
+    @contextlib.contextmanager
+    def _told_when_run(
+        self, words: tuple[bytes, ...], tell: Callable[[bool], None]
+    ) -> Iterator[Callable[[bool], None]]:
+        """Call `tell` when a simulated node runs a request. Yield a function that calls it if that has not happened."""
+        expected, name = self._stage.expected, (self._exchange.port, words)
+
+        def tell_otherwise(has_changed: bool) -> None:
+            if expected.pop(name, None) is not None:
+                tell(has_changed)
+
+        expected[name] = tell
+        try:
+            yield tell_otherwise
+        finally:
+            expected.pop(name, None)

@@ -1,0 +1,150 @@
+"""What the parts of one block share: the servers, the workers, the time and the story."""
+
+import contextlib
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, Protocol
+
+import attrs
+
+from trivet_deploy.local.backends.backend import Backend
+from trivet_deploy.local.launcher.plan import Shape
+from trivet_deploy.testing.chaos.draw import Kind
+from trivet_deploy.testing.chaos.story import Attempt, Event, RoleSeen, Story
+from trivet_deploy.testing.environment import Environment
+from trivet_deploy.testing.faults.exchanges import Exchange
+from trivet_deploy.testing.faults.insight import Insight
+from trivet_deploy.testing.faults.rules import LinkFaults
+from trivet_deploy.testing.servers import Node, Server
+from trivet_deploy.testing.workers import Worker
+from trivet_wire.connection import ErrorReply
+
+_LOST_WRITES_NAMED: Final = 3
+
+
+class Group(Protocol):
+    """What chaos() uses of a `BreakableGroup`."""
+
+    backend: Backend
+    environment: Environment
+    seed: int | None
+
+    @property
+    def servers(self) -> Sequence[Server]: ...
+    @property
+    def nodes(self) -> list[Node]: ...
+    @property
+    def is_whole(self) -> bool: ...
+    def kill(self, node: int, /) -> None: ...
+    def restart(self, node: int, /) -> None: ...
+    def pause(self, node: int, /) -> None: ...
+    def resume(self, node: int, /) -> None: ...
+    def partition(self, node: int, /) -> None: ...
+    def heal(self) -> None: ...
+    def replicas_lagging(self, delay_ms: None, nodes: Iterable[int], /) -> contextlib.AbstractContextManager[None]: ...
+    def advance_time(self, seconds: float, /) -> None: ...
+    def wait_healthy(self) -> None: ...
+    def restore(self) -> None: ...
+
+
+class Cluster(Group, Protocol):
+    def primary_of(self, key: bytes, /) -> Node: ...
+    def failover(self, key: bytes, /) -> object: ...
+    def slot_half_moved(self, key: bytes, to: Node, /) -> contextlib.AbstractContextManager[object]: ...
+
+
+class Sentinels(Group, Protocol):
+    def failover(self) -> object: ...
+
+
+@attrs.frozen
+class Setting:
+    """Where a block takes place. Only a simulation has `insight` and `workers`. More workers can start in the block."""
+
+    group: Group
+    shape: Shape
+    links: LinkFaults
+    insight: Insight | None
+    workers: Sequence[Worker]
+
+
+@attrs.frozen
+class Write:
+    """A write that a failover can still lose."""
+
+    attempt: Attempt
+    port: int
+    position: tuple[bytes, int]
+
+
+class Stage:
+    """Once the block `is_ending`, its faults end as soon as they can."""
+
+    def __init__(self, setting: Setting, keeps_data: bool, story: Story) -> None:
+        self.group, self.shape, self.insight = setting.group, setting.shape, setting.insight
+        self.keeps_data = keeps_data
+        self.story = story
+        self.is_ending = False
+        self.writes: list[Write] = []
+        # Faults send requests, too. These functions are called when the node with a port runs one that begins so.
+        self.expected: dict[tuple[int, tuple[bytes, ...]], Callable[[bool], None]] = {}
+        # For each worker: its last commands, how many faults of each kind it has had, and its clock before the block.
+        self.recent: dict[Worker, deque[Exchange]] = {}
+        self.suffered: Counter[tuple[Worker, Kind]] = Counter()
+        self.clocks_s: dict[Worker, float] = {}
+        self.paused_s = 0.0
+        self._roles = {each.server: each.role for each in story.roles}
+
+    def now_s(self) -> float:
+        return round(self.group.environment.monotonic_s() - (self.story.began_s or 0), 6)
+
+    def server(self, port: int) -> Server:
+        return next(each for each in self.group.servers if each.address.port == port)
+
+    def note(self, kind: str, text: str) -> Event:
+        self.story.entries.append(event := Event(self.now_s(), kind, text))
+        return event
+
+    def note_role(self, server: Server, role: str) -> None:
+        before, self._roles[server.name] = self._roles.get(server.name), role
+        if role != before:
+            self.story.roles.append(RoleSeen(self.now_s(), server.name, role))
+
+    def note_primary(self, server: Server) -> None:
+        """Tell of a promotion, unless the story has it."""
+        if self._roles.get(server.name) == "replica":
+            self.note_role(server, "primary")
+            self.note("nodes", f"{server.name} had become a primary")
+
+    def note_roles(self, *, tells_promotions: bool = False) -> None:
+        """Ask the running nodes for their roles."""
+        for server in self.group.servers:
+            role = "sentinel" if server.is_sentinel else role_of(server)
+            if role and server.state == "running":
+                if role == "primary" and tells_promotions:
+                    self.note_primary(server)
+                self.note_role(server, role)
+
+    def note_promotions(self) -> None:
+        self.note_roles(tells_promotions=True)
+
+    def note_lost_writes(self) -> None:
+        if (insight := self.insight) is None:
+            return
+        lost = [write for write in self.writes if insight.is_lost(write.port, write.position)]
+        for write in lost:
+            write.attempt.is_lost = True
+        self.writes = [write for write in self.writes if not write.attempt.is_lost]
+        for node in dict.fromkeys(write.attempt.node for write in lost):
+            words = [write.attempt.words for write in lost if write.attempt.node == node]
+            count = "1 write" if len(words) == 1 else f"{len(words)} writes"
+            more = [f"and {len(words) - _LOST_WRITES_NAMED} more"] if len(words) > _LOST_WRITES_NAMED else []
+            self.note("fault", f"the failover lost {count} of {node}: {', '.join(words[:_LOST_WRITES_NAMED] + more)}")
+
+
+def role_of(server: Server) -> str:
+    """Return `primary` or `replica`, or an empty text if the node does not answer."""
+    with contextlib.suppress(OSError, ErrorReply):
+        if server.state == "running":
+            return "primary" if server.call("ROLE")[0] == b"master" else "replica"
+    return ""
