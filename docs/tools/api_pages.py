@@ -45,13 +45,14 @@ _RETURNED: Final = {
     *("BaseClient", "Pipeline", "Promise", "Transaction", "Script", "Connection", "Subscription", "Message", "Shard"),
     *("Topology", "CacheStatistics", "CallEnded", "Retry", "TopologyChanged", "ConnectionFailed", "Gap"),
     *("Lease", "FencedLease", "RateLimit", "Decision", "Job", "Receipt", "DeadLetter"),
-    *("QueueCounts", "Session", "Standing", "Node", "EmbeddedStore", "Chaos", "SlotMove"),
+    *("QueueCounts", "Session", "Standing", "Node", "EmbeddedStore", "Chaos", "Worker", "SlotMove"),
 }
 # Other modules of Trivet call these methods. An application has no use for them.
 _FOR_TRIVET: Final = {
     *("Promise.set_outcome", "Promise.settle", "Options.remap", "Spans.__call__", "Script.make_call"),
     *("Topology.moved", "Topology.with_moves", "Topology.remapped"),
     *("SlotMove.begin", "SlotMove.finish", "SlotMove.move", "SlotMove.wait_for_agreement"),
+    "Worker.raise_unseen_error",
     *("ServerGroup.replace_by", "ServerGroup.new_logs", "ServerGroup.set_delays", "ServerGroup.servers"),
 }
 _ONLY_IN_CLIENTS: Final = ("across_slots.AcrossSlots", "broadcast.BroadcastCommands")
@@ -65,7 +66,7 @@ _ALIASES: Final = (
 )
 _COMMAND_ALIASES: Final = ("sorted_sets.Scored", "streams.Entries")
 # The classes that methods of the test kit return.
-_KIT_RESULTS: Final = ("testing.chaos.block.Chaos", "testing.faults.slots.SlotMove")
+_KIT_RESULTS: Final = ("testing.chaos.block.Chaos", "testing.workers.Worker", "testing.faults.slots.SlotMove")
 _KIT_ALIASES: Final = ("group.ServerKind", "breakable.Nodes", "servers.Role", "servers.State")
 _OTHER_BASES: Final = {
     "BreakableGroup": "[All servers](#all-servers)",

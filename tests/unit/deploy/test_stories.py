@@ -4,8 +4,8 @@ import attrs
 import pytest
 
 from trivet_deploy.drills.report.story import write_page
+from trivet_deploy.histories.shrinking import shrink
 from trivet_deploy.testing.chaos.draw import Kind, draw
-from trivet_deploy.testing.chaos.shrinking import shrink
 from trivet_deploy.testing.chaos.story import Attempt, Event, Outcome, RoleSeen, Story
 from trivet_deploy.testing.chaos.telling import tell
 from trivet_deploy.testing.chaos.words import command_text, reply_text

@@ -11,5 +11,4 @@ primaries        times with two primaries for the same slots
 outages          times without successful writes
 failovers        the time from a fault to each step of the failover
 latencies        latencies before, during and after the fault
-running_maximum  the highest number that finished operations had reached at a time
 """

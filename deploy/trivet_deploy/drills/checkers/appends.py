@@ -1,12 +1,12 @@
 """Compares lists with the appends of the workers."""
 
 import math
-from collections import Counter
 from collections.abc import Sequence
 
 import attrs
 
 from trivet_deploy.drills.recording import Recording
+from trivet_deploy.histories.appends import check_list
 from trivet_deploy.histories.operations import Kind, Operation
 
 
@@ -36,24 +36,12 @@ def check_appends(recording: Recording) -> list[AppendCheck]:
 
 
 def _check(key: str, operations: Sequence[Operation], final: Sequence[str]) -> AppendCheck:
-    by_value = {str(operation.argument): operation for operation in operations}
-    acknowledged = [value for value, operation in by_value.items() if operation.succeeded]
-    counts = Counter(final)
+    read = Operation("final state", Kind.READ, key, operations[0].slot, None, math.inf, math.inf)
+    found = check_list(operations, [(read, final)])
     return AppendCheck(
         key,
-        len(acknowledged),
-        lost=[value for value in acknowledged if value not in counts],
-        doubled=[value for value, count in counts.items() if count > 1],
-        reordered=_reordered([by_value[value] for value in final if value in by_value]),
+        sum(operation.succeeded for operation in operations),
+        lost=[str(append.argument) for append in found.lost],
+        doubled=found.doubled,
+        reordered=[str(later.argument) for later, _ in found.outdated],
     )
-
-
-def _reordered(operations: Sequence[Operation]) -> list[str]:
-    """Return the values that began after an operation behind them had ended. `operations` are in the list's order."""
-    found = []
-    earliest_end_s = math.inf
-    for operation in reversed(operations):
-        if operation.started_s > earliest_end_s:
-            found.append(str(operation.argument))
-        earliest_end_s = min(earliest_end_s, operation.acknowledged_s)
-    return found[::-1]

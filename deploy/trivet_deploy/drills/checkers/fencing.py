@@ -2,9 +2,9 @@
 
 import attrs
 
-from trivet_deploy.drills.checkers.running_maximum import RunningMaximum
 from trivet_deploy.drills.recording import Recording
 from trivet_deploy.histories.operations import Kind, Operation
+from trivet_deploy.histories.running_maximum import RunningMaximum
 
 
 @attrs.frozen

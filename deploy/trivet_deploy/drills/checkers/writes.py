@@ -3,9 +3,9 @@
 import math
 from collections.abc import Sequence
 
-from trivet_deploy.drills.checkers.running_maximum import RunningMaximum
 from trivet_deploy.drills.recording import Recording
 from trivet_deploy.histories.operations import Kind, Operation
+from trivet_deploy.histories.running_maximum import RunningMaximum
 
 
 def acknowledged_writes(recording: Recording) -> list[Operation]:

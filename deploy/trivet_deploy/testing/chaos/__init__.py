@@ -11,5 +11,4 @@ record          writes the commands into the story, in the order in which the no
 stage           what all parts of a block share
 story           what has happened in a run
 telling         the story as a short text; `words` has the texts of commands and replies
-shrinking       the search for the fewest faults with which a run fails
 """
