@@ -1,6 +1,7 @@
 """chaos() also works where time is real: on embedded servers, and through the proxy."""
 
 import contextlib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from redis import Redis, RedisCluster
@@ -8,7 +9,7 @@ from redis.backoff import ConstantBackoff
 from redis.retry import Retry
 
 from tests.support.processes import require_redis_server, wait_until
-from trivet_deploy import LocalCluster, LocalServer
+from trivet_deploy import LocalCluster, LocalServer, LocalServerError
 
 pytestmark = pytest.mark.long
 each_server = pytest.mark.parametrize("server", ["embedded", "trivet", "redis-server"])
@@ -53,3 +54,30 @@ def test_a_killed_primary_is_replaced_before_it_returns(server):
             assert cluster.primary_of("kept").port != first.port
             assert client.get("kept") == b"1"
         cluster.wait_healthy()
+
+
+@each_server
+def test_a_command_that_waited_before_the_block_is_told(server):
+    with LocalServer(server=server) as node, Redis.from_url(node.url, socket_timeout=None) as client:
+        with ThreadPoolExecutor() as pool:
+            popped = pool.submit(client.blpop, "jobs", 60)
+            wait_until(lambda: client.info()["blocked_clients"], 30, "BLPOP waits")
+            with node.chaos(rate=0) as chaos:
+                client.rpush("jobs", "mail")
+                assert popped.result() == (b"jobs", b"mail")
+                wait_until(lambda: "BLPOP" in chaos.story, 30, "the story has BLPOP")
+        assert "after a wait that began before chaos() and returned [jobs, mail]" in chaos.story
+
+
+@each_server
+def test_keys_are_evicted_and_expire(server):
+    with LocalServer(server=server) as node, Redis.from_url(node.url) as client:
+        for kind, sign in [("eviction", "evicted the key session"), ("expiry", "the time to live of session")]:
+            client.set("session", 1, ex=3600)
+            if (server, kind) == ("redis-server", "expiry"):
+                with pytest.raises(LocalServerError, match="expiry needs Trivet's servers"):
+                    node.chaos(kinds=[kind]).__enter__()
+                continue
+            with node.chaos(kinds=[kind], rate=1) as chaos:
+                wait_until(lambda: client.get("session") is None, 30, "the key is gone")
+            assert sign in chaos.story
