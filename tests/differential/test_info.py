@@ -27,7 +27,7 @@ _OURS: Final = {
     *("used_memory_interpreter", "used_memory_rss_peak", "mem_tracking_table", "mem_slot_imports"),
     *("trivet_version", "trivet_build", "expired_subkeys", "total_blocking_keys", "replication_mode"),
     *("client_output_buffer_limit_disconnections", "client_query_buffer_limit_disconnections", "evicted_scripts"),
-    "total_sentinel_hellos",
+    *("total_sentinel_hellos", "keeps_files", "copy_state", "started_empty", "replaced_file"),
 }
 # Fields that exist only during certain operations.
 _PASSING: Final = re.compile(r"cmdstat_|errorstat_|latency_percentiles_|db\d|slave\d")
@@ -65,7 +65,7 @@ def test_has_the_fields_of_a_primary_and_of_its_replica(pair: Pair) -> None:
         seen += [_sections(primary, "replication"), _sections(replica, "replication")]
         replica.call("REPLICAOF", "NO", "ONE")
     for ours in (seen[0], seen[3]):
-        ours["# Replication"].remove("replication_mode")
+        ours["# Replication"] = [name for name in ours["# Replication"] if name not in _OURS]
     assert seen[0] == seen[2]
     assert seen[1] == seen[3]
 

@@ -374,6 +374,34 @@ def test_a_primary_whose_volume_was_deleted_returns_as_a_replica(cluster: Clone)
     assert all(b"cluster_known_nodes:6" in call(port, "CLUSTER", "INFO") for port in NODE_PORTS)
 
 
+def test_a_primary_that_restarts_with_an_empty_volume_is_replaced_without_form(cluster: Clone) -> None:
+    key = "the key whose primary restarts empty"
+    service, survivor = primary_of(key)
+    with socket.create_connection((HOST, 7000 + int(service[-1])), 20) as connection:
+        connection.sendall(encode_request(("SET", key, "kept")) + encode_request(("WAIT", 1, 10_000)))
+        assert read_replies(connection, 2) == [b"OK", 1]
+    down_after_ms = int(pairs(call(SENTINEL_PORTS[0], "SENTINEL", "MASTERS")[0])["down-after-milliseconds"])
+    # The sentinels must find the empty node at the address, and not a silent one that they would replace anyway.
+    set_down_after(600_000)
+    try:
+        cluster.compose("kill", "-s", "SIGKILL", service)
+        volume = f"{PROJECT}_{service}:/data"
+        docker("run", "--rm", "--volume", volume, "--entrypoint", "find", IMAGE, "/data", "-mindepth", "1", "-delete")
+        cluster.compose("start", service)
+        wait_until(lambda: try_set(survivor, f"{{{key}}}", "after"), 60.0, "the slot takes writes again")
+        assert from_host("-c", "-p", str(survivor), "get", key) == "kept"
+    finally:
+        set_down_after(down_after_ms)
+        cluster.compose("up", "-d")
+    wait_for_form()
+    wait_until(is_whole, 60.0, "the cluster is whole")
+
+
+def set_down_after(milliseconds: int) -> None:
+    for port in SENTINEL_PORTS:
+        assert call(port, "SENTINEL", "SET", "trivet", "down-after-milliseconds", milliseconds) == b"OK"
+
+
 def test_a_shard_is_added_and_removed(cluster: Clone) -> None:
     """Between the page's steps, an added node loses its volume, and the tools on this machine do the same steps."""
     add, check, remove = examples("docs/containers.md", "sh", "Add and remove a shard")

@@ -386,13 +386,14 @@ def test_info_has_the_fields_of_redis_in_its_order(tmp_path: Path) -> None:
         redis_primary, redis_replica, primary, replica = servers
         replicate(redis_replica, redis_primary.port)
         replicate(replica, primary.port)
-        assert list(info(primary)) == [*info(redis_primary), "replication_mode"]
-        assert list(info(replica)) == [*info(redis_replica), "replication_mode"]
+        of_replicas = ["keeps_files", "copy_state", "replication_mode"]
+        assert list(info(primary)) == [*info(redis_primary), "keeps_files", "started_empty", "replication_mode"]
+        assert list(info(replica)) == [*info(redis_replica), *of_replicas]
         for ours, theirs in ((primary, redis_primary), (replica, redis_replica)):
             ours.call("REPLICAOF", HOST, free_port())
             theirs.call("REPLICAOF", HOST, free_port())
             wait_until(lambda: info(ours)["master_link_status"] == "down", 5, "the link is down")  # noqa: B023
-            assert list(info(ours)) == [*info(theirs), "replication_mode"]
+            assert list(info(ours)) == [*info(theirs), *of_replicas]
 
 
 def test_what_is_refused(tmp_path: Path) -> None:

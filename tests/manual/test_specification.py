@@ -14,8 +14,8 @@ PAGE = (ROOT / "docs/specification.md").read_text()
 
 
 def test_each_rule_that_is_mentioned_is_stated_once():
-    stated = re.findall(r"^- \*\*([A-Z]\d)\.", PAGE, re.MULTILINE)
-    assert sorted(stated) == sorted(set(re.findall(r"\b[A-Z]\d\b", PAGE)))
+    stated = re.findall(r"^- \*\*([A-Z]\d+)\.", PAGE, re.MULTILINE)
+    assert sorted(stated) == sorted(set(re.findall(r"\b[A-Z]\d+\b", PAGE)))
 
 
 @pytest.mark.parametrize("structure", [Member, Record, Ballot, Vote, Request, Report, HandshakeMessage])

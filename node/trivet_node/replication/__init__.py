@@ -10,6 +10,7 @@
     handshake.py        on a replica: the requests before the stream
     snapshot_parser.py  on a replica: the snapshot of a full synchronization
     failover.py         the state of the FAILOVER command
+    recovery.py         the state of a restarted primary that may lack data
 
 (Redis: "How Redis replication works", PSYNC, replication.c.)
 """

@@ -33,6 +33,8 @@ class EmptyStart:
         self.started_ms: int = started_ms
         # How often it has begun to take the data of a replica.
         self.attempts: int = 0
+        # The replicas that it has synchronized, by name. They have no data from before its start.
+        self.served: set[str] = set()
 
 
 @final

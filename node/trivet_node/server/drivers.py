@@ -280,6 +280,10 @@ class PrimaryLinkControl:
         """Keep Replication.divergence for the next start of the process."""
         raise NotImplementedError
 
+    def has_replaced_file(self) -> bool:
+        """Return whether Replication.replaced_file still exists."""
+        raise NotImplementedError
+
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class InSyncControl:

@@ -112,6 +112,11 @@ class PrimaryLink(PrimaryLinkControl):
         except OSError as error:
             self.server.log.warning(f"Failed to update {path}, which tells the next start of missing writes: {error}")
 
+    def has_replaced_file(self) -> bool:
+        with contextlib.suppress(OSError):
+            return self._host.disk.is_file(self._host.disk.absolute(self.server.replication.replaced_file))
+        return False
+
     def primary_changed(self) -> None:
         self._resync_wait_s = 0
         self._has_just_diverged = False

@@ -134,8 +134,8 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     has_restarted = False
     if "run_id" in fields:
         node.info_text, node.is_loading = text, fields.get("loading") == "1"
-        if not node.run_id and "uptime_in_seconds" in fields:
-            # This sentinel may have restarted together with the node.
+        if not node.run_id and "uptime_in_seconds" in fields and fields.get("master_replid2", "").strip("0"):
+            # The node has an earlier history, and may have restarted together with this sentinel.
             node.restarted_ms = sentinel.now_ms - MS_PER_S * _number(fields["uptime_in_seconds"])
         has_restarted = _update_run_id(sentinel, group, node, fields["run_id"])
     _update_role(sentinel, group, node, fields["role"], has_restarted)

@@ -29,18 +29,19 @@ def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False)
     The best copy wins. Among equal ones, a replica that another leader has promoted comes first, because a second
     promotion would make two primaries. Then the lowest priority wins (0 means never), then the highest replication
     offset, then the smallest run ID. The primary itself is the last choice, if it reports the role of a replica, unless
-    it follows a replica with less data. If the primary has a successor, no other node is chosen: it has the writes.
+    it follows a replica with less data.
     """
-    successor = successors.find(sentinel, group)
-    suitable = _suitable_nodes(sentinel, group, group.nodes() if successor is None else [successor])
+    suitable = [node for node in candidates(sentinel, group) if _is_suitable(sentinel, group, node)]
     permitted = [node for node in suitable if _may_promote(sentinel, group, node, is_forced)]
     if not permitted and group.primary.down_since_ms is not None:
         permitted = [node for node in suitable if record.may_have_joined(sentinel, group, node)]
     return min(permitted, key=lambda node: (copies.judge(sentinel, group, node), _rank(group, node)), default=None)
 
 
-def _suitable_nodes(sentinel: Sentinel, group: Group, nodes: list[Node]) -> list[Node]:
-    return [node for node in nodes if _is_suitable(sentinel, group, node)]
+def candidates(sentinel: Sentinel, group: Group) -> list[Node]:
+    """A successor runs writes already, so not even SENTINEL FAILOVER may promote another node beside it."""
+    successor = successors.find(sentinel, group)
+    return group.nodes() if successor is None else [successor]
 
 
 def _may_promote(sentinel: Sentinel, group: Group, node: Node, is_forced: bool) -> bool:

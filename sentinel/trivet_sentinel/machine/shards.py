@@ -18,12 +18,15 @@ def has_own_id(group: Group) -> bool:
 
 
 def belongs_elsewhere(sentinel: Sentinel, group: Group, node: Node) -> bool:
-    """Redis and older nodes do not tell their shard. There, only the primary of a replica shows it."""
+    """Redis and older nodes do not tell their shard. There, only the role that another group has for them shows it."""
     if not group.cluster:
         return False
     if node.own_shard_id and has_own_id(group):
         return node.own_shard_id != group.shard_id
-    if node.role != "slave" or any(sentinel.follows(node, each) for each in group.nodes()):
+    if node.role != "slave":
+        others = (other.primary for other in sentinel.groups.values() if other.cluster and other is not group)
+        return node is not group.primary and any(each.address == node.address for each in others)
+    if any(sentinel.follows(node, each) for each in group.nodes()):
         return False
     return any(sentinel.follows(node, each) for other in sentinel.groups.values() for each in other.nodes())
 

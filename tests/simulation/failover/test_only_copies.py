@@ -1,5 +1,7 @@
 """No automatic step replaces a shard's data by a copy that lacks them. A shard that waits says for what."""
 
+from pathlib import Path
+
 import attrs
 import pytest
 
@@ -293,7 +295,9 @@ def test_an_emptied_primary_keeps_its_first_writes_in_a_file(simulate, shape):
     system.world.run(3000)
     assert sizes(system, system.nodes) == [KEYS, KEYS]
     name = system.info(primary)["replaced_file"]
-    assert [b"early" in data for path, data in primary.storage.files().items() if path.endswith(name)] == [True]
+    (path,) = [path for path, data in primary.storage.files().items() if path.endswith(name) and b"early" in data]
+    primary.host.disk.delete(Path(path))
+    assert "replaced_file" not in system.info(primary)
 
 
 @each(ALONE, UNWATCHED)

@@ -11,9 +11,14 @@ Three facts select the rules: whether the node is in a cluster, whether sentinel
     cluster, sentinels        async   1 sentinels, or 2       5 CLUSTER FAILOVER       7 confirmation
     cluster, sentinels        sync    3 shard configuration   5, decided by 3          8 data ID, and 7
 
+No automatic step destroys the only copy of data. So one rule says whom 1 and 2 may promote (trivet_wire/promotion.py):
+a replica that has followed the primary up to its failure, or any node if the primary keeps no files. Otherwise the
+shard waits, and logs and INFO name the command that accepts the loss. A sentinel's order names the shard, the primary
+and the process that it has judged, and the node refuses it if one has changed (promotion.py).
+
 Elections. The old primary takes no part, so something else must fence it.
 
-    1. Sentinels (trivet_sentinel/machine/election.py, failover.py)
+    1. Sentinels (trivet_sentinel/machine/election.py, copies.py, failover.py)
        decides   the leader that a majority of the sentinels has elected in an epoch
        promotes  by REPLICAOF NO ONE; in a cluster by CLUSTER FAILOVER TAKEOVER with an epoch. A leader that gives up
                  withdraws that order (orders.py).
@@ -55,6 +60,8 @@ Restarts. The primary may have been replaced meanwhile, or have loaded older dat
     6. Recovery (recovery.py)
        Clients wait while the replicas connect. If one has newer data, the node replicates it until it has caught up.
        It cannot know whether it was replaced: the sentinels correct that, as in 1, usually while the clients wait.
+       A node that has lost all its files serves at once, and copies its data back when a replica mentions them. In a
+       cluster it has a new ID instead, so its former self counts as failed for 1 and 2.
 
     7. Confirmation (cluster/confirmation.py), also after a stopped process or a time in the minority
        The node runs no writes until the others have confirmed its claim. A replica with newer data takes over by 5.
@@ -66,6 +73,6 @@ Restarts. The primary may have been replaced meanwhile, or have loaded older dat
 In a cluster, 1, 2, 3, 5 and 7 change the cluster machine, whose effects BecomePrimary and BecomeReplica then change the
 role (server/cluster.py). While a long command runs, the machine can be ahead of the role.
 
-docs/specification.md has the messages and the exact rules: S for 1, C for 2, V and P for 3, H for 4 and 5, R for 6 and
-7, and D for 8. docs/failures.md has the consequences for users.
+docs/specification.md has the messages and the exact rules: E for promotions, S for 1, C for 2, V and P for 3, H for 4
+and 5, R for 6 and 7, and D for 8. docs/failures.md has the consequences for users.
 """

@@ -87,7 +87,8 @@ def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next
     offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
     if start is None or server.cluster is not None or server.synchronous.in_sync.members() or server.role.is_replica:
         return
-    if server.config.replica_recovery_wait == 0 or server.replication.history.can_continue(replication_id, 0):
+    is_known = offer.name() in start.served or server.replication.history.can_continue(replication_id, 0)
+    if is_known or server.config.replica_recovery_wait == 0:
         return
     is_young = server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
     if (is_young or server.keyspace.size() == 0) and offer.port != 0 and start.attempts < _EMPTY_START_ATTEMPTS_MAX:

@@ -54,7 +54,7 @@ def _promotion_fields(server: Server) -> list[tuple[str, str]]:
         fields += [("shard_id", promotion.shard_of(server)), ("node_id", server.cluster.state.myself.id)]
     elif replication.empty_start is not None:
         fields.append(("started_empty", "1"))
-    if replication.replaced_file:
+    if replication.replaced_file and server.drivers.primary_link.has_replaced_file():
         fields.append(("replaced_file", replication.replaced_file))
     wait = promotion.wait(server)
     if wait is not None:

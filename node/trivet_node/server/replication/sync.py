@@ -50,6 +50,8 @@ def synchronize_replica(server: Server, client: Client, replication_id: bytes, n
     """
     replica = server.replication.replicas.get_or_create(client)
     server.log.notice(f"Replica {replica.name()} asks for synchronization")
+    if server.replication.empty_start is not None and replica.listening_port != 0:
+        server.replication.empty_start.served.add(f"{replica.host()}:{replica.listening_port}")
     if server.config.repl_disable_tcp_nodelay:
         server.drivers.sockets.enable_nagle(client)
     if _can_resync_partially(server, replica, replication_id, next_offset):
