@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis.asyncio
@@ -44,6 +45,11 @@ def on_a_thread_of_its_own(url, ends):
     thread.join()
 
 
+def in_a_pool(url, ends):
+    with ThreadPoolExecutor() as pool:
+        pool.submit(on_a_thread, url, ends).result()
+
+
 async def on_asyncio(url, ends):
     async def wait():
         own = redis.asyncio.Redis.from_url(url)
@@ -54,6 +60,7 @@ async def on_asyncio(url, ends):
             ends.append(1)
             await asyncio.shield(own.incr("cleanups"))
 
+    await asyncio.to_thread(int)
     await asyncio.gather(wait(), asyncio.sleep(60))
 
 
@@ -85,9 +92,17 @@ def with_trivets_blocking_client(url, ends):
 @pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning")
 @pytest.mark.parametrize(
     "function",
-    [on_a_thread, on_a_thread_of_its_own, on_asyncio, with_trivets_client, on_trio, with_trivets_blocking_client],
+    [
+        on_a_thread,
+        on_a_thread_of_its_own,
+        in_a_pool,
+        on_asyncio,
+        with_trivets_client,
+        on_trio,
+        with_trivets_blocking_client,
+    ],
 )
-def test_a_crash_closes_the_connections_and_no_finally_reaches_the_server(server, client, function):
+def test_a_crash_closes_the_connections_and_no_finally_reaches_the_server(server, client, function, caplog):
     ends, threads = [], threading.active_count()
     with server.worker(function, server.url, ends) as worker:
         time.sleep(1)
@@ -99,6 +114,7 @@ def test_a_crash_closes_the_connections_and_no_finally_reaches_the_server(server
     assert client.mget("starts", "cleanups") == [b"2", None]
     assert (others(client), worker.state, worker.starts, ends) == (0, "ended", 2, [1, 1])
     assert threading.active_count() <= threads
+    assert "Killed" not in caplog.text
 
 
 def test_a_crash_leaves_a_shared_client_usable(server, client):

@@ -35,7 +35,7 @@ class _Series:
 
 def tell(story: Story) -> str:
     lines = [f"{line.time_s:8.3f} s  {line.text}" for line in lines_of(story)]
-    if len(lines) > _LINES_MAX:
+    if len(lines) > _LINES_MAX + 1:
         half = _LINES_MAX // 2
         lines[half:-half] = [f"{'':12}... {len(lines) - _LINES_MAX} more lines"]
     return "\n".join(lines) or "The application has sent no command during chaos()."
@@ -44,7 +44,8 @@ def tell(story: Story) -> str:
 def doubts(story: Story) -> list[str]:
     """Return a line for each reason why the same seed may give another run."""
     if story.unrepeatable is None:
-        return ["Only the simulation repeats a run exactly."]
+        order = " The commands of several connections are in the order of their replies." if story.names_clients else ""
+        return [f"Only the simulation repeats a run exactly.{order}"]
     return [f"This run cannot be repeated exactly. {reason}" for reason in story.unrepeatable]
 
 

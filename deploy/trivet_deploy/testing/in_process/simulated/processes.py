@@ -6,6 +6,7 @@ with the test, but reach no server.
 """
 
 import contextlib
+import logging
 import socket
 import sys
 import weakref
@@ -28,6 +29,14 @@ class Killed(BaseException):
     """The process of this thread has been killed. It is no Exception, so that no client retries."""
 
 
+def _is_of_living_process(record: logging.LogRecord) -> bool:
+    return not (record.exc_info and isinstance(record.exc_info[1], Killed))
+
+
+# The threads of a pool log every exception that ends them.
+logging.getLogger("concurrent.futures").addFilter(_is_of_living_process)
+
+
 class Processes:
     """Its methods are for the stand-ins. Each gets the process of the calling thread, or None for that of the test."""
 
@@ -43,7 +52,8 @@ class Processes:
         self._interruptions: Counter[Process] = Counter()
 
     def adopt(self, process: Process | None, thread: Any) -> None:
-        """A thread is about to start in a process."""
+        """A thread is about to start in a process. Raises Killed."""
+        self.connecting(process)
         if process is not None:
             process.threads += 1
             thread.run = partial(_run, process, thread.run)
