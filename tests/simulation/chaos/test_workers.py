@@ -209,6 +209,20 @@ def test_workers_end_with_the_servers():
     assert (worker.state, unstarted.state, threading.active_count() <= threads) == ("ended", "ended", True)
 
 
+def test_a_crash_while_threads_start_leaves_none():
+    def spawn():
+        for _ in range(20):
+            threading.Thread(target=time.sleep, args=(60,)).start()
+        time.sleep(60)
+
+    threads = threading.active_count()
+    for seed in range(4):
+        with LocalServer(server="simulated", seed=seed) as server:
+            worker = server.worker(spawn)
+            server.worker(worker.kill).join()
+    assert threading.active_count() <= threads
+
+
 def test_wrong_uses_are_refused(server):
     with pytest.raises(LocalServerError, match="a function that it can call again"):
         server.worker(asyncio.sleep(1))

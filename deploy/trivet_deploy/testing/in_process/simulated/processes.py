@@ -18,7 +18,7 @@ from typing import Any, Final, NoReturn
 import trio
 
 from trivet_deploy.testing.faults.insight import Process, Sender, Witness
-from trivet_deploy.testing.in_process.simulated import real
+from trivet_deploy.testing.in_process.simulated import callers, real
 from trivet_deploy.testing.in_process.simulated.senders import current_sender
 
 # A process that goes on after so many interruptions catches all exceptions in a loop. Its threads then stand still.
@@ -86,7 +86,7 @@ class Processes:
 
         An event loop would leave its tasks to the garbage collector, so they are cancelled instead.
         """
-        if process is None or not process.is_killed:
+        if process is None or not process.is_killed or _is_starting_thread():
             return False
         self._count(process)
         if trio.lowlevel.in_trio_run() and not trio.lowlevel.in_trio_task():
@@ -130,6 +130,12 @@ def _run(process: Process, run: Callable[[], object]) -> None:
             run()
     finally:
         process.threads -= 1
+
+
+def _is_starting_thread() -> bool:
+    """If Thread.start() raised an exception, the new thread would never get the turn that it needs to end."""
+    frames = callers.stack(sys._getframe(1))
+    return any(frame.f_code.co_qualname == "Thread.start" for frame in frames)
 
 
 def _cancel_asyncio_tasks() -> bool:
