@@ -73,9 +73,6 @@ def pytest_make_collect_report(collector: pytest.Collector):
 
 
 # `-m` selects tests in the same hook.
-
-
-# `-m` selects tests in the same hook.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Mark each test with its tier, keep those of the stage, and put the folders with slow files first."""

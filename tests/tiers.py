@@ -17,8 +17,10 @@ from typing import Final
 
 # An entry of the first four tables is a directory of tests/, a file, a test, or one case of a test.
 LONG: Final = {
+    "client/test_callers.py",
     "client/test_failover.py",
     "client/test_manual.py",
+    "client/test_scans.py",
     "client/test_waitaof.py",
     "crashes/",
     "differential/",
@@ -31,13 +33,15 @@ LONG: Final = {
     "processes/deploy/drills/test_clocks.py",
     "processes/deploy/drills/test_lossy_proxy.py",
     "processes/deploy/test_backends.py",
+    "processes/deploy/test_combined_faults.py",
     "processes/deploy/test_connecting.py::test_commands_by_tls",
     "processes/deploy/test_demo.py",
     "processes/deploy/test_examples.py::test_the_examples_of_faults_pass_after_a_test_that_leaves_no_memory",
     "processes/deploy/test_hosts_and_zones.py",
+    "processes/deploy/test_hotkeys.py",
     "processes/deploy/test_kubernetes.py::test_the_nodes_form_a_cluster_that_stays_ready_without_one_shard",
     "processes/deploy/test_local_servers.py::test_a_password_protects_the_nodes",
-    "processes/deploy/test_monitoring.py::test_the_page_shows_all_servers_and_hot_keys",
+    "processes/deploy/test_monitoring.py",
     "processes/deploy/test_new_nodes.py",
     "processes/deploy/test_out_of_reach.py",
     "processes/deploy/test_partitions.py",
@@ -49,19 +53,36 @@ LONG: Final = {
     "processes/deploy/test_tour.py",
     "processes/deploy/test_up.py",
     "processes/node/shell/test_free_memory.py",
+    "processes/node/shell/test_process.py",
     "processes/test_in_sync.py::test_either_node_serves_alone",
     "releases/",
     "simulation/failover/test_handovers.py",
+    "simulation/failover/test_in_sync_sets.py",
     "simulation/failover/test_late_orders.py",
+    "simulation/failover/test_only_copies.py",
     "simulation/failover/test_unannounced_changes.py",
+    "simulation/failover/test_useless_primaries.py",
+    "simulation/slot_moves/test_atomic_moves.py",
     "simulation/sync/test_omitted_rules.py",
     "simulation/test_large_clusters.py",
+    "simulation/test_membership.py",
     "simulation/test_seeds.py::test_a_seed_gives_the_same_run_in_another_process",
     "simulation/test_seeds.py::test_a_seed_gives_the_same_run_interpreted_and_compiled",
+    "simulation/test_stuck_states.py",
+    "simulation/test_unheard_promotions.py",
+    "unit/deploy/drills/test_planted_faults.py",
     "unit/node/cluster/test_large_rules.py",
     "unit/node/cluster/test_replica_migration.py",
     "unit/node/keyspace/test_expiry.py",
+    "unit/node/keyspace/test_key_table.py",
+    "unit/node/keyspace/test_snapshots.py",
+    "unit/node/scripting/test_memory.py",
+    "unit/node/scripting/test_sandbox.py",
+    "unit/node/server/test_cron.py",
     "unit/node/server/test_eviction.py",
+    "unit/node/server/test_growth.py",
+    "unit/node/server/test_memory_limit.py",
+    "unit/node/server/test_slot_migration.py",
 }
 # The exceptions from LONG, so that `make test` has some comparisons with redis-server.
 QUICK: Final = {
@@ -94,6 +115,7 @@ RELEASE: Final = {
     "interop/test_bench_peers.py",
     "interop/test_tools.py::test_a_benchmark",
     "processes/deploy/test_bench.py",
+    "processes/deploy/test_bench_growth.py::test_the_command_compares_with_the_peers_that_have_a_command",
     "processes/deploy/test_bench_growth.py::test_the_node_runs_every_case_without_an_error",
     # The client and the tools on servers other than Trivet.
     "client/test_failover.py::test_clusters_of_newer_servers",
@@ -108,6 +130,7 @@ RELEASE: Final = {
     "manual/test_drills.py::test_the_first_drill_writes_a_report",
     "manual/test_frameworks.py::test_rq_survives_an_outage_in_which_its_defaults_give_up",
     "manual/test_operation.py::test_a_fourth_shard_is_added_and_removed",
+    "manual/test_sync.py",
     "operation/test_backup.py::test_a_change_during_a_restore",
     "operation/test_backup.py::test_a_restore_continues_after_idle_connections_were_closed",
     "operation/test_backup.py::test_redis_as_source_and_target",
@@ -221,6 +244,8 @@ def stages_of(path: str, markers: Set[str]) -> set[Stage]:
         # A simulation spends most of its time in interpreted code, so a quick one need not run in both builds.
         if not is_release and not (is_quick and path.startswith("simulation/")):
             stages.add(Stage.COMPILED)
+        if not is_quick and path.startswith(("processes/", "unit/")):
+            stages.add(Stage.RELEASE_INTERPRETED)
     elif is_release:
         stages.add(Stage.RELEASE_INTERPRETED)
     elif "long" in markers:
