@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 from trivet_deploy.admin.cluster import atomic
 from trivet_deploy.admin.cluster.view import Export
+from trivet_deploy.admin.queries.runtime import TRIO
 
 
 async def test_a_move_that_keeps_trying_is_reported_once(monkeypatch):
@@ -18,6 +19,6 @@ async def test_a_move_that_keeps_trying_is_reported_once(monkeypatch):
 
     monkeypatch.setattr(atomic, "_exports", exports)
     notices = []
-    cluster, source = SimpleNamespace(notify=notices.append), SimpleNamespace(address="a:1")
+    cluster, source = SimpleNamespace(notify=notices.append, runtime=TRIO), SimpleNamespace(address="a:1")
     await atomic.follow(cluster, source, retries[0], lambda _: None)
     assert notices == ["a:1: Trying again after attempt 4. Slow"]
