@@ -195,6 +195,7 @@ def test_a_successor_keeps_the_keys_of_an_import_that_has_ended_without_it(simul
     system = simulate(Shape(shards=2, mode="async"))
     (source, _), (target, successor) = system.shards
     slot = key_slot(b"b")
+    Load(system)
     system.call(source, "SET", "b", "only copy")
     system.call(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
     system.call(source, "MIGRATE", target.address, target.port, "b", 0, 1000)

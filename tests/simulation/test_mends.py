@@ -30,7 +30,7 @@ FOUND_AT = {
     "an empty primary in a cluster": 360,
     "an empty primary without a cluster": 27,
     "SENTINEL FAILOVER during FAILOVER": 207,
-    "a full disk without sentinels": 582,
+    "a full disk without sentinels": 2502,
     "a move to a distant shard": 864,
     "a replica that has missed the successor": 555,
 }

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
 from trivet_deploy.admin.queries.runtime import Request
+from trivet_deploy.simulation.excuses import Reason
 from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_deploy.simulation.system import GROUP, System
 from trivet_deploy.simulation.tools import FAILURES, Tools
@@ -106,9 +107,12 @@ class Operator:
         move = self._tools.move_slots
         await self._repeat(lambda entry: move([slot], self._head_of(targets), entry, is_atomic=is_atomic))
 
-    def has_open_slots(self) -> bool:
-        """Return whether a primary marks a slot as migrating."""
-        return any(node.is_primary and node.state.table.migrating for node in self._reachable(self.system.nodes))
+    def has_inherited_move(self) -> bool:
+        """Return whether a primary marks a slot as migrating, and a failover during its move explains that."""
+        find, now_ms = self.system.excuses.find, self.system.world.now_ms
+        primaries = [node for node in self._reachable(self.system.nodes) if node.is_primary]
+        marks = [(node.name, 1 << slot) for node in primaries for slot in node.state.table.migrating]
+        return any(find(name, slots, now_ms, frozenset([Reason.OPEN_IMPORT])) for name, slots in marks)
 
     async def finish_moves(self) -> None:
         await self._repeat(self._tools.finish_moves)

@@ -61,6 +61,14 @@ class Conditions:
         """Return the last process of a replica that has had the stream of its shard. It may have ended."""
         return self._followers[node][0] if node in self._followers else None
 
+    def followed_ms(self, node: SimulatedNode) -> float:
+        """Return when a replica was last connected to its primary."""
+        return self._followers[node][1] if node in self._followers else _NEVER
+
+    def has_led(self, node: SimulatedNode) -> bool:
+        """Return whether a node has been a primary that ran, no longer ago than a replica's data stay valid."""
+        return self._led_ms.get(node, _NEVER) > self._world.now_ms - _VALID_MS
+
     def in_step_ms(self, node: SimulatedNode) -> float:
         """Return when a replica was last connected to its primary while both were settled."""
         return self._in_step_ms.get(node, _NEVER)

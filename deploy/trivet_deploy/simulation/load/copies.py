@@ -1,6 +1,6 @@
 """Compares the data of the nodes, which it reads from their memory."""
 
-from trivet_deploy.simulation.excuses import Excuse, Reason
+from trivet_deploy.simulation.excuses import Reason
 from trivet_deploy.simulation.host.machine import BrokenRule
 from trivet_deploy.simulation.servers import SimulatedNode
 from trivet_deploy.simulation.system import HEALED_LIMIT_MS, System
@@ -45,11 +45,11 @@ def _may_have(system: System, node: SimulatedNode, key: bytes, nodes: list[Simul
         return False
     if any(each.claims(slot) and slot in each.state.table.migrating for each in nodes):
         return True
-    if node.state.table.own_imports >> slot & 1 or not system.was_async:
-        return False
-    now_ms = system.world.now_ms
-    system.excuses.count((node, slot), Excuse(Reason.OPEN_IMPORT, frozenset([node.name]), 1 << slot, now_ms, now_ms))
-    return True
+    is_inherited = not node.state.table.own_imports >> slot & 1
+    excuse = system.excuses.find(node.name, 1 << slot, system.world.now_ms, frozenset([Reason.OPEN_IMPORT]))
+    if is_inherited and excuse is not None:
+        system.excuses.count((node, slot), excuse)
+    return is_inherited and excuse is not None
 
 
 def _compare(system: System, replica: SimulatedNode, primary: SimulatedNode) -> None:

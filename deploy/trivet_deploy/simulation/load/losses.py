@@ -3,23 +3,23 @@
 Each lost write to the plain log needs an excuse (excuses.py). Only these events grant one:
 
     event                                       the writes that it excuses                            reason
-    a replica is promoted after a fault         those that it lacks and that a running replica has    LAG
-                                                missed, unless a settled node has them
+    a replica is promoted after a fault of      those that it lacks and that a running replica has    LAG
+    the primary, which has not paused for it    missed, unless a settled node has them
                                                 those of a replica that the leader does not know      UNKNOWN_REPLICA
-                                                the later ones of a primary that has not settled      REPLACED
-                                                the same, if that primary has restarted               RETURNED
+                                                the later ones of that primary, until it settles      REPLACED
     an operator forces a promotion              all of these                                          FORCED
     a promoted node is replaced after a fault,  its own                                               UNHEARD
     and the others have never heard of it
+    a replaced primary restarts, no cluster     its own, until it settles                             RETURNED
     a node restarts without writes that its     those that no other node has                          UNSAVED
     disk did not need to have yet               those that only nodes with a fault have               OLDER_PRIMARY
     a node loses its files                      those that no other node has                          LOST_DISK
-                                                its next ones, until its shard has settled            EMPTY_PRIMARY
-    a primary is replaced or restarts while a   those to that slot until the move has ended           KEY_MOVE
-    slot moves key by key
+    a primary restarts empty, no cluster        its own of ten seconds, until its shard has settled   EMPTY_PRIMARY
+    one of the first two events, or such a      those to that slot until the move has ended           KEY_MOVE
+    restart of a primary, in a move by keys
 
 So nothing excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
-nothing excuses a handover without a fault. conditions.py says what a fault is, and when a node is settled.
+nothing excuses a handover. conditions.py says what a fault is, and when a node is settled.
 """
 
 import itertools
@@ -53,6 +53,9 @@ _AFTERMATH_MS: Final = 8000
 _UNSYNCED_MS: Final = 2000
 # After this time, an empty primary no longer gives up its own writes for those of a replica.
 _EMPTY_SERVICE_MS: Final = 10_000
+# A manual failover ends within this time.
+_HANDOVER_MS: Final = 5000
+_CAUGHT_UP: Final = "manual failover: the replica has all writes"
 _LOSSES: Final = frozenset(Reason) - {Reason.OPEN_IMPORT, Reason.SHARED_EPOCH}
 
 
@@ -71,7 +74,7 @@ class _Life:
 class _Replacement:
     """Since `time_ms`, another node has the shard's data. At that time, this one had the process `host`."""
 
-    reason: Reason
+    reason: Reason | None
     time_ms: float
     host: object
     excuse: Excuse | None = None
@@ -95,6 +98,7 @@ class Losses:
         self._unheard_ms: dict[SimulatedNode, float] = {}
         # The values that a primary has lost in a restart, until it serves again.
         self._forgotten: dict[SimulatedNode, set[str]] = {}
+        self._caught_up_ms: dict[SimulatedNode, float] = {}
         self._empty_ms: dict[SimulatedNode, float] = {}
         self._interrupted: dict[Move, Excuse] = {}
         self._world.step_watchers.append(self._note_promotion)
@@ -110,28 +114,35 @@ class Losses:
         replaced = self._replaced.get(node)
         if replaced is None or write.argument is None or write.key not in self._keys:
             return
-        # An empty primary learns of its loss only from a replica.
-        waiting = self._system.shard_of(node) if replaced.reason is Reason.EMPTY_PRIMARY else [node]
-        if all(map(self._conditions.is_settled, waiting)) and self._world.now_ms > replaced.time_ms + SETTLED_MS:
+        reason, time_ms = self._reason_of_writes(node, replaced), _start_ms(write)
+        if reason is None:
             replaced.excuse = None
             return
-        is_restarted = replaced.reason is not Reason.EMPTY_PRIMARY and replaced.host is not node.host
-        has_returned = is_restarted and not self._system.shape.shards
-        reason, time_ms = Reason.RETURNED if has_returned else replaced.reason, _start_ms(write)
         if replaced.excuse is None or replaced.excuse.reason is not reason:
             replaced.excuse = self._excuses.grant(Excuse(reason, frozenset([node.name]), 0, time_ms, time_ms))
         excuse = replaced.excuse
         excuse.slots |= 1 << write.slot
         excuse.start_ms, excuse.end_ms = min(excuse.start_ms, time_ms), max(excuse.end_ms, time_ms)
 
+    def _reason_of_writes(self, node: SimulatedNode, replaced: _Replacement) -> Reason | None:
+        """Return why a node may still accept writes that will be lost; None if it must not."""
+        now_ms, is_settled = self._world.now_ms, self._conditions.is_settled
+        if replaced.reason is Reason.EMPTY_PRIMARY:
+            # It learns of its loss only from a replica.
+            is_young = now_ms - self._empty_ms[node] < _EMPTY_SERVICE_MS
+            return replaced.reason if is_young and not all(map(is_settled, self._system.shard_of(node))) else None
+        if is_settled(node) and now_ms > replaced.time_ms + SETTLED_MS:
+            return None
+        if replaced.host is node.host:
+            return replaced.reason
+        # In a cluster, a restarted primary must let the others confirm its claim.
+        return None if self._system.shape.shards else Reason.RETURNED
+
     def note_lost_files(self, node: SimulatedNode) -> None:
         """Call this when the node's process has ended."""
         lost = self._values(node)
         self._lives[node].has_files = False
-        if not self._system.shape.shards:
-            self._note_empty(node)
         self._grant(Reason.LOST_DISK, node, lost - self._values(*self._system.nodes))
-        self._interrupt_moves(node, self._world.now_ms)
 
     def may_give_up(self, replica: SimulatedNode) -> bool:
         """Excuse the loss of a replica's data, if its primary has started empty and has served alone for long."""
@@ -196,16 +207,26 @@ class Losses:
         for node in [each for each in self._replaced if each.is_primary and self._conditions.has_copy(each)]:
             if all(each is node or (each.is_ready and not each.is_primary) for each in self._system.shard_of(node)):
                 del self._replaced[node]
+        for node, start_ms in list(self._empty_ms.items()) if not self._system.shape.has_files else ():
+            # A cache does not keep a replica waiting that returns too late.
+            if self._world.now_ms - start_ms > _EMPTY_SERVICE_MS and not self._conditions.has_copy(node):
+                away = self._values(*self._system.nodes) - self._values(node, *self._settled_nodes())
+                self._grant(Reason.OLDER_PRIMARY, node, away)
+                self._replaced.pop(node, None)
+                del self._empty_ms[node]
         for move, excuse in self._interrupted.items():
             excuse.nodes, excuse.end_ms = move.nodes, max(excuse.end_ms, move.end_ms + SETTLED_MS)
 
     def _settled_nodes(self) -> list[SimulatedNode]:
         return [node for node in self._system.nodes if self._conditions.is_settled(node)]
 
-    def _has_cause(self, node: SimulatedNode, time_ms: float) -> bool:
-        """Return whether a fault can explain a failover in a node's shard at some time."""
-        servers = [*self._system.shard_of(node), *self._system.sentinels]
-        return self._conditions.has_had_fault(servers, time_ms - _AFTERMATH_MS)
+    def _has_failed_primary(self, promoted: SimulatedNode) -> bool:
+        """Return whether a primary that a node replaces has had a fault just now."""
+        others = [each for each in self._system.shard_of(promoted) if each is not promoted and each in self._lives]
+        primaries = [
+            each for each in others if self._lives[each].server.role.is_primary or self._conditions.has_led(each)
+        ]
+        return self._conditions.has_had_fault(primaries, self._world.now_ms - _AFTERMATH_MS)
 
     def _was_forced(self, node: SimulatedNode, time_ms: float) -> bool:
         return self._system.forced_ms.get(node, -math.inf) > time_ms - _AFTERMATH_MS
@@ -213,26 +234,38 @@ class Losses:
     # Promotions.
 
     def _note_promotion(self, node: Machine, step: str) -> None:
-        if step != PROMOTED or not isinstance(node, SimulatedNode) or node.server.role.cause is Cause.RECOVERY:
-            return
-        if node not in self._system.nodes:
+        if not isinstance(node, SimulatedNode) or node not in self._system.nodes:
             return
         now_ms = self._world.now_ms
+        if step == _CAUGHT_UP:
+            self._caught_up_ms[node] = now_ms
+        if step != PROMOTED or node.server.role.cause is Cause.RECOVERY:
+            return
         self._note_life(node)
         self._replaced.pop(node, None)
         self._unheard_ms[node] = now_ms
-        if self._was_forced(node, now_ms):
-            reason = Reason.FORCED
+        known_ms = max(self._conditions.in_step_ms(node), self._conditions.followed_ms(node) - _AFTERMATH_MS)
+        for move in self._key_moves(node, known_ms) if self._system.was_async else ():
+            self._excuses.grant(Excuse(Reason.OPEN_IMPORT, move.nodes, 1 << move.slot, now_ms, math.inf))
+        reason = self._reason_of_promotion(node)
+        if reason is Reason.FORCED:
             self._grant(reason, node, self._lacking(node))
-        elif self._has_cause(node, now_ms):
-            reason = Reason.REPLACED
+        elif reason is Reason.REPLACED:
             self._excuse_lag(node)
-        else:
-            return
-        self._interrupt_moves(node, self._conditions.in_step_ms(node))
+        if reason is not None:
+            self._interrupt_moves(node, known_ms)
         for other in self._system.shard_of(node):
-            if other is not node:
+            if other is not node and (reason is not None or other not in self._replaced):
                 self._replaced[other] = _Replacement(reason, now_ms, other.host)
+
+    def _reason_of_promotion(self, node: SimulatedNode) -> Reason | None:
+        """Return None if the promotion must lose nothing: the primary has paused for it, or has had no fault."""
+        now_ms = self._world.now_ms
+        if self._was_forced(node, now_ms):
+            return Reason.FORCED
+        has_caught_up = self._caught_up_ms.pop(node, -math.inf) > now_ms - _HANDOVER_MS
+        is_planned = has_caught_up or node.server.role.cause is Cause.FAILOVER
+        return Reason.REPLACED if not is_planned and self._has_failed_primary(node) else None
 
     def _lacking(self, node: SimulatedNode) -> set[str]:
         """Return the values that were written to a node's shard, or have moved there, and that this node lacks."""
@@ -298,16 +331,21 @@ class Losses:
     def _excuse_unheard(self, node: SimulatedNode) -> None:
         time_ms = self._unheard_ms.pop(node)
         is_forced = self._was_forced(node, time_ms)
-        if node in self._system.nodes and (is_forced or self._has_cause(node, time_ms)):
+        servers = [*self._system.shard_of(node), *self._system.sentinels] if node in self._system.nodes else []
+        if servers and (is_forced or self._conditions.has_had_fault(servers, time_ms - SETTLED_MS)):
             own = self._select(lambda each: each.worker == node.name and each.acknowledged_s * MS_PER_S >= time_ms)
             self._grant(Reason.FORCED if is_forced else Reason.UNHEARD, node, own)
 
+    def _key_moves(self, node: SimulatedNode, known_ms: float) -> list[Move]:
+        """Return the moves of which a node's shard may have missed a part, if it knows only what was before a time."""
+        moves = [move for move in self._moves.all if not move.is_atomic and node.name in move.nodes]
+        return [move for move in moves if move.end_ms > known_ms - _REPLICATION_LAG_MS]
+
     def _interrupt_moves(self, node: SimulatedNode, known_ms: float) -> None:
-        """A node leads its shard, and may know nothing of what has happened since `known_ms`."""
-        for move in self._moves.all:
-            if not move.is_atomic and node.name in move.nodes and move.end_ms > known_ms - _REPLICATION_LAG_MS:
-                excuse = Excuse(Reason.KEY_MOVE, move.nodes, 1 << move.slot, 0, self._world.now_ms + SETTLED_MS)
-                self._interrupted[move] = self._excuses.grant(excuse)
+        """A key moves with all its earlier writes, so the excuse has no beginning."""
+        for move in self._key_moves(node, known_ms):
+            excuse = Excuse(Reason.KEY_MOVE, move.nodes, 1 << move.slot, 0, self._world.now_ms + SETTLED_MS)
+            self._interrupted[move] = self._excuses.grant(excuse)
 
     # Restarts.
 
@@ -330,15 +368,15 @@ class Losses:
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
         if self._values(node) or self._system.shape.shards:
             self._forgotten[node] |= lost
-        elif lost and node.is_primary:
+        elif node.is_primary and (lost or not life.has_files):
             self._conditions.note_lost_files(node)
             self._note_empty(node)
-        if node.is_primary:
-            self._interrupt_moves(node, min(saved_ms, life.seen_ms - SETTLED_MS))
+        if node.is_primary and saved_ms != math.inf:
+            self._interrupt_moves(node, max(saved_ms, life.seen_ms - _AFTERMATH_MS))
 
     def _note_empty(self, node: SimulatedNode) -> None:
         self._empty_ms[node] = self._world.now_ms
-        self._replaced[node] = _Replacement(Reason.EMPTY_PRIMARY, self._world.now_ms, None)
+        self._replaced.setdefault(node, _Replacement(Reason.EMPTY_PRIMARY, self._world.now_ms, None))
 
     def _saved_ms(self, node: SimulatedNode, life: _Life) -> float:
         """Return the time before which the files of an ended process must have each write that it had."""

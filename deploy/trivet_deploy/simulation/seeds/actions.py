@@ -11,7 +11,7 @@ from trivet_deploy.simulation.system import DOWN_AFTER_MS
 from trivet_node.server.synchronous.machine.machine import MODE_ENDED
 
 # After these, a switch of the mode could begin with a primary that lacks data.
-_DAMAGE: Final = frozenset([*LOST_FILES, "power failure", "restart of everything"])
+_DAMAGE: Final = frozenset([*LOST_FILES, "power failure", "replica power failure", "restart of everything"])
 
 
 def failover(strike: Strike) -> bool:

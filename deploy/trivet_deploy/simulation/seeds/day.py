@@ -55,6 +55,12 @@ def absent_replica(strike: Strike) -> bool:
     return node is not None
 
 
+def replica_power_failure(strike: Strike) -> bool:
+    """A replica's file can end in the middle of a write."""
+    node = _replica(strike)
+    return node is not None and faults.power_failure(attrs.evolve(strike, victim=node, node=node, is_permanent=False))
+
+
 def restart_of_everything(strike: Strike) -> bool:
     """All servers stop, and return in any order. Often the primaries are the last."""
     system, random = strike.system, strike.random

@@ -101,7 +101,14 @@ _ALONE: Final = Shape(sentinels=0, mode="async")
 _THREE_ASYNC: Final = Shape(shards=3, mode="async")
 _CLUSTERS: Final = (_SHARDS_ASYNC, _SHARDS_ASYNC, _THREE_ASYNC, _VOTING, _SHARDS_SYNC)
 _ANY: Final = (*_CLUSTERS, _ONE_ASYNC, _ONE_ASYNC, _ONE_SYNC, _ALONE)
-_MISHAPS: Final = (day.outage, day.empty_disk, day.restart_of_everything, day.taken_address, day.full_disk)
+_MISHAPS: Final = (
+    day.replica_power_failure,
+    day.outage,
+    day.empty_disk,
+    day.restart_of_everything,
+    day.taken_address,
+    day.full_disk,
+)
 _CHORES: Final = (actions.new_replica, day.other_shard, actions.handover, actions.slot_move, actions.removed_replica)
 _HANDOVERS: Final = (actions.handover, actions.sentinel_failover, actions.sentinel_failover)
 
@@ -137,7 +144,8 @@ DAYS: Final = (
         (Shape(shards=1), Shape(shards=1, mode="async"), _ONE_ASYNC),
         [(_AT_ONCE, [day.absent_replica]), (_AT_ONCE, [actions.new_replica]), (_LATER, [day.outage])],
     ),
-    Day(3, _ANY, [(_SOON, _CHORES + _MISHAPS)] * 3),
+    Day(1, (_ONE_ASYNC, _ALONE, _SHARDS_ASYNC), [(_SOON, [day.replica_power_failure])] * 2),
+    Day(2, _ANY, [(_SOON, _CHORES + _MISHAPS)] * 3),
 )
 
 

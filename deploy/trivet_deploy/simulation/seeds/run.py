@@ -217,7 +217,7 @@ class _Run:
                 self._choose_between_copies()
             if scene.operator.running or system.defect(gone):
                 return False
-            if system.shape.shards and system.was_async and scene.operator.has_open_slots():
+            if system.shape.shards and scene.operator.has_inherited_move():
                 # A replica that has missed the end of a move takes the slot back with its mark: see docs/failures.md.
                 scene.operator.start(scene.operator.finish_moves())
             return not scene.operator.running
