@@ -4,12 +4,11 @@ No two writes have the same value. In any mode, a write that got an error has no
 part. With the promise of `replication-mode sync`, each key also passes one of the public checks of this file.
 """
 
-import math
 from collections.abc import Callable
 from copy import copy
 from typing import Final
 
-from trivet_deploy.histories import linearizability
+from trivet_deploy.histories import appends, linearizability, removals
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.simulation.host.machine import BrokenRule
 
@@ -75,7 +74,7 @@ def _check_once(operations: list[Operation]) -> None:
             found = entries(read.result)
             if any(len(entry) != ENTRY_LENGTH - 1 for entry in found):
                 raise BrokenRule(f"torn script: {describe(read)}")
-            if len(set(found)) != len(found):
+            if appends.doubled_values(found):
                 raise BrokenRule(f"repeated write: {describe(read)}")
             seen.update(found)
     for write in operations:
@@ -94,36 +93,19 @@ def check_register(operations: list[Operation]) -> None:
 
 def check_expiry(operations: list[Operation]) -> None:
     """Values go away at any time. One that a read has shown as gone does not return."""
-    reads = [(each, entries(each.result)) for each in operations if each.kind not in WRITES and each.succeeded]
-    known_s = {str(each.argument): each.acknowledged_s for each in operations if each.kind in WRITES}
-    last_reads = {}
-    for read, values in reads:
-        for value in values:
-            known_s[value], last_reads[value] = min(known_s[value], read.acknowledged_s), read
-    for value, last in last_reads.items():
-        for read, values in reads:
-            if known_s[value] < read.started_s and read.acknowledged_s < last.started_s and value not in values:
-                raise BrokenRule(f"expired data returns: {value} in {describe(last)} after {describe(read)}")
+    if found := removals.returned_value(_writes(operations), _reads(operations)):
+        value, gone, back = found
+        raise BrokenRule(f"expired data returns: {value} in {describe(back)} after {describe(gone)}")
 
 
 def check_queue(operations: list[Operation]) -> None:
     """A read removes the oldest value. Each value goes to one read, which may be one without a reply."""
-    pops = [each for each in operations if each.kind not in WRITES and not _is_refused(each)]
-    popped: set[str] = set()
-    for pop in pops:
-        if not popped.isdisjoint(entries(pop.result)):
-            raise BrokenRule(f"popped twice: {describe(pop)}")
-        popped.update(entries(pop.result))
-    pushes = [each for each in operations if each.kind in WRITES]
-    # Each value that was acknowledged before this time has left the queue.
-    emptied_s = max(
-        [pop.started_s for pop in pops if pop.succeeded and not pop.result]
-        + [push.started_s for push in pushes if push.argument in popped],
-        default=-math.inf,
-    )
-    missing = [push for push in pushes if push.acknowledged_s < emptied_s and push.argument not in popped]
-    if len(missing) > sum(not pop.succeeded for pop in pops):
-        raise BrokenRule(f"lost write: {describe(missing[-1])}")
+    pops = _reads(operations)
+    if pop := removals.repeated_pop(pops):
+        raise BrokenRule(f"popped twice: {describe(pop)}")
+    unanswered = sum(each.kind not in WRITES and not (each.succeeded or _is_refused(each)) for each in operations)
+    if push := removals.lost_push(_writes(operations), pops, unanswered):
+        raise BrokenRule(f"lost write: {describe(push)}")
 
 
 def check_log(operations: list[Operation]) -> None:
@@ -132,29 +114,23 @@ def check_log(operations: list[Operation]) -> None:
     A read has each append that was acknowledged, or was read, before the read began. All reads agree on the order, and
     an append is where its reply said.
     """
-    operations = [each for each in operations if each.succeeded]
-    reads = [each for each in operations if each.kind == Kind.READ]
-    logs = [str(read.result or "") for read in reads]
-    longest = max((log for log in logs if log.startswith(logs[-1])), key=len, default="")
-    last_read_s = reads[-1].started_s if reads else 0
-    # The operations with a known place, each with the length of the log before and after it.
-    placed = []
-    for each in operations:
-        if each.kind == Kind.READ:
-            placed.append((each, len(str(each.result or "")), len(str(each.result or ""))))
-            continue
-        found = longest.find(f"{each.argument},")
-        end = each.result if isinstance(each.result, int) else found + ENTRY_LENGTH if found >= 0 else None
-        is_covered = each.acknowledged_s < last_read_s or (end is not None and end <= len(longest))
-        if is_covered and (found < 0 or found + ENTRY_LENGTH != end):
-            raise BrokenRule(f"lost write: {describe(each)}")
-        if end is not None:
-            placed.append((each, end - ENTRY_LENGTH, end))
-    for read, log in zip(reads, logs, strict=True):
-        if not longest.startswith(log):
-            raise BrokenRule(f"read of a lost write: {describe(read)}")
-    ends = [(each.acknowledged_s, after, each) for each, _, after in placed]
-    for later, before, _ in placed:
-        for ended_s, after, earlier in ends:
-            if after > before and ended_s < later.started_s:
-                raise BrokenRule(f"old data: {describe(later)} after {describe(earlier)}")
+    found = appends.check_list([each for each in _writes(operations) if each.succeeded], _reads(operations), _length)
+    if found.lost:
+        raise BrokenRule(f"lost write: {describe(found.lost[0])}")
+    if found.diverged:
+        raise BrokenRule(f"read of a lost write: {describe(found.diverged[0])}")
+    if found.outdated:
+        later, earlier = found.outdated[0]
+        raise BrokenRule(f"old data: {describe(later)} after {describe(earlier)}")
+
+
+def _writes(operations: list[Operation]) -> list[Operation]:
+    return [each for each in operations if each.kind in WRITES]
+
+
+def _reads(operations: list[Operation]) -> list[appends.Read]:
+    return [(each, entries(each.result)) for each in operations if each.kind not in WRITES and each.succeeded]
+
+
+def _length(append: Operation) -> float | None:
+    return append.result / ENTRY_LENGTH if isinstance(append.result, int) else None

@@ -1,19 +1,25 @@
-"""Finds the fewest faults that still cause a failure."""
+"""Finds the fewest faults of a plan that still cause its failure."""
+
+import math
+from collections.abc import Sequence
 
 import attrs
 
+from trivet_deploy.histories import shrinking
 from trivet_deploy.simulation.seeds.run import Outcome, run_plan
 
 
 def shrink(failed: Outcome) -> Outcome:
     """Return a run with the same kind of failure, in whose plan each fault is needed."""
-    index = since_success = 0
-    while since_success < len(failed.plan.faults):
-        faults = failed.plan.faults
-        index %= len(faults)
-        smaller = run_plan(attrs.evolve(failed.plan, faults=faults[:index] + faults[index + 1 :]))
-        if smaller.failure and smaller.kind == failed.kind:
-            failed, since_success = smaller, 0
-        else:
-            index, since_success = index + 1, since_success + 1
-    return failed
+    smallest, plan = failed, failed.plan
+
+    def fails_with(indexes: Sequence[int]) -> Sequence[int] | None:
+        nonlocal smallest
+        smaller = run_plan(attrs.evolve(plan, faults=tuple(plan.faults[index] for index in indexes)))
+        if not smaller.failure or smaller.kind != failed.kind:
+            return None
+        smallest = smaller
+        return indexes
+
+    shrinking.shrink(range(len(plan.faults)), fails_with, math.inf)
+    return smallest
