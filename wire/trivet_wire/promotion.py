@@ -11,8 +11,8 @@ at the node's copy, and at whether the primary can bring more back from its file
 
 "Never" means that the shard waits for its primary, or for an operator who accepts the loss (Wait).
 
-A sentinel judges by INFO, which is old when its promotion arrives. So it first sends an Order, and the node refuses the
-promotion if the order does not describe it any more.
+A sentinel judges by INFO, which is old when its promotion arrives. So it first sends a PromotionOrder, and the node
+refuses the promotion if the order does not describe it any more.
 """
 
 import json
@@ -33,7 +33,7 @@ class Copy(IntEnum):
 
 _LACKS: Final = {
     Copy.BEHIND: "has not followed the latest primary yet",
-    Copy.STALE: "has not followed the primary up to its failure",
+    Copy.STALE: "may lack writes: nothing shows that it has followed the primary up to its failure",
     Copy.NONE: "has no complete copy of the data",
 }
 
@@ -47,9 +47,10 @@ def promotion_delay_ms(
     """
     if copy is Copy.CURRENT:
         return 0
-    if copy is Copy.STALE and stale_delay_ms is not None:
-        return stale_delay_ms
-    return outdated_delay_ms if copy is Copy.BEHIND or not primary_has_files else None
+    delays_ms = [outdated_delay_ms] if copy is Copy.BEHIND or not primary_has_files else []
+    if copy is not Copy.NONE and stale_delay_ms is not None:
+        delays_ms.append(stale_delay_ms)
+    return min(delays_ms, default=None)
 
 
 def describe_copy(copy: Copy) -> str:
@@ -69,7 +70,7 @@ class Wait(NamedTuple):
         return f"Waiting for {self.address}: {self.reason}{remedy}"
 
 
-class Order(NamedTuple):
+class PromotionOrder(NamedTuple):
     """What a sentinel believes of the node that it promotes next. The node does not check an empty field.
 
     `shard` is the shard's ID in a cluster, and otherwise the replication ID. `primary` is `host:port`, as in the node's
@@ -81,17 +82,17 @@ class Order(NamedTuple):
     run_id: str = ""
 
 
-def encode_order(order: Order) -> str:
+def encode_order(order: PromotionOrder) -> str:
     """Return the argument of REPLCONF ORDER."""
     return json.dumps(order._asdict(), separators=(",", ":"))
 
 
-def parse_order(text: bytes) -> Order:
+def parse_order(text: bytes) -> PromotionOrder:
     """Ignores unknown fields. Raises ValueError."""
     try:
         fields = json.loads(text)
     except RecursionError as error:
         raise ValueError("it is nested too deeply") from error
-    if not isinstance(fields, dict) or not all(isinstance(fields.get(name), str) for name in Order._fields):
-        raise ValueError(f"it needs the texts {', '.join(Order._fields)}")
-    return Order(*(fields[name] for name in Order._fields))
+    if not isinstance(fields, dict) or not all(isinstance(fields.get(name), str) for name in PromotionOrder._fields):
+        raise ValueError(f"it needs the texts {', '.join(PromotionOrder._fields)}")
+    return PromotionOrder(*(fields[name] for name in PromotionOrder._fields))

@@ -75,9 +75,10 @@ def _can_be_elected(state: ClusterState) -> bool:
     copy = judge_copy(state)
     stale_delay_ms = 0 if state.options.replica_validity_factor == 0 else None
     delay_ms = promotion_delay_ms(copy, NO_FILES not in primary.metadata, stale_delay_ms=stale_delay_ms)
+    failed_ms = state.now_ms - max(primary.failed_since_ms, state.started_ms)
     if delay_ms is not None:
-        return state.now_ms - max(primary.failed_since_ms, state.started_ms) >= delay_ms
-    if not state.follows_record:
+        return failed_ms >= delay_ms
+    if not state.follows_record and failed_ms >= state.options.node_timeout_ms and _is_best_replica(state, primary):
         address = f"{primary.host}:{primary.port}" if primary.host else primary.id
         reason = f"the primary has failed and this replica {describe_copy(copy)}"
         state.standing.wait = Wait(address, reason, "CLUSTER FAILOVER FORCE")
@@ -86,14 +87,21 @@ def _can_be_elected(state: ClusterState) -> bool:
     return False
 
 
+def _is_best_replica(state: ClusterState, primary: ClusterNode) -> bool:
+    """Only the best one asks for an operator. Another replica may be about to win its election."""
+    working = [node for node in state.replicas_of(primary) if node.flags & (FAIL | NO_FAILOVER) == 0]
+    return rank(state) == 0 and (state.myself.is_synced or not any(node.is_synced for node in working))
+
+
 def judge_copy(state: ClusterState) -> Copy:
     """Return what this replica has of its primary's data. Without a stream since its start, any age is possible."""
-    if state.has_foreign_data() or not state.standing.has_copy:
+    copy = state.standing.copy
+    if state.has_foreign_data() or copy is Copy.NONE:
         return Copy.NONE
     factor = state.options.replica_validity_factor
     # One more node timeout: it takes that long to mark the primary as failed.
     oldest_ms = state.options.replica_ping_period_ms + state.options.node_timeout_ms * (factor + 1)
-    return Copy.CURRENT if max(state.primary_link_down_ms, state.primary_silent_ms) <= oldest_ms else Copy.STALE
+    return copy if max(state.primary_link_down_ms, state.primary_silent_ms) <= oldest_ms else Copy.STALE
 
 
 def _schedule_request(state: ClusterState) -> None:

@@ -22,7 +22,7 @@ from trivet_node.cluster.nodes import MYSELF, NEVER, PRIMARY, REPLICA, ClusterNo
 from trivet_node.cluster.options import ClusterOptions
 from trivet_node.cluster.slots import SlotTable
 from trivet_node.cluster.timeline import Step, Timeline
-from trivet_wire.promotion import Wait
+from trivet_wire.promotion import Copy, Wait
 from trivet_wire.slots import SLOT_COUNT
 
 # Work that is left for the end of a step.
@@ -101,8 +101,8 @@ class Standing:
     """What else decides whether this replica stands for election (election.py)."""
 
     def __init__(self) -> None:
-        # False until it has finished a first copy.
-        self.has_copy: bool = True
+        # How the server judges its data, apart from their age.
+        self.copy: Copy = Copy.CURRENT
         # The server loads its data, or has not carried out a change of its primary yet.
         self.is_unsettled: bool = False
         # Why it does not stand, although its primary has failed.

@@ -16,9 +16,10 @@ _CONTINUES: Final = b"repl-continues"
 _IS_FINAL: Final = b"repl-final"
 # Not in Redis, which ignores it: History.earlier_ids() as `ID:end ID:end`; in an annotation with commas.
 _EARLIER_IDS: Final = b"repl-earlier-ids"
-# Not in Redis either: Replication.source.
+# Not in Redis either: Role.data_shard_id and Replication.source.
+_SHARD: Final = b"repl-shard"
 _SOURCE: Final = b"repl-source"
-_SOURCE_MAX: Final = 300
+_SOURCE_MAX: Final = 262
 # Redis reads annotations of up to 1024 bytes.
 _ANNOTATED_IDS_MAX: Final = 8
 _LATER_OFFSET: Final = b"#repl-offset="
@@ -40,7 +41,8 @@ class HistoryPoint:
         self.earlier_ids: list[tuple[bytes, int]] = []
         # The data has further writes, whose offset is unknown: a crash has torn the last write of a replica's file.
         self.has_more: bool = False
-        # See Replication.source.
+        # See Role.data_shard_id and Replication.source.
+        self.shard_id: str = ""
         self.source: str = ""
 
 
@@ -74,6 +76,8 @@ def _history_fields(replication: Replication, selected: int) -> list[tuple[bytes
         (b"repl-id", replication.history.id),
         (b"repl-offset", b"%d" % replication.history.offset),
     ]
+    if replication.role.data_shard_id:
+        fields.append((_SHARD, replication.role.data_shard_id.encode()))
     source = replication.source
     if 0 < len(source) <= _SOURCE_MAX and source.isascii() and source.isprintable() and " " not in source:
         fields.append((_SOURCE, source.encode()))
@@ -174,6 +178,7 @@ def history_point(aux_fields: dict[bytes, bytes]) -> HistoryPoint | None:
         return None
     point = HistoryPoint(replication_id, offset, stream_database(aux_fields))
     point.earlier_ids = earlier_ids(aux_fields)
+    point.shard_id = aux_fields.get(_SHARD, b"").decode(errors="replace")
     point.source = aux_fields.get(_SOURCE, b"").decode(errors="replace")
     return point
 

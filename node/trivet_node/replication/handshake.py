@@ -27,8 +27,10 @@ FAILOVER: Final = b"FAILOVER"
 RECOVERY: Final = b"RECOVERY"
 # Only in Trivet, and ignored by others: the data has writes beyond its offset. See History.has_torn_end().
 TORN: Final = b"TORN"
-# Only in Trivet, and ignored by others: the last argument of a replica whose keys have come from this address.
-OWN_DATA: Final = b"OWN-DATA"
+# Capabilities that only Trivet reads. A replica whose keys have come from this address names their replication IDs
+# after OWN_DATA, with commas. It adds KEEPS_DATA once it has got the answer KEEP_DATA.
+OWN_DATA: Final = b"own-data="
+KEEPS_DATA: Final = b"keeps-data"
 # The answer to that of a primary that has started empty, and has had other data for too long to give them up.
 KEEP_DATA: Final = b"NOMASTERLINK Can't SYNC: this master has started without the data that the replica has"
 # The answer of a restarted primary that copies the data of a replica first.
@@ -84,8 +86,10 @@ class Handshake:
         self._requests.insert(-1, [b"REPLCONF", b"in-sync", message])
         self._check_answer = check_answer
 
-    def mention_own_data(self) -> None:
-        self._requests[-1].append(OWN_DATA)
+    def add_capability(self, word: bytes) -> None:
+        for request in self._requests:
+            if request[:2] == [b"REPLCONF", b"capa"]:
+                request.extend([b"capa", word])
 
     def next_request(self) -> bytes:
         """Return the next request, encoded; empty if none is left."""

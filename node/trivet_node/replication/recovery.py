@@ -35,6 +35,11 @@ class EmptyStart:
         self.attempts: int = 0
         # The replicas that it has synchronized, by name. They have no data from before its start.
         self.served: set[str] = set()
+        # Keyspace.dirty when it has copied a replica's data; -1 before.
+        self.dirty_after_copy: int = -1
+
+    def has_copied(self) -> bool:
+        return self.dirty_after_copy >= 0
 
 
 @final

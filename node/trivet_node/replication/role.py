@@ -67,6 +67,11 @@ class Role:
         self.cause = cause
         self._changes.report()
 
+    def mark_loaded(self, shard_id: str) -> None:
+        """Record whose data this replica has loaded: it may have stopped on its way to another shard."""
+        if self._in_cluster and len(shard_id) == len(self.shard_id) and shard_id.isalnum():
+            self.data_shard_id = shard_id
+
     def mark_connected(self, client: Client) -> None:
         """Record that the data is that of the current primary, whose stream arrives through `client`."""
         assert self.link is not None

@@ -26,7 +26,7 @@ class Replication:
         self.withheld: list[Client] = []
         self.failover: Failover = Failover()
         self.recovery: Recovery = Recovery()
-        # None if this node has loaded data, has been a replica, or has dropped the history of its start.
+        # None if this node has loaded data, has been given a primary, or has dropped the history of its start.
         self.empty_start: EmptyStart | None = None
         # The primary whose stream has made this replica's data, as `host:port`. The files name it too. It is empty on a
         # primary, and from an operator's REPLICAOF, which gives the data up, until the next synchronization.
@@ -54,6 +54,10 @@ class Replication:
     def primary_link(self) -> PrimaryLinkState | None:
         """The link to this node's primary; None on a primary."""
         return self.role.link
+
+    def is_empty_since_start(self) -> bool:
+        """Return whether this node has started as a primary without data, and has got none from another node."""
+        return self.empty_start is not None and not self.empty_start.has_copied()
 
     def append(self, data: bytes) -> None:
         """Add bytes of the stream to the offset and the backlog. Without a backlog, nothing is counted."""

@@ -360,7 +360,8 @@ def _report_replication(server: Server, state: ClusterState) -> None:
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()
     if has_failed_disk(server) or (state.follows_record and not server.synchronous.in_sync.is_member()):
         state.accepts_handover = False
-    state.standing.has_copy = primary_link is None or promotion.copy_of(server) is not Copy.NONE
+    # A replica that has started without an address of its primary has no link.
+    state.standing.copy = Copy.STALE if primary_link is None else promotion.copy_of(server)
     state.standing.is_unsettled = server.checks & CHECK_LOADING != 0 or len(server.deferred_effects) != 0
     announces_files = NO_FILES not in state.options.metadata
     if state.options.replica_no_failover != _stays_replica(server) or announces_files != promotion.keeps_files(server):

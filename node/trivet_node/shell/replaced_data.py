@@ -35,7 +35,8 @@ def would_lose_data(server: Server, offset: int) -> bool:
 def has_unrelated_data(server: Server, replication_id: bytes, aux_fields: dict[bytes, bytes]) -> bool:
     """Return whether the data share no history with this snapshot, and nobody has given them up."""
     replication = server.replication
-    if replication.is_given_up or replication.divergence or server.role.has_foreign_data():
+    has_moved = server.role.has_foreign_data() and not replication.history.is_loaded
+    if replication.is_given_up or replication.divergence or has_moved:
         return False
     if server.config.replica_replaced_files == 0 or server.keyspace.size() == 0:
         return False

@@ -34,8 +34,6 @@ CORRECTION_DELAY_PERIODS: Final = 4
 # An old primary is not demoted this shortly before it may be promoted again: the two commands could cross.
 PROMOTION_MARGIN_MS: Final = 500
 
-_SIGNS_OF_FILES: Final = ("aof_enabled", "rdb_saves", "rdb_last_load_keys_loaded")
-
 
 def ask_info_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
     """Ask `node` for INFO if the latest one is too old."""
@@ -223,7 +221,9 @@ def _update_files(node: Node, fields: dict[str, str]) -> None:
     if "keeps_files" in fields:
         node.keeps_files = fields["keeps_files"] == "1"
     elif "run_id" in fields:
-        node.keeps_files = any(_number(fields.get(name)) for name in _SIGNS_OF_FILES)
+        # A promoted node has loaded the snapshot of its former primary.
+        has_loaded = _number(fields.get("rdb_last_load_keys_loaded")) > 0 and not node.was_promoted
+        node.keeps_files = has_loaded or fields.get("aof_enabled") == "1" or _number(fields.get("rdb_saves")) > 0
 
 
 def _knows_latest_history(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> bool:

@@ -18,8 +18,7 @@ from typing import Final
 from trivet_sentinel.machine import links, shards
 from trivet_sentinel.machine.events import Reply, ResetOnClose
 from trivet_sentinel.machine.state import Group, Link, Node, OnReply, Order, Sentinel
-from trivet_wire.promotion import Order as PromotionOrder
-from trivet_wire.promotion import encode_order
+from trivet_wire.promotion import PromotionOrder, encode_order
 
 CLOSE_CLIENTS: Final = (("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub"))
 

@@ -9,9 +9,8 @@ successor, they would then demote it, and its writes would be lost. So the prima
   replicas, it runs no writes. Once it has written more than it had lost, it stays the primary. Here the successor's
   INFO must say that FAILOVER has promoted it: a replica that someone has detached may have any data.
 
-The usual election follows, or SENTINEL FAILOVER. The leader selects no other node
- and sends no promotion. It gives up if the successor loses
-its role, for example by a second FAILOVER. Otherwise it lets both nodes save their roles.
+The usual election follows, or SENTINEL FAILOVER. The leader selects no other node and sends no promotion. It gives up
+if the successor loses its role, for example by a second FAILOVER. Otherwise it lets both nodes save their roles.
 
 Shards of a cluster and groups with synchronous replication follow such changes in clusters.py and record.py.
 """

@@ -7,6 +7,7 @@ import pytest
 
 from tests.simulation.operating import KEY, Counter, demand, logged_at, pipeline, promoted_at
 from trivet_deploy.simulation.system import GROUP, Shape
+from trivet_wire.connection import encode_request
 from trivet_wire.reply_parsing import as_dict
 
 pytestmark = pytest.mark.sweep(6)
@@ -312,6 +313,10 @@ def test_a_replica_that_comes_too_late_keeps_its_data_until_an_operator_gives_th
     replica.start()
     system.world.run(LONG_MS)
     assert [system.call(node, "DBSIZE") for node in system.nodes] == [1, KEYS]
+    primary.kill()
+    primary.start()
+    system.world.run(5000)
+    assert [system.call(node, "DBSIZE") for node in system.nodes] == [1, KEYS]
     command = system.info(replica)["wait_command"]
     assert len(logged_at(replica, f"To accept the loss, send {command}")) == 1
     assert system.call(replica, *command.split()).startswith(b"OK")
@@ -335,6 +340,72 @@ def test_a_new_primary_does_not_take_the_data_of_another_one(simulate, by_comman
         replica.start()
     system.world.run(3000)
     assert [system.call(node, "DBSIZE") for node in (new, replica)] == [1, 1]
+
+
+@pytest.mark.parametrize("age_ms", [0, LONG_MS])
+@pytest.mark.parametrize("change", ["torn file", "new ID"])
+def test_a_first_primary_knows_its_own_replica_again(simulate, age_ms, change):
+    """Each new primary has started empty, too."""
+    system = simulate(UNWATCHED)
+    primary, replica = system.nodes
+    system.world.run(age_ms)
+    fill(system, primary)
+    replica.kill()
+    if change == "torn file":
+        ((path, data),) = [each for each in replica.storage.files().items() if each[0].endswith(".incr.aof")]
+        replica.storage.put(path, data + encode_request(("SET", "whole", 1)) + b"*3\r\n$3\r\nSE")
+        replica.settings["replica-announce-port"] = 6380
+    else:
+        demand(system, primary, "DEBUG", "CHANGE-REPL-ID")
+    fill(system, primary, "second")
+    replica.start()
+    assert sizes(system, system.nodes) == [2 * KEYS] * 2
+
+
+@pytest.mark.parametrize("gap_ms", [0, 1000, 5000])
+def test_an_emptied_primary_ends_with_the_data_of_its_best_replica(simulate, gap_ms):
+    system = simulate(attrs.evolve(UNWATCHED, replicas=2))
+    primary, stale, current = system.nodes
+    fill(system, primary)
+    stale.kill()
+    fill(system, primary, "second")
+    current.kill()
+    empty(primary)
+    stale.start()
+    system.world.run(gap_ms)
+    current.start()
+    system.world.run(5000)
+    assert sizes(system, system.nodes) == [2 * KEYS] * 3
+
+
+@each(
+    attrs.evolve(VOTING, settings={"cluster-replica-validity-factor": 0}),
+    attrs.evolve(WATCHED, sentinel_lines=(f"sentinel stale-replica-delay {GROUP} 1",)),
+)
+def test_a_replica_that_restarts_on_its_way_to_another_shard_has_no_copy_of_that(simulate, shape):
+    system = simulate(shape)
+    (primary, replica), (other, others_replica), _ = system.shards
+    fill(system, primary)
+    others_replica.kill()
+    demand(system, other, "CONFIG", "SET", "repl-diskless-sync", "yes", "repl-diskless-sync-delay", 60)
+    demand(system, replica, "CLUSTER", "REPLICATE", other.state.myself.id)
+    system.world.run(3000)
+    replica.kill()
+    other.kill()
+    replica.start()
+    system.world.run(LONG_MS)
+    assert (system.info(replica)["copy_state"], promoted_at(replica)) == ("none", [])
+
+
+def test_a_stale_replica_asks_for_no_operator_while_another_one_is_elected(simulate):
+    system = simulate(attrs.evolve(VOTING, replicas=2))
+    primary, stale, current = system.shards[0]
+    fill(system, primary)
+    stale.kill()
+    primary.kill()
+    stale.start()
+    system.wait_until_whole(without=frozenset([primary]))
+    assert current.is_primary and logged_at(stale, "To accept the loss") == []
 
 
 def test_a_primary_that_is_emptied_just_after_failover_does_not_replace_its_successor(simulate):

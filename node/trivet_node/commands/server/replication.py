@@ -16,7 +16,15 @@ from trivet_node.command import (
     CommandError,
 )
 from trivet_node.commands.arguments import integer, integer_in, parse_timeout_ms
-from trivet_node.replication.handshake import FAILOVER, OWN_DATA, RECOVERY, TAKES_NEWER_DATA, TORN, WRONG_NODE
+from trivet_node.replication.handshake import (
+    FAILOVER,
+    KEEPS_DATA,
+    OWN_DATA,
+    RECOVERY,
+    TAKES_NEWER_DATA,
+    TORN,
+    WRONG_NODE,
+)
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.replication.role import Cause
@@ -61,6 +69,7 @@ def _become_primary(server: Server, client: Client) -> None:
     goes_on_recovering = client.is_sentinel() and server.role.is_recovering()
     if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
         promotion.check_order(server, client)
+    client.order = b""
     if not synchronous.promote(server) and server.role.is_replica and not goes_on_recovering:
         server.log.notice(f"MASTER MODE enabled (user request from '{_describe(client)}')")
         roles.become_primary(server, Cause.REPLICAOF)
@@ -98,7 +107,7 @@ def _accept_loss(server: Server, client: Client) -> None:
 
 
 def psync(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """PSYNC replicationid offset [FAILOVER | RECOVERY | TORN] [OWN-DATA]."""
+    """PSYNC replicationid offset [FAILOVER | RECOVERY | TORN]."""
     purpose = arguments[3].upper() if len(arguments) > 3 else b""
     next_offset = parse_integer(arguments[2])
     if purpose == FAILOVER and not _is_successor_already(server, client, arguments[1], next_offset):
@@ -107,10 +116,9 @@ def psync(server: Server, client: Client, arguments: list[bytes]) -> None:
         if next_offset is None:
             raise CommandError(errors.NOT_AN_INTEGER)
         replica = server.replication.replicas.get_or_create(client)
-        if len(arguments) > 3 and arguments[-1].upper() == OWN_DATA:
-            recovery.save_only_copy(server, replica, arguments[1], next_offset)
         if recovery.take_newer_data(server, replica, arguments[1], next_offset, purpose == TORN):
             raise CommandError(TAKES_NEWER_DATA)
+        recovery.save_only_copy(server, replica, arguments[1], next_offset)
         sync.synchronize_replica(server, client, arguments[1], next_offset)
 
 
@@ -258,17 +266,25 @@ def _set_replica_property(server: Server, client: Client, option: bytes, value: 
         if server.cluster is None or server.cluster.state.myself.id.encode() != value:
             raise CommandError(WRONG_NODE + b" this address belongs to another node than %s" % value)
     elif option == b"capa":
-        # Unknown capabilities are ignored.
-        if value.lower() == b"psync2":
-            replica.supports_psync2 = True
-        elif value.lower() == b"eof":
-            replica.accepts_eof = True
+        _add_capability(replica, value.lower())
     elif option == b"rdb-only":
         replica.wants_stream = integer_in(value, 0, 1) == 0
     elif option == b"rdb-filter-only":
         _filter_snapshot(replica, value)
     else:
         raise CommandError(b"ERR Unrecognized REPLCONF option: %s" % option)
+
+
+def _add_capability(replica: Replica, word: bytes) -> None:
+    """Unknown capabilities are ignored."""
+    if word == b"psync2":
+        replica.supports_psync2 = True
+    elif word == b"eof":
+        replica.accepts_eof = True
+    elif word == KEEPS_DATA:
+        replica.keeps_data = True
+    elif word.startswith(OWN_DATA):
+        replica.own_ids = word[len(OWN_DATA) :].split(b",")
 
 
 def _filter_snapshot(replica: Replica, value: bytes) -> None:

@@ -23,7 +23,7 @@ def copy_of(server: Server) -> Copy:
     """Judge this replica's data, apart from their age: only the caller knows when the primary has failed."""
     replication, link = server.replication, server.role.link
     assert link is not None
-    if server.role.has_foreign_data() or replication.empty_start is not None:
+    if server.role.has_foreign_data() or replication.is_empty_since_start():
         return Copy.NONE
     if not link.has_had_stream():
         return Copy.NONE if replication.history.offset == 0 and server.keyspace.size() == 0 else Copy.STALE
@@ -78,9 +78,10 @@ def _lack_of_data(server: Server) -> str:
 
 def wait(server: Server) -> Wait | None:
     link = server.role.link
-    if link is None:
-        return None
-    if link.keeps_only_copy:
-        reason = "this replica has the only copy of the data that its primary had before it started empty"
-        return Wait(link.name(), f"{reason} and took new writes", f"REPLICAOF {link.host} {link.port}")
+    if link is not None and link.keeps_only_copy:
+        reason = (
+            "the primary has started without the data that only this replica has. To keep these data instead of its "
+            "new ones: let it log in here (masterauth) and restart it with an empty directory"
+        )
+        return Wait(link.name(), reason, f"REPLICAOF {link.host} {link.port}")
     return None if server.cluster is None else server.cluster.state.standing.wait

@@ -12,7 +12,7 @@ whose end was not on disk. In Redis, the replicas then delete their newer data t
 A primary that has lost all its files looks new, so it serves at once. Only its replicas know better:
 
     note_empty_start()   this node has loaded nothing
-    mention_own_data()   a replica says in PSYNC that its keys have come from this address
+    mention_own_data()   a replica says in its handshake that its keys have come from this address
     save_only_copy()     this node takes them as above. If it has served other data for long, the replica keeps them
 
 The ID and the offset in the files on disk tell which history the old data belongs to. No other node decides anything,
@@ -25,7 +25,7 @@ from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
 from trivet_node.command import CommandError
 from trivet_node.metrics.clock import is_wait_over
 from trivet_node.persistence.aux_fields import HistoryPoint
-from trivet_node.replication.handshake import KEEP_DATA, TAKES_NEWER_DATA, Handshake
+from trivet_node.replication.handshake import KEEP_DATA, KEEPS_DATA, OWN_DATA, TAKES_NEWER_DATA, Handshake
 from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLinkState
 from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, EmptyStart, Offer, Recovery
 from trivet_node.replication.replicas import Replica
@@ -42,6 +42,7 @@ _TICK_MAX_MS: Final = 300
 _EMPTY_START_MS: Final = 10_000
 # Clients wait during each attempt, and a replica that refuses this node's credentials would cause them without end.
 _EMPTY_START_ATTEMPTS_MAX: Final = 3
+_OWN_IDS_MAX: Final = 8
 
 
 def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
@@ -78,28 +79,44 @@ def mention_own_data(server: Server, handshake: Handshake) -> None:
     if link is None or server.cluster is not None or server.synchronous.in_sync.members():
         return
     if server.replication.source == link.name() and not server.replication.divergence and server.keyspace.size() != 0:
-        handshake.mention_own_data()
+        history = server.replication.history
+        earlier = [name for name, _ in history.earlier_ids()[-_OWN_IDS_MAX:]]
+        handshake.add_capability(OWN_DATA + b",".join([history.id, *earlier]))
+        if link.keeps_only_copy:
+            handshake.add_capability(KEEPS_DATA)
 
 
 def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next_offset: int) -> None:
     """Raise CommandError if the replica has data that this primary had before it started empty."""
-    start = server.replication.empty_start
+    history, start = server.replication.history, server.replication.empty_start
+    if not replica.own_ids or server.cluster is not None or server.synchronous.in_sync.members():
+        return
+    if any(history.can_continue(name, next_offset) for name in replica.own_ids):
+        return
     offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
-    if start is None or server.cluster is not None or server.synchronous.in_sync.members() or server.role.is_replica:
-        return
-    is_known = offer.name() in start.served or server.replication.history.can_continue(replication_id, 0)
-    if is_known or server.config.replica_recovery_wait == 0:
-        return
-    is_young = server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
-    if (is_young or server.keyspace.size() == 0) and offer.port != 0 and start.attempts < _EMPTY_START_ATTEMPTS_MAX:
-        start.attempts += 1
-        server.log.warning(f"This primary has started without data, and replica {offer.name()} has its former data")
-        # As with torn data, only a full synchronization helps.
-        begin(server, HistoryPoint(offer.replication_id, 0, 0))
-        _take(server, server.replication.recovery, offer)
-        raise CommandError(TAKES_NEWER_DATA)
-    if promotion.keeps_files(server):
+    if start is not None and offer.name() not in start.served and server.config.replica_recovery_wait != 0:
+        if offer.port != 0 and server.role.is_primary and _may_give_up_data(server, start):
+            start.attempts += 1
+            server.log.warning(f"This primary has started without data, and replica {offer.name()} has its former data")
+            # As with torn data, only a full synchronization helps.
+            begin(server, HistoryPoint(offer.replication_id, 0, 0))
+            _take(server, server.replication.recovery, offer)
+            raise CommandError(TAKES_NEWER_DATA)
+        if promotion.keeps_files(server) and not start.has_copied():
+            raise CommandError(KEEP_DATA)
+    # This node may have restarted since it has first given that answer.
+    if replica.keeps_data and not any(history.can_continue(name, 0) for name in replica.own_ids):
         raise CommandError(KEEP_DATA)
+
+
+def _may_give_up_data(server: Server, start: EmptyStart) -> bool:
+    """After a copy, a replica with more data replaces it as long as nothing was written."""
+    if start.attempts >= _EMPTY_START_ATTEMPTS_MAX:
+        return False
+    if start.has_copied():
+        return start.dirty_after_copy == int(server.keyspace.dirty)
+    is_young = server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
+    return is_young or server.keyspace.size() == 0
 
 
 def keep_only_copy(server: Server) -> None:
@@ -223,6 +240,9 @@ def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState, now_ms:
     """Return whether this node has the newer data, or gives up."""
     if link.state == CONNECTED and server.replication.applied_offset() >= recovery.offset:
         server.log.warning(f"Taken the newer data of replica {recovery.name()}, up to offset {recovery.offset}")
+        if recovery.torn_id and server.replication.empty_start is not None:
+            # The other replicas were refused during the copy, and may have more.
+            recovery.until_ms = now_ms + server.config.replica_recovery_wait
         recovery.torn_id = b""
         return True
     if link.state >= TRANSFER:

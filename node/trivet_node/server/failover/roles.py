@@ -131,6 +131,7 @@ def resume_history(server: Server, point: HistoryPoint) -> None:
     if server.role.is_replica:
         replication.can_resume = True
         replication.source = point.source
+        server.role.mark_loaded(point.shard_id)
     elif not point.has_more:
         history.branch(own_id)
     aof.record_point(server)

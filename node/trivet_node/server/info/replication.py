@@ -52,7 +52,7 @@ def _promotion_fields(server: Server) -> list[tuple[str, str]]:
         fields.append(("copy_state", promotion.copy_of(server).name.lower()))
     if server.cluster is not None:
         fields += [("shard_id", promotion.shard_of(server)), ("node_id", server.cluster.state.myself.id)]
-    elif replication.empty_start is not None:
+    elif replication.is_empty_since_start():
         fields.append(("started_empty", "1"))
     if replication.replaced_file and server.drivers.primary_link.has_replaced_file():
         fields.append(("replaced_file", replication.replaced_file))

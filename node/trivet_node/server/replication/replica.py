@@ -83,7 +83,8 @@ def link_connected(server: Server, client: Client) -> None:
     server.role.mark_connected(client)
     assert replication.primary_link is not None
     replication.source, replication.is_given_up = replication.primary_link.name(), False
-    replication.empty_start = None
+    if replication.empty_start is not None:
+        replication.empty_start.dirty_after_copy = int(server.keyspace.dirty)
     cluster.report_link(server)
     aof.record_point(server)
 
