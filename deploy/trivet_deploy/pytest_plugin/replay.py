@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import pytest
 
+NOT_TRIED: Final = "This replay has not been tried in a new process."
 # In the new process, it names the file for the result.
 _RESULT_VARIABLE: Final = "TRIVET_REPLAY_RESULT"
 # The options of pytest and of common plugins that can decide how a test runs. Each has a value.
