@@ -160,7 +160,7 @@ MENDS = {
         imports,
         "tick",
         tick_without_more_time,
-        "waited 30 s in vain for the end of the slot moves",
+        "waited 120 s in vain for the end of the slot moves",
         ("sync", "lasting distant replica"),
         ((slot_export, "_PAUSES_MAX", 0),),
     ),

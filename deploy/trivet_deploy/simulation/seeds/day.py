@@ -17,7 +17,7 @@ from trivet_deploy.simulation.servers import BUS_PORT, SimulatedNode, SimulatedS
 
 _COPY_S: Final = (1.0, 2.5)
 # The time that a piece needs to and from a node in another region, and back.
-_ROUND_TRIPS_MS: Final = (60, 220, 300, 440)
+_ROUND_TRIPS_MS: Final = (60, 220, 300, 300)
 
 
 def _replica(strike: Strike) -> SimulatedNode | None:

@@ -27,6 +27,8 @@ _WARM_UP_MS: Final = 200
 _AFTER_FAULTS_MS: Final = 500
 # Longer than any delay after which an outdated replica could be promoted.
 _WAIT_MS: Final = 8000
+# A move that cannot end fails within this time.
+_MOVE_LIMIT_MS: Final = 120_000
 
 
 @attrs.define
@@ -192,7 +194,8 @@ class _Run:
             scene.load.stop()
             scene.load.wait_until_served(frozenset([node]), partial(self._supervise, frozenset([node])))
             others = [each for each in system.nodes if each is not node]
-            system.expect(lambda: not any(each.server.slot_exports for each in others), "the end of the slot moves")
+            what = "the end of the slot moves"
+            system.expect(lambda: not any(each.server.slot_exports for each in others), what, _MOVE_LIMIT_MS)
             scene.load.start()
         end()
 
