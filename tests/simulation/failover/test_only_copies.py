@@ -378,6 +378,22 @@ def test_an_emptied_primary_ends_with_the_data_of_its_best_replica(simulate, gap
     assert sizes(system, system.nodes) == [2 * KEYS] * 3
 
 
+def test_data_that_an_emptied_primary_has_copied_do_not_yield_to_those_of_another_history(simulate):
+    system = simulate(attrs.evolve(UNWATCHED, replicas=2))
+    primary, _, absent = system.nodes
+    fill(system, primary)
+    absent.kill()
+    demand(system, primary, "DEBUG", "CHANGE-REPL-ID")
+    system.call(primary, "CLIENT", "KILL", "TYPE", "replica")
+    fill(system, primary, "second")
+    system.world.run(2000)
+    empty(primary)
+    system.world.run(5000)
+    absent.start()
+    system.world.run(5000)
+    assert sizes(system, system.nodes) == [2 * KEYS] * 3
+
+
 @each(
     attrs.evolve(VOTING, settings={"cluster-replica-validity-factor": 0}),
     attrs.evolve(WATCHED, sentinel_lines=(f"sentinel stale-replica-delay {GROUP} 1",)),

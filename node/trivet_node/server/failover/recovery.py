@@ -95,7 +95,7 @@ def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next
         return
     offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
     if start is not None and offer.name() not in start.served and server.config.replica_recovery_wait != 0:
-        if offer.port != 0 and server.role.is_primary and _may_give_up_data(server, start):
+        if offer.port != 0 and server.role.is_primary and _may_give_up_data(server, start, offer):
             start.attempts += 1
             server.log.warning(f"This primary has started without data, and replica {offer.name()} has its former data")
             # As with torn data, only a full synchronization helps.
@@ -109,12 +109,14 @@ def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next
         raise CommandError(KEEP_DATA)
 
 
-def _may_give_up_data(server: Server, start: EmptyStart) -> bool:
-    """After a copy, a replica with more data replaces it as long as nothing was written."""
+def _may_give_up_data(server: Server, start: EmptyStart, offer: Offer) -> bool:
+    """After a copy, only a later point of the same history replaces it, and only as long as nothing was written."""
     if start.attempts >= _EMPTY_START_ATTEMPTS_MAX:
         return False
     if start.has_copied():
-        return start.dirty_after_copy == int(server.keyspace.dirty)
+        history = server.replication.history
+        is_later = offer.replication_id == history.previous_id and offer.next_offset > history.previous_end
+        return is_later and start.dirty_after_copy == int(server.keyspace.dirty)
     is_young = server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
     return is_young or server.keyspace.size() == 0
 
