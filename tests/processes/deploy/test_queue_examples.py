@@ -15,7 +15,8 @@ from tests.support.pytest_project import PytestProject
 def test_a_crash_loses_an_order_unless_it_is_sent_again(tmp_path, library, seeds):
     project = PytestProject(tmp_path)
     shutil.copytree(ROOT / "examples/queues", project.folder, dirs_exist_ok=True)
-    output = project.run_command(sys.executable, "-m", "pytest", f"test_{library}.py", f"--trivet-seeds={seeds}")
+    options = f"--trivet-seeds={seeds}", "--show-capture=no"
+    output = project.run_command(sys.executable, "-m", "pytest", f"test_{library}.py", *options)
     assert "1 failed, 1 passed" in output
     assert "work crashed" in output
     assert f"Replay: pytest test_{library}.py::test_each_order_is_shipped --trivet-seed " in output

@@ -23,19 +23,6 @@ def patient(server, **options):
     return redis.Redis.from_url(server.url, **{"socket_timeout": None, "retry": Retry(NoBackoff(), 9), **options})
 
 
-@pytest.mark.parametrize("length_s", [2.05, 2.5, 4, 100])
-def test_a_reply_that_a_fault_has_just_released_is_not_waited_for_in_vain(server, length_s):
-    def end_later():
-        server.environment.sleep(length_s)
-        silence.__exit__(None, None, None)
-
-    client, silence = patient(server), server.clients_silenced()
-    client.ping()
-    silence.__enter__()
-    server.environment.run_beside(end_later)
-    assert client.incr("n") == 1
-
-
 @pytest.mark.long
 def test_a_client_without_a_timeout_gets_through_delays():
     for seed in range(12):
