@@ -1,15 +1,13 @@
 """Decodes the bytes in replies."""
 
-import hiredis
-
-from trivet_wire.reply_reader import ErrorReply, Reply
+from trivet_wire.reply_reader import ErrorReply, PushNotification, Reply
 
 
 def as_text(reply: Reply) -> Reply:
     """Return the reply with all its bytes decoded as UTF-8. Raises UnicodeDecodeError."""
     if isinstance(reply, bytes):
         return reply.decode()
-    if isinstance(reply, ErrorReply | hiredis.PushNotification):
+    if isinstance(reply, ErrorReply | PushNotification):
         return reply
     if isinstance(reply, list):
         return [as_text(each) for each in reply]

@@ -12,15 +12,13 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from hiredis import PushNotification
-
 from trivet_client.arguments import pack_command
 from trivet_client.core.handshake import Handshake, Purpose, handshake
 from trivet_client.errors import ConnectionRejected
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
 from trivet_wire.addresses import Address
-from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, Reply, reply_reader
+from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, PushNotification, Reply, reply_reader
 
 WINDOW: Final = 2000
 # While anything is under way, the core looks at its deadlines this often.

@@ -14,12 +14,11 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from attrs import define, frozen
-from hiredis import PushNotification
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.link import Link
 from trivet_client.options import NearCache
-from trivet_wire.reply_reader import Reply
+from trivet_wire.reply_reader import PushNotification, Reply
 
 # The memory of an entry and its places in the tables.
 _ENTRY_BYTES: Final = 500

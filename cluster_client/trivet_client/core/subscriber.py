@@ -16,8 +16,6 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Final, NamedTuple
 
-from hiredis import PushNotification
-
 from trivet_client.arguments import pack_command
 from trivet_client.core.calls import RETRY_CODES
 from trivet_client.core.link import HEARTBEAT_S, PING, Exchange, Link
@@ -27,7 +25,7 @@ from trivet_client.events import Gap
 from trivet_client.slots import key_slot
 from trivet_client.topology import EMPTY
 from trivet_wire.addresses import Address
-from trivet_wire.reply_reader import ErrorReply, Reply
+from trivet_wire.reply_reader import ErrorReply, PushNotification, Reply
 
 CHANNEL: Final = b"subscribe"
 PATTERN: Final = b"psubscribe"

@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import hiredis
 import pytest
 import trio
 import trio.testing
@@ -11,6 +10,7 @@ import trio.testing
 from tests.support.processes import HOST, ServerProcess, free_port
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Connection, ConnectionClosed, ErrorReply, connect, encode_argument, encode_request
+from trivet_wire.reply_reader import PushNotification
 
 
 def connected_pair() -> tuple[Connection, trio.abc.Stream]:
@@ -70,8 +70,8 @@ async def test_errors_are_values_also_inside_of_arrays() -> None:
 async def test_pushes_and_replies_are_distinguished() -> None:
     connection, peer = connected_pair()
     await peer.send_all(b">2\r\n$7\r\nmessage\r\n$1\r\nx\r\n*1\r\n:1\r\n")
-    assert isinstance(await connection.receive(), hiredis.PushNotification)
-    assert not isinstance(await connection.receive(), hiredis.PushNotification)
+    assert isinstance(await connection.receive(), PushNotification)
+    assert not isinstance(await connection.receive(), PushNotification)
 
 
 async def test_the_end_of_the_stream_is_an_error() -> None:
