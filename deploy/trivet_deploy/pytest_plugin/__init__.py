@@ -6,6 +6,10 @@ the last test has done is undone. docs/testing.md describes the options and mark
 Simulated servers take over the time of the process. So their fixture ends with each test, as if its scope were the
 function, and so do the fixtures that use it. seeds.py runs a test with the marker `trivet_seeds` many times.
 
+With `--trivet-at` (at.py), the servers of a fixture run from before the first conftest.py until the process ends. Tests
+that do not name the fixture find the data of earlier ones, as on a real server. Between simulated tests, the plugin
+holds that data, and embedded servers serve the time before the first test and after the last.
+
 pytest loads this module in every project that has Trivet installed. So the servers are imported when a test needs them.
 And the module uses only what pytest 6.2 has, the first version for Python 3.11.
 """
@@ -23,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
+    from trivet_deploy.pytest_plugin.at import FixedAddresses
     from trivet_deploy.pytest_plugin.seeds import Seeds
     from trivet_deploy.testing.breakable import BreakableGroup
     from trivet_deploy.testing.cluster import LocalCluster
@@ -43,6 +48,7 @@ _OPTIONS = {
 }
 _FLAGS_WITH_VALUE = [f"--trivet-{name.replace('_', '-')}" for name in ("server", "seed", "seeds", "report", *_OPTIONS)]
 _SIMULATED = "simulated"
+_EMBEDDED = "embedded"
 _PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_client", "trivet_deploy")
 
 
@@ -58,6 +64,12 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     )
     group.addoption("--trivet-server", metavar="PATH", help=text)
     parser.addini("trivet_server", text)
+    text = (
+        "lead connections for HOST:PORT to trivet_server in all tests, or with `cluster=` or `sentinels=` in front, to "
+        "those fixtures. It can be repeated. The servers are then embedded by default"
+    )
+    group.addoption("--trivet-at", action="append", metavar="HOST:PORT", help=text)
+    parser.addini("trivet_at", text, type="args")
     text = "replicate synchronously in trivet_cluster and trivet_sentinels"
     group.addoption("--trivet-sync", action="store_true", help=text)
     parser.addini("trivet_sync", text, type="bool")
@@ -86,6 +98,8 @@ def pytest_load_initial_conftests(early_config: pytest.Config, args: list[str]) 
     if _has_misread_value(early_config):
         early_config.known_args_namespace.noconftest = True
         args.clear()
+    else:
+        _servers(early_config).begin_session(early_config)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -122,12 +136,18 @@ def pytest_configure(config: pytest.Config) -> None:
     for name, (class_name, _) in _FIXTURES.items():
         config.addinivalue_line("markers", f"{name}(...): start {name} with these arguments of {class_name}")
     config.addinivalue_line("markers", "trivet_seeds(count): run the test in the simulation with so many seeds")
-    _servers(config).config = config
+    # If a conftest.py has loaded this plugin, this is the first chance.
+    _servers(config).begin_session(config)
     if (count := config.getoption("trivet_seeds")) is not None and count < 1:
         raise pytest.UsageError(f"--trivet-seeds takes a number from 1, not {count}")
     if config.getoption("trivet_seed") is not None:
         # This checks the value before any test runs.
         _servers(config).seeds()
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    fixed = _servers(config).fixed
+    return [] if fixed is None else fixed.describe()
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
@@ -144,7 +164,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     servers = _servers(item.config)
     if item.config.getoption("setuponly", False) or not (count := _seed_count(item)):
         return None
-    is_simulated = all(servers.server_of(item, name) == _SIMULATED for name in _fixtures_of(item))
+    is_simulated = all(servers.server_of(item, name) == _SIMULATED for name in servers.fixtures_for(item))
     servers.seeds().run_all(item, nextitem, count, is_simulated, servers.timeout)
     return True
 
@@ -165,7 +185,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     outcome = yield
     if outcome.excinfo is None:
         report = outcome.get_result()
-        for name in _fixtures_of(item) if report.failed else ():
+        for name in servers.fixtures_for(item) if report.failed else ():
             report.sections += servers.new_logs(name)
         servers.note(item, call, report)
 
@@ -213,6 +233,11 @@ class _Servers:
         self._single_run = contextlib.ExitStack()
         self._is_observed = False
         self._seeds: Seeds | None = None
+        self.fixed: FixedAddresses | None = None
+        # The port of a fixed address at which an embedded trivet_server really listens.
+        self._port: int | None = None
+        # The fixtures with a scope wider than a function that may have asked for servers.
+        self._lasting: set[Any] = set()
         # The settings of pytest-timeout, if its timer runs for the whole present test.
         self.timeout: object = None
 
@@ -221,7 +246,76 @@ class _Servers:
             self._seeds = importlib.import_module(f"{__name__}.seeds").Seeds(self.config)
         return self._seeds
 
+    def begin_session(self, config: pytest.Config) -> None:
+        """Start the servers of fixed addresses. Raises UsageError."""
+        self.config = config
+        asks_for_help = self._option("help") or self._option("version")
+        if self.fixed or asks_for_help or not (values := self._option("trivet_at") or config.getini("trivet_at")):
+            return
+        self.fixed = fixed = importlib.import_module(f"{__name__}.at").FixedAddresses(values)
+        is_alone = not (self._option("numprocesses") or self._option("tx") or hasattr(config, "workerinput"))
+        self._port = fixed.free_port() if is_alone else None
+        try:
+            for name in fixed.fixtures:
+                self._start_between_tests(name)
+        except (importlib.import_module("trivet_deploy").LocalServerError, pytest.fail.Exception) as error:
+            raise pytest.UsageError(f"--trivet-at cannot start its servers: {error}") from error
+
+    def _option(self, name: str) -> Any:
+        """Return an option of the command line, also before pytest has loaded the first conftest.py."""
+        value = getattr(self.config.option, name, None)
+        return value if value or type(value) is int else getattr(self.config.known_args_namespace, name, None)
+
+    def _is_fixed(self, name: str) -> bool:
+        return self.fixed is not None and name in self.fixed.fixtures
+
+    def fixtures_for(self, test: pytest.Item) -> list[str]:
+        """Return the fixtures that a test uses, by their names or by fixed addresses."""
+        return [name for name in _FIXTURES if name in _fixtures_of(test) or self._is_fixed(name)]
+
+    def _start_between_tests(self, name: str) -> None:
+        self._test = None
+        arguments = self._wanted(name)
+        if arguments["server"] == _SIMULATED:
+            arguments["server"] = _EMBEDDED
+        self._start(name, arguments)
+
+    def _start(self, name: str, arguments: dict[str, Any]) -> None:
+        """Start the servers of a fixture, in place of those that it has."""
+        port = self._port if name == "trivet_server" and arguments.get("server") == _EMBEDDED else None
+        new = _new(name, arguments if port is None else {"port": port, **arguments})
+        if (running := self._running.get(name)) is not None:
+            running.replace_by(new)
+        else:
+            self._running[name] = running = new.start()
+        self._arguments[name] = arguments
+        self._lead_to(name, running)
+        if self.fixed is not None:
+            self.fixed.hand_over(name, running)
+
+    def _lead_to(self, name: str, servers: BreakableGroup | None) -> None:
+        if self.fixed is not None:
+            self.fixed.lead_to(name, servers)
+
     # This object is a plugin, too.
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_teardown(self) -> Any:
+        """Simulated servers of fixed addresses also serve the teardown of fixtures with a wider scope."""
+        yield
+        for name in list(self._running):
+            if self.fixed and self._is_fixed(name) and self._arguments[name].get("server") == _SIMULATED:
+                try:
+                    if self._test is not None and not self._starts_clean(self._test, name):
+                        self.fixed.keep(name, self._running[name])
+                finally:
+                    self._close(name)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionfinish(self) -> None:
+        for name in _FIXTURES:
+            if self._is_fixed(name) and name not in self._running:
+                self._start_between_tests(name)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Any:
@@ -239,6 +333,8 @@ class _Servers:
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Any:
         name = fixturedef.argname
+        if fixturedef.scope != "function" and name not in _FIXTURES:
+            self._lasting.add(fixturedef)
         if name in _FIXTURES and fixturedef.func.__module__ == __name__ and self._test is not None:
             self._finishers[name] = partial(fixturedef.finish, request)
             if self.server_of(self._test, name) == _SIMULATED:
@@ -255,19 +351,20 @@ class _Servers:
         if self._is_observed:
             self.seeds().note(test, call, report)
 
-    def server_of(self, test: pytest.Item, name: str) -> object:
+    def server_of(self, test: pytest.Item | None, name: str) -> object:
         """Return the argument `server` of a fixture in a test, or an empty text."""
-        if (marker := test.get_closest_marker(name)) and "server" in marker.kwargs:
+        if test and (marker := test.get_closest_marker(name)) and "server" in marker.kwargs:
             return marker.kwargs["server"]
         # A test may have changed the working directory.
-        if server := self.config.getoption("trivet_server"):
+        if server := self._option("trivet_server"):
             return _absolute(server, self.config.invocation_params.dir)
-        if test.get_closest_marker("trivet_seeds"):
+        if test and test.get_closest_marker("trivet_seeds"):
             return _SIMULATED
-        return _absolute(self.config.getini("trivet_server"), self.config.rootpath)
+        default = _EMBEDDED if self._is_fixed(name) else ""
+        return _absolute(self.config.getini("trivet_server") or default, self.config.rootpath)
 
     def needs_processes(self, test: pytest.Item) -> bool:
-        return any(self.server_of(test, name) not in ("embedded", _SIMULATED) for name in _fixtures_of(test))
+        return any(self.server_of(test, name) not in (_EMBEDDED, _SIMULATED) for name in _fixtures_of(test))
 
     def begin(self, test: pytest.Item) -> None:
         """Prepare the servers that a test names, and the running ones that it may get by request.getfixturevalue()."""
@@ -275,11 +372,30 @@ class _Servers:
         named = getattr(test, "fixturenames", ())
         for name in _FIXTURES:
             may_ask = "request" in named and name in self._running
-            if self.server_of(test, name) == _SIMULATED:
+            if self._is_fixed(name):
+                self._begin_at_address(test, name)
+            elif self.server_of(test, name) == _SIMULATED:
                 if name in named or may_ask:
                     self._end(name)
             elif name in named or (may_ask and (name in self.used or self._wanted(name) != self._arguments[name])):
                 self.prepare(name)
+
+    def _starts_clean(self, test: pytest.Item, name: str) -> bool:
+        return name in _fixtures_of(test) or _seed_count(test) is not None
+
+    def _begin_at_address(self, test: pytest.Item, name: str) -> None:
+        assert self.fixed is not None
+        running, is_simulated = self._running.get(name), self.server_of(test, name) == _SIMULATED
+        if self._starts_clean(test, name) or (running is not None and name in self.used):
+            self.fixed.hand_over(name, None)
+        elif running is not None and self._wanted(name) == self._arguments[name]:
+            self.new_logs(name)
+            return
+        elif running is not None:
+            self.fixed.keep(name, running)
+        if is_simulated:
+            self._end(name)
+        self.prepare(name)
 
     def prepare(self, name: str) -> None:
         """Start the servers of a fixture for a test, or clean them. If the test wants other ones, replace them.
@@ -289,17 +405,25 @@ class _Servers:
         self._observe()
         arguments = self._wanted(name)
         running = self._running.get(name)
-        if running is None:
-            self._running[name] = _new(name, arguments).start()
-        elif not (arguments == self._arguments[name] and running.clean()):
-            running.replace_by(_new(name, arguments))
+        if running is None or arguments != self._arguments[name] or not self._clean(name, running):
+            self._start(name, arguments)
         if arguments.get("server") == _SIMULATED and self._test and not self._test.get_closest_marker("trivet_seeds"):
             # These tests all have the same seed, but must not all get the same uuid4().
             randomness = importlib.import_module("trivet_deploy.testing.in_process.simulated.stand_ins.randomness")
             randomness.vary(self._test.nodeid)
-        self._arguments[name] = arguments
         self.used.discard(name)
         self.new_logs(name)
+
+    def _clean(self, name: str, running: BreakableGroup) -> bool:
+        """A client that was blocked may be a worker that asks again. Only new ports keep it from the next test."""
+        had_waits = importlib.import_module("trivet_deploy.testing.reset").end_waits(running.servers)
+        return not (had_waits and self._may_move(name)) and running.clean()
+
+    def _may_move(self, name: str) -> bool:
+        """Return whether no client that outlives a test is meant to keep the address of these servers."""
+        lasting = (each for each in self._lasting if each.cached_result is not None)
+        is_needed = any(name in each.argnames for each in lasting)
+        return not (is_needed or self._is_fixed(name) or "port" in self._arguments[name])
 
     def run(self, name: str) -> Iterator[Any]:
         """Provide the servers of a fixture, and end them at the end of the session."""
@@ -307,6 +431,11 @@ class _Servers:
             # The servers are simulated, or a test has called request.getfixturevalue().
             self.prepare(name)
         yield self._running[name]
+        if not self._is_fixed(name):
+            self._close(name)
+
+    def _close(self, name: str) -> None:
+        self._lead_to(name, None)
         self._running.pop(name).close()
 
     def _end(self, name: str) -> None:
@@ -314,7 +443,7 @@ class _Servers:
         if name in self._running and name in self._finishers:
             self._finishers.pop(name)()
         if name in self._running:
-            self._running.pop(name).close()
+            self._close(name)
 
     def new_logs(self, name: str) -> list[tuple[str, str]]:
         """Return a section of a test's report for each server that has logged something since the test began."""
@@ -328,10 +457,10 @@ class _Servers:
             pytest.fail(f"the marker {name} takes arguments by name, such as {name}(password='x')", pytrace=False)
         configured, marked = self._configured(name), marker.kwargs if marker else {}
         arguments = {**configured, **marked}
-        if self._test and (server := self.server_of(self._test, name)):
+        if server := self.server_of(self._test, name):
             arguments["server"] = server
         has_seed = "seed" in arguments or arguments.get("server") == _SIMULATED
-        if has_seed and (seed := self.seeds().run.story.seed) is not None:
+        if has_seed and self._test and (seed := self.seeds().run.story.seed) is not None:
             arguments["seed"] = seed
         if marked.get("settings"):
             arguments["settings"] = {**configured.get("settings", {}), **marked["settings"]}
@@ -341,13 +470,13 @@ class _Servers:
         """Return the arguments for a fixture that the command line and the configuration file of pytest contain."""
         arguments: dict[str, Any] = {}
         for option in _FIXTURES[name][1]:
-            value = self.config.getoption(f"trivet_{option}")
+            value = self._option(f"trivet_{option}")
             value = self._number_in_file(option) if value is None else value
             if value != "":
                 if not str(value).isdecimal():
                     pytest.fail(f"trivet_{option} is a number from 0, not {value!r}", pytrace=False)
                 arguments[option] = int(value)
-        if name != "trivet_server" and (self.config.getoption("trivet_sync") or self.config.getini("trivet_sync")):
+        if name != "trivet_server" and (self._option("trivet_sync") or self.config.getini("trivet_sync")):
             arguments["sync"] = True
         if lines := self.config.getini("trivet_settings"):
             # If a value is missing, the log of the node names the line.

@@ -7,7 +7,8 @@ chaos/          faults that are drawn from a seed, and the story of a run
 reset           settings and users as they were at the start
 group           their processes: start, kill, pause, restart, restore
 servers         one server and its process
-addresses       leads connections for a fixed address to these servers
+addresses/      leads connections for a fixed address to these servers
+contents        carries the data of a group to the one that replaces it
 environment     their ports, files and time
 in_process/     the embedded and the simulated servers
 blocks          faults that last for a `with` block

@@ -31,7 +31,8 @@ T = TypeVar("T")
 #   slots       its own role and slots
 #   settings    its settings and users, and all else that the clean start resets besides the data
 #   data        its keys and functions
-Aspect = Literal["view", "health", "slots", "settings", "data"]
+#   waits       its blocked clients
+Aspect = Literal["view", "health", "slots", "settings", "data", "waits"]
 
 
 class Environment:

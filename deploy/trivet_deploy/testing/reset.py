@@ -1,13 +1,14 @@
 """What a test can change in a server besides its keys, and how that is undone."""
 
 import contextlib
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.servers import Server
 from trivet_wire.connection import Argument, ErrorReply, Reply
-from trivet_wire.reply_parsing import as_dict
+from trivet_wire.reply_parsing import as_dict, info_fields
 
 # Failovers change them.
 _ROLE_SETTINGS = (b"replicaof", b"slaveof")
@@ -56,6 +57,23 @@ def _forget_and_read(server: Server) -> _State:
         return {name: {as_dict(each).get(name) for each in primaries} for name in _SENTINEL_SETTINGS}, users
     *_, settings, users = server.call_all(*_FORGET, ("CONFIG", "GET", "*"), ("ACL", "LIST"))
     return {name: value for name, value in as_dict(settings).items() if name not in _ROLE_SETTINGS}, users
+
+
+def end_waits(servers: Sequence[Server]) -> bool:
+    """Let each blocked client time out, and return whether there was one. After an error it would try again."""
+    has_found = False
+    for server in servers:
+        with contextlib.suppress(LocalServerError, ErrorReply, OSError):
+            if not server.is_sentinel and server.state == "running":
+                has_found |= server.ask("waits", _end_waits)
+    return has_found
+
+
+def _end_waits(server: Server) -> bool:
+    if info_fields(server.call("INFO", "clients"))["blocked_clients"] == "0":
+        return False
+    blocked = re.findall(rb"^id=(\d+) .*? flags=\w*b", server.call("CLIENT", "LIST"), re.MULTILINE)
+    return any([server.call("CLIENT", "UNBLOCK", number, "TIMEOUT") for number in blocked])  # noqa: C419 (all of them)
 
 
 @contextlib.contextmanager

@@ -57,10 +57,15 @@ def _data(server: Server) -> Hashable:
     return None if server.keyspace.size() or server.scripts.libraries.libraries else "none"
 
 
+def _waits(server: Server) -> Hashable:
+    return None if len(server.blocking) else "none"
+
+
 _FINGERPRINTS: Final[Mapping[Aspect, Callable[[Server], Hashable]]] = {
     "view": _view,
     "health": _health,
     "slots": _slots,
     "settings": _settings,
     "data": _data,
+    "waits": _waits,
 }

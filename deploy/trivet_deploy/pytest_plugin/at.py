@@ -1,0 +1,78 @@
+"""The fixed addresses of `--trivet-at`, and to which servers they lead."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Sequence
+
+import pytest
+
+from trivet_deploy.errors import LocalServerError
+from trivet_deploy.network import can_listen
+from trivet_deploy.testing.addresses.redirection import key_of, redirect
+from trivet_deploy.testing.contents import Contents, contents_of, fill
+from trivet_deploy.testing.group import ServerGroup
+from trivet_wire.reply_reader import ErrorReply
+
+_FORM = r"(?:(server|cluster|sentinels)=)?(?:\[([0-9a-fA-F:.]+)\]|([\w.-]+)):(\d{1,5})"
+_PORT_MAX = 65535
+# Nothing can listen there.
+_NOWHERE = 0
+
+
+class FixedAddresses:
+    """`fixtures` has the addresses that lead to each fixture. Raises UsageError."""
+
+    def __init__(self, values: Sequence[str]) -> None:
+        self.fixtures: dict[str, list[tuple[str, int]]] = {}
+        self._ports: dict[tuple[str, int], int] = {}
+        self._kept: dict[str, Contents] = {}
+        for value in values:
+            if not (found := re.fullmatch(_FORM, value, re.ASCII)) or not 1 <= int(found[4]) <= _PORT_MAX:
+                raise pytest.UsageError(
+                    "--trivet-at takes an address such as localhost:6379, cluster=localhost:7000 or "
+                    f"sentinels=localhost:26379, not {value!r}"
+                )
+            address = key_of(found[2] or found[3], int(found[4]))
+            addresses = self.fixtures.setdefault(f"trivet_{found[1] or 'server'}", [])
+            if address not in addresses:
+                if address in self._ports:
+                    raise pytest.UsageError(f"--trivet-at has {value} for two fixtures")
+                addresses.append(address)
+            self._ports[address] = _NOWHERE
+        if len({port for _, port in self.fixtures.get("trivet_server", ())}) > 1:
+            raise pytest.UsageError("--trivet-at has several ports for trivet_server, which is a single node")
+        redirect(self._ports)
+
+    def free_port(self) -> int | None:
+        """Return the port of trivet_server's address if its node can really listen there, for other programs too."""
+        ports = [port for host, port in self.fixtures.get("trivet_server", ()) if host == "localhost"]
+        return ports[0] if ports and can_listen(ports[0]) else None
+
+    def lead_to(self, name: str, group: ServerGroup | None) -> None:
+        """Let the addresses of a fixture lead to its nodes or sentinels, in their order. With None, lead nowhere."""
+        servers = group.servers if group else ()
+        ports = [each.address.port for each in servers if each.is_sentinel == (name == "trivet_sentinels")]
+        for number, address in enumerate(self.fixtures.get(name, ())):
+            self._ports[address] = ports[number % len(ports)] if ports else _NOWHERE
+        redirect(self._ports)
+
+    def keep(self, name: str, group: ServerGroup) -> None:
+        """Remember the data of servers that are about to end. Servers that a test has shut down have none."""
+        with contextlib.suppress(LocalServerError, ErrorReply, OSError):
+            self._kept[name] = contents_of(group)
+
+    def hand_over(self, name: str, group: ServerGroup | None) -> None:
+        """Give new servers what keep() has remembered. With None, forget it."""
+        if (contents := self._kept.pop(name, None)) is not None and group is not None:
+            fill(group, contents)
+
+    def describe(self) -> list[str]:
+        """Return the lines for pytest's header."""
+        lines = []
+        for name, addresses in self.fixtures.items():
+            is_real = all(address == ("localhost", self._ports[address]) for address in addresses)
+            limit = "" if is_real else ", for clients in Python; other programs are not redirected"
+            lines.append(f"trivet: {', '.join(f'{host}:{port}' for host, port in addresses)} leads to {name}{limit}")
+        return lines

@@ -1,0 +1,9 @@
+"""Leads the connections for fixed addresses to servers of the test. `pytest --trivet-at` uses it.
+
+redirection     replaces the functions with which a process connects
+inherited/      its sitecustomize.py does that in each Python that the process starts
+"""
+
+from trivet_deploy.testing.addresses.redirection import redirected
+
+__all__ = ["redirected"]

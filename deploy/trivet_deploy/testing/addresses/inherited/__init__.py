@@ -1,0 +1,1 @@
+"""This directory is on the PYTHONPATH of subprocesses, so it must have no other module than sitecustomize.py."""

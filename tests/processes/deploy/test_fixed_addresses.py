@@ -1,0 +1,244 @@
+"""`port=`, and `--trivet-at`: a suite that names an address runs unchanged, and never reaches a server there."""
+
+import re
+import socket
+
+import pytest
+
+from tests.support.manual import examples
+from tests.support.processes import call, require_redis_server
+from tests.support.pytest_project import PytestProject
+from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, embedded
+from trivet_deploy.network import free_port, release_ports, reserve_ports
+from trivet_deploy.pytest_plugin.at import FixedAddresses
+
+CONFTEST = """
+import atexit, redis
+client = redis.Redis(host="localhost", port=PORT)
+client.set("from import", "yes", ex=3600)
+client.function_load("#!lua name=shop\\nredis.register_function('one', function() return 1 end)")
+atexit.register(lambda: print("at exit", client.ping()))
+"""
+SUITE = """
+import asyncio, socket, unittest, pytest, redis, redis.asyncio
+from conftest import client
+
+@pytest.fixture(scope="module")
+def seeded():
+    other = redis.Redis(host="localhost", port=PORT, db=3)
+    other.rpush("seeded", 1)
+    yield other
+    assert other.delete("seeded") == 1
+
+@pytest.mark.parametrize("number", range(3))
+def test_data_outlive_a_test(seeded, number):
+    assert client.get("from import") == b"yes" and client.ttl("from import") > 3000
+    assert client.fcall("one", 0) == 1
+    assert seeded.lrange("seeded", 0, -1) == [b"1"]
+
+class Plain(unittest.TestCase):
+    def test_asyncio(self):
+        async def main():
+            async with redis.asyncio.Redis(host="localhost", port=PORT) as other:
+                return await other.get("from import")
+        assert asyncio.run(main()) == b"yes"
+
+    def test_socket(self):
+        with socket.socket() as sock:
+            sock.connect(("localhost", PORT))
+            sock.sendall(b"PING\\r\\n")
+            assert sock.recv(7) == b"+PONG\\r\\n"
+"""
+OTHER_CLIENTS = """
+import asyncio, socket, subprocess, sys, pytest, redis, redis.asyncio, uvloop
+
+@pytest.mark.parametrize(
+    "first", ["", "from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
+)
+def test_subprocess(first):
+    script = f"{first}\\nimport redis; redis.Redis(port=PORT).set('k', {first!r})"
+    subprocess.run([sys.executable, "-c", script], check=True)
+    assert redis.Redis(port=PORT).get("k") == first.encode()
+
+def test_uvloop():
+    async def main():
+        async with redis.asyncio.Redis(port=PORT) as client:
+            await client.set("k", "uvloop")
+    uvloop.run(main())
+    assert redis.Redis("127.0.0.1", PORT).get("k") == b"uvloop"
+
+def test_tool():
+    with pytest.raises(OSError, match="cannot lead this program"):
+        subprocess.run("redis-cli -p PORT flushall", shell=True)
+
+def test_dead_server(trivet_server):
+    trivet_server.kill()
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("localhost", PORT))
+
+def test_after_it():
+    assert redis.Redis(port=PORT).dbsize() == 0
+"""
+
+
+@pytest.fixture
+def project(tmp_path):
+    return PytestProject(tmp_path)
+
+
+@pytest.fixture
+def real():
+    """Stands for the server of the developer. No connection may arrive."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield listener.getsockname()[1]
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
+def unused_ports(count):
+    while True:
+        release_ports([first := free_port()])
+        if reserve_ports(ports := range(first, first + count)):
+            release_ports(ports)
+            return list(ports)
+
+
+def at(text, port):
+    return text.replace("PORT", str(port))
+
+
+@pytest.mark.parametrize(("kind", "count"), [(LocalServer, 1), (LocalSentinels, 5), (LocalCluster, 6)])
+def test_servers_take_the_chosen_ports(form, kind, count):
+    ports = unused_ports(count)
+    with kind(server=form, port=ports[0]) as group:
+        assert [server.address.port for server in group.servers] == ports
+        assert call(ports[0], "PING") == b"PONG"
+        with pytest.raises(LocalServerError, match=f"port {ports[-1]} is in use"):
+            LocalServer(server=form, port=ports[-1]).start()
+        assert group.clean()
+
+
+@pytest.mark.parametrize("start", [lambda port: LocalServer(port=port).start(), lambda port: embedded(port=port)])
+def test_a_port_of_another_server_is_refused_untouched(real, start):
+    with pytest.raises(LocalServerError, match=f"port {real} is in use"):
+        start(real)
+
+
+@pytest.mark.parametrize("port", [0, -1, "6379", True, 65535])
+def test_a_wrong_port_is_named(port):
+    with pytest.raises(LocalServerError, match="port is a number from 1 to 55530"):
+        LocalCluster(port=port)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "options",
+    [
+        "",
+        "--trivet-server=simulated",
+        "-n 2",
+        pytest.param("-n 2 --trivet-server=simulated", marks=pytest.mark.release),
+        pytest.param("--trivet-server=trivet", marks=pytest.mark.release),
+    ],
+)
+def test_a_suite_runs_unchanged_beside_a_real_server(project, real, options):
+    (project.folder / "conftest.py").write_text(at(CONFTEST, real))
+    output = project.run(at(SUITE, real), "--trivet-at", f"localhost:{real}", *options.split())
+    assert "5 passed" in output, output
+    assert "at exit True" in output
+
+
+@pytest.mark.long
+def test_other_clients_do_not_reach_the_real_server_either(project, real):
+    output = project.run(at(OTHER_CLIENTS, real), f"--trivet-at=127.0.0.1:{real}")
+    assert "7 passed" in output, output
+
+
+@pytest.mark.long
+def test_a_free_address_serves_all_programs(project):
+    require_redis_server()
+    (port,) = unused_ports(1)
+    (project.folder / "pytest.ini").write_text(f"[pytest]\ntrivet_at = localhost:{port}\n")
+    tests = """
+import subprocess, redis
+def test_tool():
+    redis.Redis(port=PORT).set("k", "v")
+    assert subprocess.check_output(["redis-cli", "-p", "PORT", "get", "k"]) == b"v\\n"
+"""
+    output = project.run(at(tests, port), "-v")
+    assert f"trivet: localhost:{port} leads to trivet_server\n" in output
+    assert "1 passed" in output, output
+
+
+@pytest.mark.long
+def test_seeds_strike_a_client_from_the_import(project, real):
+    tests = """
+import pytest, redis
+client = redis.Redis(port=PORT)
+client.ping()
+
+@pytest.mark.trivet_seeds(50)
+def test_once(trivet_server):
+    with trivet_server.chaos(kinds=["lost_reply"]):
+        for _ in range(5):
+            client.incr("n")
+    assert client.get("n") == b"5"
+
+def test_afterwards():
+    assert client.get("n") is None
+"""
+    output = project.run(at(tests, real), f"--trivet-at=localhost:{real}")
+    assert "its reply was lost" in output, output
+    assert "1 failed, 1 passed" in output
+    assert f"--trivet-at=localhost:{real}" in re.search("Replay: .*", output)[0]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("server", ["embedded", pytest.param("simulated", marks=pytest.mark.release)])
+def test_addresses_lead_to_a_cluster_and_to_sentinels(project, real, server):
+    tests = """
+import redis
+shop = redis.RedisCluster("localhost", PORT)
+shop.mset_nonatomic({"a": 1, "b": 2})
+
+def test_cluster():
+    assert redis.RedisCluster("localhost", PORT).mget_nonatomic("a", "b") == [b"1", b"2"]
+
+def test_sentinels(trivet_sentinels):
+    assert redis.Sentinel([("127.0.0.2", PORT)]).master_for(trivet_sentinels.service_name).set("a", 1)
+"""
+    options = f"--trivet-at=cluster=localhost:{real}", f"--trivet-at=sentinels=127.0.0.2:{real}"
+    output = project.run(at(tests, real), *options, f"--trivet-server={server}")
+    assert "2 passed" in output, output
+
+
+@pytest.mark.parametrize("values", [["6379"], ["a:0"], ["shop=a:1"], ["a:1", "a:2"], ["a:1", "cluster=a:1"]])
+def test_a_wrong_address_is_named(values):
+    with pytest.raises(pytest.UsageError, match="--trivet-at"):
+        FixedAddresses(values)
+
+
+@pytest.mark.long
+def test_the_command_in_the_manual_works(project, real):
+    (command,) = examples("docs/testing.md", "sh", "A suite with a fixed address")
+    tests = "import redis\ndef test_it():\n    assert redis.Redis(port=PORT).ping()"
+    program, *options = command.replace("6379", str(real)).split()
+    assert (program, "1 passed" in project.run(at(tests, real), *options)) == ("pytest", True)
+
+
+@pytest.mark.long
+def test_down_after_ms_reaches_a_single_node(project):
+    tests = """
+import time, pytest, redis
+@pytest.mark.trivet_seeds(5)
+def test_short(trivet_server):
+    client = redis.Redis.from_url(trivet_server.url, socket_timeout=None)
+    with trivet_server.chaos(kinds=["pause"], rate=1):
+        for _ in range(5):
+            start = time.monotonic()
+            client.incr("n")
+            assert time.monotonic() - start < 0.5
+"""
+    output = project.run(tests, "--trivet-down-after-ms", "100")
+    assert "1 passed" in output, output
