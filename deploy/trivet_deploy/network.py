@@ -2,11 +2,9 @@
 
 import random
 import socket
-from collections.abc import Iterable, Sequence
-from functools import partial
+from collections.abc import Iterable
 from itertools import islice, takewhile
 
-from trivet_deploy.errors import LocalServerError
 from trivet_wire.addresses import BUS_PORT_OFFSET
 
 LOOPBACK = "127.0.0.1"
@@ -64,17 +62,6 @@ def reserve_ports(ports: range) -> bool:
     if len(reserved) < len(ports):
         release_ports(reserved)
     return len(reserved) == len(ports)
-
-
-def claim_ports(ports: Sequence[int], has_bus: bool) -> None:
-    """Reserve the ports that a user has chosen, all or none. Raises LocalServerError."""
-    reserved = list(takewhile(partial(reserve_port, has_bus=has_bus), ports))
-    if len(reserved) < len(ports):
-        release_ports(reserved)
-        port = ports[len(reserved)]
-        if has_bus and not can_listen(port + BUS_PORT_OFFSET):
-            raise LocalServerError(f"port {port + BUS_PORT_OFFSET}, the cluster bus of port {port}, is in use")
-        raise LocalServerError(f"port {port} is in use or not permitted; without `port`, the servers take free ones")
 
 
 def release_ports(ports: Iterable[int]) -> None:

@@ -4,6 +4,7 @@ cluster         a cluster; nodes_conf has the state with which its nodes start
 standalone      a single node, and a primary with replicas and sentinels
 breakable       what all of them can suffer: partitions, lost replies, errors, lag, a later time
 chaos/          faults that are drawn from a seed, and the story of a run
+workers         functions that run as processes of the application
 reset           settings and users as they were at the start
 group           their processes: start, kill, pause, restart, restore
 servers         one server and its process

@@ -9,19 +9,22 @@ import shutil
 import threading
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Literal, TypeVar
 
 from trivet_deploy.calls import call_all
+from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.backend import Instance
 from trivet_deploy.local.supervisor.owner import supervisor
-from trivet_deploy.network import claim_ports, free_ports, release_ports
+from trivet_deploy.network import can_listen, free_ports, release_ports, reserve_port
 from trivet_deploy.signals import interrupt_delayed
 from trivet_deploy.testing.blocks import in_thread
 from trivet_deploy.testing.ending import Ending
 from trivet_deploy.testing.faults import clock, disk, links
 from trivet_deploy.testing.faults.rules import LinkFaults
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import BUS_PORT_OFFSET, Address
 from trivet_wire.connection import Argument, Reply
 
 T = TypeVar("T")
@@ -52,7 +55,13 @@ class Environment:
 
     def claim_ports(self, ports: list[int], has_bus: bool) -> None:
         """Do the same as reserve_ports() for ports that the user has chosen."""
-        claim_ports(ports, has_bus)
+        reserved = list(takewhile(partial(reserve_port, has_bus=has_bus), ports))
+        if len(reserved) < len(ports):
+            release_ports(reserved)
+            port = ports[len(reserved)]
+            if has_bus and not can_listen(port + BUS_PORT_OFFSET):
+                raise LocalServerError(f"port {port + BUS_PORT_OFFSET}, the cluster bus of port {port}, is in use")
+            raise LocalServerError(f"port {port} is in use or not permitted; without `port`, servers take free ones")
         self._ports += ports
 
     def folder(self) -> Path:

@@ -17,9 +17,9 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.backend import Backend, Instance, ServerSpec
 from trivet_deploy.simulation.host.disk import HOME
 from trivet_deploy.testing.environment import Aspect, Environment
+from trivet_deploy.testing.faults.exchanges import Exchange, Observer, Verdict
 from trivet_deploy.testing.faults.remote_observer import OwnerSide
 from trivet_deploy.testing.faults.rules import Delays, LinkFaults, Rule
-from trivet_deploy.testing.faults.tap import Exchange, Observer, Verdict
 from trivet_deploy.testing.in_process.answers import Answers
 from trivet_deploy.testing.in_process.embedded import originals
 from trivet_deploy.testing.in_process.embedded.helper import Helper
