@@ -8,7 +8,6 @@ from trivet_node.clients.client import MONITOR, Client
 from trivet_node.metrics.hot_keys import HotKeys
 from trivet_node.metrics.slot_stats import SlotStats
 
-
 # It gets a client, its request, and whether that has changed data. The request is empty if a blocked one was served.
 Witness = Callable[[Client, list[bytes], bool], None]
 
