@@ -107,14 +107,19 @@ def test_a_lock_from_the_import_lets_its_holder_go_on(application, name):
     assert lock() is before
 
 
-def test_uuids_with_a_time_come_from_the_seed():
+def test_uuids_with_a_time_come_from_the_seed(monkeypatch):
     def draw(seed):
         with LocalServer(server="simulated", seed=seed):
-            return [make() for make in makers for _ in range(2)]
+            drawn = [make() for make in makers for _ in range(2)]
+            assert SimulatedRunner.current.unrepeatable == []
+            return drawn
 
+    # At its first call, uuid1() would ask the system for the address of a network card.
+    monkeypatch.setattr(uuid, "_node", None)
     makers = [getattr(uuid, name) for name in ("uuid1", "uuid6", "uuid7") if hasattr(uuid, name)]
     first = draw(1)
     assert first == draw(1)
+    assert first[0].node != draw(2)[0].node
     assert len({*first, *draw(2)}) == 4 * len(makers)
     # Afterwards they have the real date again.
     assert all(make().time < each.time for make, each in zip(makers, first[::2], strict=True))
