@@ -19,7 +19,7 @@ from trivet_deploy.admin.cluster.operation import PLAN_TIMEOUT_S, Metric, Operat
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import carry_out, require_receiver, shard_of
 from trivet_deploy.admin.cluster.upkeep import Upkeep
-from trivet_deploy.admin.cluster.view import MIGRATE_TIMEOUT_MS, Cluster, ClusterProblem, ClusterView
+from trivet_deploy.admin.cluster.view import KEYS_AT_ONCE, MIGRATE_TIMEOUT_MS, Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.runtime import Link, Request, Runtime
 from trivet_deploy.simulation.clients import ClientMachine
@@ -124,9 +124,12 @@ class _SimulatedLink:
 class Tools:
     """The commands of an operator who works on `machine`. What they print becomes lines of the timeline."""
 
-    def __init__(self, machine: ClientMachine, migrate_timeout_ms: int = MIGRATE_TIMEOUT_MS) -> None:
+    def __init__(
+        self, machine: ClientMachine, migrate_timeout_ms: int = MIGRATE_TIMEOUT_MS, keys_at_once: int = KEYS_AT_ONCE
+    ) -> None:
         self.runtime = SimulatedRuntime(machine)
         self._migrate_timeout_ms = migrate_timeout_ms
+        self._keys_at_once = keys_at_once
         self._machine = machine
 
     async def form(
@@ -230,6 +233,7 @@ class Tools:
     async def _cluster_at(self, entry: Address) -> AsyncIterator[Cluster]:
         cluster = Cluster(entry, Options(), self.note, self.runtime)
         cluster.migrate_timeout_ms = self._migrate_timeout_ms
+        cluster.keys_at_once = self._keys_at_once
         try:
             with unwrap_group(*FAILURES):
                 yield cluster

@@ -17,7 +17,6 @@ from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import checked
 
-_KEYS_AT_ONCE: Final = 100
 _SLOTS_AT_ONCE: Final = 100
 
 
@@ -28,11 +27,12 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
     try:
         address = await internal_address(target)
         counts = await _call_all(source, [("CLUSTER", "COUNTKEYSINSLOT", slot) for slot in move.slots])
-        for slots in _groups(move.slots, counts):
+        for slots in _groups(move.slots, counts, cluster.keys_at_once):
             await _set_slots(target, slots, "IMPORTING", move.source)
             await _set_slots(source, slots, "MIGRATING", move.target)
             for database in range(await _database_count(source)):
-                await _move_keys(source, slots, database, _migrate_request(cluster, address, database))
+                migrate = _migrate_request(cluster, address, database)
+                await _move_keys(source, slots, database, migrate, cluster.keys_at_once)
             # The target comes first, so that the slots always have an owner.
             await _set_slots(target, slots, "NODE", move.target)
             await _set_slots(source, slots, "NODE", move.target)
@@ -42,7 +42,7 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
         raise MoveFailed(describe(error)) from error
 
 
-def _groups(slots: Sequence[int], counts: Sequence[int]) -> Iterator[list[int]]:
+def _groups(slots: Sequence[int], counts: Sequence[int], keys_at_once: int) -> Iterator[list[int]]:
     """Yield slots that move together. While a slot moves, some requests for several keys fail with TRYAGAIN.
 
     So slots with many keys move alone.
@@ -50,7 +50,7 @@ def _groups(slots: Sequence[int], counts: Sequence[int]) -> Iterator[list[int]]:
     group: list[int] = []
     keys = 0
     for slot, count in zip(slots, counts, strict=True):
-        if group and (keys + count > _KEYS_AT_ONCE or len(group) == _SLOTS_AT_ONCE):
+        if group and (keys + count > keys_at_once or len(group) == _SLOTS_AT_ONCE):
             yield group
             group, keys = [], 0
         group.append(slot)
@@ -63,12 +63,12 @@ async def _set_slots(server: ServerConnection, slots: Sequence[int], state: str,
 
 
 async def _move_keys(
-    source: ServerConnection, slots: Sequence[int], database: int, migrate: Sequence[Argument]
+    source: ServerConnection, slots: Sequence[int], database: int, migrate: Sequence[Argument], keys_at_once: int
 ) -> None:
     """Move all keys of some slots in one database."""
     left = slots
     while left:
-        requests = [("CLUSTER", "GETKEYSINSLOT", slot, _KEYS_AT_ONCE) for slot in left]
+        requests = [("CLUSTER", "GETKEYSINSLOT", slot, keys_at_once) for slot in left]
         found = dict(zip(left, await _call_all(source, requests, database), strict=True))
         left = [slot for slot, keys in found.items() if keys]
         # The keys of one request must be in one slot.

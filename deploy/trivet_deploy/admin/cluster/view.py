@@ -21,6 +21,7 @@ _POLL_INTERVAL_S: Final = 0.1
 # A command such as MIGRATE may take this long.
 _TIMEOUT_S: Final = 30.0
 MIGRATE_TIMEOUT_MS: Final = 20_000
+KEYS_AT_ONCE: Final = 100
 _OVER: Final = ("success", "failed", "cancelled")
 
 
@@ -104,6 +105,8 @@ class Cluster:
         self.notify = notify
         self.entry = entry
         self.migrate_timeout_ms = MIGRATE_TIMEOUT_MS
+        # The most keys of one MIGRATE.
+        self.keys_at_once = KEYS_AT_ONCE
         self._entries = [entry]
         self._connections = ConnectionPool(self.options, _TIMEOUT_S, runtime)
         self._warnings: set[str] = set()
