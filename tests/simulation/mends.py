@@ -97,7 +97,11 @@ MENDS = {
     ),
     "CLIENT REPLY OFF": Mend(Client, "omit_reply", returning(None), "lost write", ("sync", "silent", "isolate")),
     "active too early": Mend(
-        InSyncSet, "proposes_end", returning(False), "false promise", ("sync", "mode switch", "stop sentinels")
+        InSyncSet,
+        "proposes_end",
+        returning(False),
+        "false promise",
+        ("sync", "mode switch", "stop sentinels at sync: the primary proposes a configuration"),
     ),
     "readers on a former primary": Mend(
         record, "close_stray_clients", returning(None), "reader on a replica", ("sync", "one primary", "failover")
