@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import socket
 import sys
 
 import pytest
@@ -223,6 +224,40 @@ def test_the_threads_of_a_seed_do_not_reach_the_next(project):
     assert re.search(r"^5 passed in", project.run(IMPORTS + WORKERS), re.M)
 
 
+@pytest.mark.release
+def test_seeds_do_not_reach_each_other_at_a_fixed_address(project):
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        port = reserved.getsockname()[1]
+        tests = f"""{IMPORTS}
+SHARED = redis.Redis("127.0.0.1", {port})
+
+def pop():
+    while True:
+        try:
+            SHARED.blpop("jobs", 1)
+        except Exception:
+            time.sleep(0.001)
+
+@pytest.mark.trivet_seeds(5)
+def test_no_job_is_stolen(trivet_server):
+    assert not any("pop" in thread.name for thread in threading.enumerate())
+    with trivet_server.chaos(rate=0):
+        SHARED.rpush("jobs", "mail")
+        time.sleep(2)
+        assert SHARED.lpop("jobs") == b"mail"
+    threading.Thread(target=pop).start()
+    time.sleep(0.5)
+
+@pytest.mark.trivet_seeds(5)
+def test_that_fails(trivet_server, trivet_seed):
+    assert SHARED.incr("runs") == 1 and trivet_seed < 2
+"""
+        output = project.run(tests, "--trivet-at", f"127.0.0.1:{port}")
+    assert "1 failed, 1 passed in" in output
+    assert f"test_that_fails --trivet-at=127.0.0.1:{port} --trivet-seed 2\n" in output
+
+
 @pytest.mark.variants
 @pytest.mark.parametrize("server", ["embedded", "trivet"])
 @pytest.mark.parametrize("pops", [1000, 1])
@@ -249,7 +284,8 @@ def test_next(trivet_server):
     assert "2 passed" in project.run(tests, "--trivet-server", server)
 
 
-@pytest.mark.parametrize("limit", ["trivet_server.time_limit_s = 10", pytest.param("", marks=pytest.mark.release)])
+@pytest.mark.release
+@pytest.mark.parametrize("limit", ["trivet_server.time_limit_s = 10", ""])
 def test_a_lock_that_polls_for_ever_fails_with_story_and_stack(project, limit):
     tests = f"""{IMPORTS}
 @pytest.mark.trivet_seeds(20)

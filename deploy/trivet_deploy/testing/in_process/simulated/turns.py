@@ -166,6 +166,7 @@ class Turns:
         if self.processes.ends_wait(actor.process):
             return False
         if wait.error is not None:
+            __tracebackhide__ = True
             raise wait.error
         if self.timeline.has_ended:
             if actor.green is not None:
