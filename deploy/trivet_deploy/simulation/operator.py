@@ -20,6 +20,8 @@ _RETRY_MS: Final = 500
 _ACCEPTED_MS: Final = 3000
 # Faults must be able to outlast it.
 _MIGRATE_TIMEOUT_MS: Final = 700
+# A slot has only a few keys, and faults must meet it half moved.
+_KEYS_AT_ONCE: Final = 2
 # After this time the operator interrupts a command, and runs it again.
 _PATIENCE_S: Final = 8
 
@@ -32,7 +34,7 @@ class Operator:
         self.running: list[str] = []
         # Why the last command has failed.
         self.problem = ""
-        self._tools = Tools(system.operator, migrate_timeout_ms=_MIGRATE_TIMEOUT_MS)
+        self._tools = Tools(system.operator, migrate_timeout_ms=_MIGRATE_TIMEOUT_MS, keys_at_once=_KEYS_AT_ONCE)
         self._tools.runtime.watchers.append(self._note_request)
 
     def _note_request(self, address: Address, request: Request) -> None:
