@@ -7,6 +7,7 @@ pushes           encodes messages to subscribers
 help             encodes the replies to CONTAINER HELP
 errors           the texts of errors
 reply_reader     reads replies from bytes
+old_hiredis      does that with hiredis before 3.2
 reply_parsing    parses maps and INFO
 cluster_shards   parses CLUSTER SHARDS
 promotion        the rule that says which replica may replace a failed primary
