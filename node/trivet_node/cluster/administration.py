@@ -111,6 +111,8 @@ def replicate(state: ClusterState, node_id: str, has_keys: bool) -> None:
     if state.myself.is_primary() and (state.myself.slots or has_keys):
         raise CommandError(b"ERR To set a master the node must be empty and without assigned slots.")
     become_replica(state, primary)
+    # After a power failure, the node must not have the new primary's data in its old role.
+    state.todo |= SAVE_DURABLY
 
 
 def forget_node(state: ClusterState, node_id: str) -> None:
