@@ -27,9 +27,9 @@ def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False)
     """Return the best node to promote, or None if there is no suitable one. An operator forces a failover.
 
     The best copy wins. Among equal ones, a replica that another leader has promoted comes first, because a second
-    promotion would make two primaries. Then the lowest priority wins (0 means never), then the highest replication
-    offset, then the smallest run ID. The primary itself is the last choice, if it reports the role of a replica, unless
-    it follows a replica with less data.
+    promotion would make two primaries. One that the cluster lists as failed comes late, because it could not serve.
+    Then the lowest priority wins (0 means never), then the highest replication offset, then the smallest run ID. The
+    primary itself is the last choice, if it reports the role of a replica, unless it follows a replica with less data.
     """
     suitable = [node for node in candidates(sentinel, group) if _is_suitable(sentinel, group, node)]
     permitted = [node for node in suitable if _may_promote(sentinel, group, node, is_forced)]
@@ -105,9 +105,9 @@ def synchronizes_soon(sentinel: Sentinel, group: Group) -> bool:
     )
 
 
-def _rank(group: Group, node: Node) -> tuple[bool, bool, int, int, str]:
+def _rank(group: Group, node: Node) -> tuple[bool, bool, bool, int, int, str]:
     is_last = node is group.primary and not _follows_older_replica(group, node)
-    return is_last, not node.was_promoted, node.priority, -node.offset, node.run_id or "~"
+    return is_last, not node.was_promoted, node.has_failed_on_bus, node.priority, -node.offset, node.run_id or "~"
 
 
 def _follows_older_replica(group: Group, node: Node) -> bool:

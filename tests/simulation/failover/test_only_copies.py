@@ -6,11 +6,12 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, Counter, demand, logged_at, pipeline, promoted_at
+from trivet_deploy.simulation.servers import BUS_PORT
 from trivet_deploy.simulation.system import GROUP, Shape
 from trivet_wire.connection import encode_request
 from trivet_wire.reply_parsing import as_dict
 
-pytestmark = pytest.mark.sweep(6)
+pytestmark = [pytest.mark.sweep(6), pytest.mark.variants]
 
 ALONE = Shape(mode="async", appendfsync="always")
 WATCHED = attrs.evolve(ALONE, shards=3)
@@ -113,6 +114,18 @@ def test_a_promotion_that_arrives_after_the_move_is_refused(simulate):
     system.world.run(LONG_MS)
     assert logged_at(replica, "belongs to another shard than the order names")
     assert promoted_at(replica) == [] and other.is_primary
+
+
+def test_a_replica_whose_bus_port_is_blocked_is_the_last_choice(simulate):
+    system = simulate(attrs.evolve(WATCHED, replicas=2))
+    primary, blocked, other = system.shards[0]
+    demand(system, blocked, "CONFIG", "SET", "replica-priority", 1)
+    pairs = [(blocked.address, node.address) for node in system.nodes]
+    system.world.network.block([*pairs, *(pair[::-1] for pair in pairs)], BUS_PORT)
+    system.world.run(LONG_MS)
+    primary.kill()
+    system.expect(lambda: other.is_primary or blocked.is_primary, "a failover")
+    assert other.is_primary
 
 
 def test_a_replica_with_the_data_of_another_group_is_not_promoted(simulate):
