@@ -1,5 +1,10 @@
-"""What a simulation must know of the clients, to tell their heartbeats from a wait that has an end."""
+"""What a simulation must know of the clients, and how it keeps a crashed worker from using one."""
 
+import contextlib
+from collections.abc import Callable, Iterator
+
+from trivet_client.core.machine import Job
+from trivet_client.shells.blocking import BlockingShell
 from trivet_client.shells.shell import SHELLS
 
 
@@ -7,3 +12,19 @@ def has_deadline() -> bool:
     """Return whether a caller of any client waits for something that ends by itself."""
     jobs = (job for shell in list(SHELLS) if not shell.is_closed for job in shell.machine.jobs.copy())
     return any(job.waiter is not None and not job.is_endless() for job in jobs)
+
+
+@contextlib.contextmanager
+def calls_checked(check: Callable[[], None]) -> Iterator[None]:
+    """Call `check` before a blocking client takes a job, which any of its threads could send afterwards."""
+    run = BlockingShell.run
+
+    def checked_run(self: BlockingShell, job: Job) -> None:
+        check()
+        run(self, job)
+
+    BlockingShell.run = checked_run  # type: ignore[method-assign]
+    try:
+        yield
+    finally:
+        BlockingShell.run = run  # type: ignore[method-assign]

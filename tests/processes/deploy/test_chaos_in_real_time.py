@@ -72,7 +72,7 @@ def test_a_command_that_waited_before_the_block_is_told(server):
 @each_server
 def test_keys_are_evicted_and_expire(server):
     with LocalServer(server=server) as node, Redis.from_url(node.url) as client:
-        for kind, sign in [("eviction", "evicted the key session"), ("expiry", "the time to live of session")]:
+        for kind, sign in [("eviction", "evicted the key session"), ("expiry", "past the expiry of session")]:
             client.set("session", 1, ex=3600)
             if (server, kind) == ("redis-server", "expiry"):
                 with pytest.raises(LocalServerError, match="expiry needs Trivet's servers"):

@@ -109,7 +109,7 @@ def test_a_kill_names_the_command_whose_reply_it_has_cost():
         with server, server.chaos(kinds=["kill"], rate=0.5) as chaos:
             for worker in [server.worker(count, key, name=key) for key in "abc"]:
                 worker.join()
-        for key in re.findall(r"before it had sent its reply to INCRBY (\w) 1 of \1", chaos.story):
+        for key in re.findall(r"before it had sent its reply to INCRBY (\w) 1  \(sent by \1\)", chaos.story):
             found += 1
             assert f"{key}: INCRBY {key} 1 ran on node-914 and returned 1; its reply was lost" in chaos.story
             assert re.search(rf"{key} sent (it|INCRBY {key} 1) again; it ran on node-914 and returned 2", chaos.story)
@@ -248,3 +248,30 @@ def test_commands_that_differ_only_beyond_the_short_text_are_not_folded(server):
         for end in "aab":
             client.set("key", "x" * 200 + end)
     assert ["2 times" in line for line in lines(chaos)] == [True, False]
+
+
+def test_databases_are_named_and_not_folded(server):
+    clients = [Redis.from_url(f"{server.url}/{database}") for database in range(3)]
+    clients[1].ping()
+    with server.chaos(rate=0) as chaos:
+        for client in clients:
+            client.set("x", 1)
+    told = [line.partition(" ran")[0] for line in lines(chaos)]
+    assert told == ["SET x 1", "SET x 1 in database 1", "SET x 1 in database 2"]
+
+
+def test_a_script_that_has_written_was_not_refused(server):
+    with server.chaos(rate=0) as chaos, pytest.raises(redis.ResponseError):
+        Redis.from_url(server.url).eval("redis.call('SET', 'a', 1) return {err='OOM in the shop'}", 0)
+    assert "ran on node-914 and returned OOM in the shop" in chaos.story
+
+
+@pytest.mark.parametrize("between", [lambda client: client.get("other"), lambda _: time.sleep(100)])
+def test_a_command_that_was_given_up_is_not_repeated_later(server, between):
+    client = Redis.from_url(server.url, retry=Retry(ConstantBackoff(0), 0))
+    with server.chaos(kinds=["lost_reply"], rate=1, only=[1]) as chaos:
+        with pytest.raises(redis.ConnectionError):
+            client.incr("visits")
+        between(client)
+        client.incr("visits")
+    assert "again" not in chaos.story

@@ -306,7 +306,7 @@ def test_by_default_only_workers_get_the_new_kinds():
     of_worker = "".join(stories(lambda server: server.worker(patiently, server.url).join()))
     assert "crashed" in of_worker
     assert not any(sign in of_test for sign in ("crashed", "clock"))
-    assert not any(sign in of_test + of_worker for sign in ("evicted", "passed at once"))
+    assert not any(sign in of_test + of_worker for sign in ("evicted", "past the expiry"))
 
 
 @pytest.mark.parametrize(("policy", "left"), [("noeviction", []), ("allkeys-lru", []), ("volatile-lru", [b"plain"])])
@@ -334,4 +334,17 @@ def test_expiry_lets_the_time_of_day_pass_for_servers_and_application(server, cl
     assert client.keys() == [b"long"]
     assert time.time() == pytest.approx(client.time()[0], abs=1.1, rel=0)
     assert time.monotonic() - began_s < 2
-    assert "s passed at once, the time to live of session" in chaos.story
+    assert "s ahead, past the expiry of session" in chaos.story
+
+
+@pytest.mark.parametrize("kind", ["eviction", "expiry"])
+@pytest.mark.parametrize("seed", range(3))
+def test_a_fault_of_data_hits_the_database_of_the_command_before_the_next_one(kind, seed):
+    with LocalServer(server="simulated", seed=seed) as server:
+        first, second = Redis.from_url(server.url), Redis.from_url(f"{server.url}/1")
+        first.set("lock", 1)
+        second.set("lock", 1, ex=30)
+        with server.chaos(kinds=[kind], rate=1, only=[1]) as chaos:
+            second.get("lock")
+            assert (second.get("lock"), first.get("lock")) == (None, b"1")
+    assert chaos.story.count("lock in database 1") == 3

@@ -1,14 +1,14 @@
 """What the faults that need time have in common. They block, and run beside the application."""
 
 import contextlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from trivet_deploy.testing.chaos.draw import Draw, Moment
 from trivet_deploy.testing.chaos.record import Request
 from trivet_deploy.testing.chaos.stage import Stage
 from trivet_deploy.testing.faults.exchanges import Exchange, Verdict
-from trivet_wire.connection import ErrorReply
+from trivet_wire.connection import ErrorReply, Reply
 
 _POLL_INTERVAL_S: Final = 0.05
 _GAPS_S: Final = (0, 0.002, 0.02, 0.2, 0.8)
@@ -38,10 +38,6 @@ class Action:
         finally:
             self._release(Verdict.PASS)
 
-    @property
-    def _subject(self) -> str:
-        return self._request.subject(self._stage.story)
-
     def _wait_after_reply(self) -> None:
         self._sleep(self._fault.random.choice(_GAPS_S))
 
@@ -49,6 +45,11 @@ class Action:
         for request in exchange.requests:
             with contextlib.suppress(ErrorReply):
                 yield from map(bytes, self._stage.server(exchange.port).call("COMMAND", "GETKEYS", *request))
+
+    def _call_all(self, exchange: Exchange, *requests: Sequence[bytes]) -> list[Reply]:
+        """Send requests to the node and the database of an exchange."""
+        selection = [(b"SELECT", b"%d" % exchange.database)] if exchange.database else []
+        return self._stage.server(exchange.port).call_all(*selection, *requests)[len(selection) :]
 
     def _sleep(self, duration_s: float) -> None:
         """Wait for some time, or until the block ends. The long steps let a simulation skip most of it."""

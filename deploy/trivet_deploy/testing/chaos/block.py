@@ -25,7 +25,10 @@ class Chaos:
 
     @property
     def faults(self) -> list[int]:
-        """The numbers of the commands that have had a fault. The argument `only` of chaos() takes them."""
+        """The numbers of the commands that have had a fault. The argument `only` of chaos() takes them.
+
+        A fault counts from its beginning, even if it then finds nothing to do, such as an eviction without a key.
+        """
         return sorted(self._story.faults)
 
     @property

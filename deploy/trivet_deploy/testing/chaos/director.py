@@ -11,6 +11,7 @@ import contextlib
 import threading
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.chaos.action import Action
@@ -20,10 +21,12 @@ from trivet_deploy.testing.chaos.on_servers import ServerAction
 from trivet_deploy.testing.chaos.on_workers import WorkerAction
 from trivet_deploy.testing.chaos.record import Recorder, Request
 from trivet_deploy.testing.chaos.stage import Stage
-from trivet_deploy.testing.faults.conversation import has_run
 from trivet_deploy.testing.faults.exchanges import Exchange, Verdict
 from trivet_deploy.testing.faults.rules import LinkFaults
 from trivet_deploy.testing.servers import failing_as
+
+# A command that comes later than this is no retry.
+_RETRY_MAX_S: Final = 60
 
 
 class Director:
@@ -38,8 +41,8 @@ class Director:
         self._requests: dict[Exchange, Request] = {}
         # The faults that have not begun, by the numbers of their commands.
         self._planned: dict[int, Draw] = {}
-        # The requests whose clients have no result, by their words. The same words again are a repetition.
-        self._unfinished: dict[object, list[Request]] = {}
+        # The requests whose clients have no result, and since when, by their words. The same again is a repetition.
+        self._unfinished: dict[object, list[tuple[Request, float]]] = {}
         self._waits: list[Callable[[], None]] = []
         # No fault begins while the end of the block takes their list.
         self._beginning = threading.Lock()
@@ -89,7 +92,7 @@ class Director:
     def answered(self, exchange: Exchange, reply: bytes) -> Verdict:
         if self._has_ended or (request := self._requests.get(exchange)) is None:
             return Verdict.PASS
-        is_result = has_run(reply) and not request.is_abandoned
+        is_result = request.has_run(reply) and not request.is_abandoned
         fault = self._due(request, Moment.RAN, Moment.ANSWERED) if is_result else None
         if fault is not None and fault.kind is Kind.LOST_REPLY:
             request.fate = "its reply was lost"
@@ -98,6 +101,8 @@ class Director:
             return Verdict.CLOSE if fault.kind is Kind.LOST_REPLY else self._begin(fault, request)
         if not is_result and not request.is_abandoned:
             self._leave_unfinished(request)
+        elif is_result and not request.is_repeat:
+            self._forget_unfinished(request)
         del self._requests[exchange]
         return Verdict.PASS
 
@@ -111,15 +116,25 @@ class Director:
             self._recorder.overheard(exchange, reply)
 
     def _leave_unfinished(self, request: Request) -> None:
-        self._unfinished.setdefault(_words(request), []).append(request)
+        self._unfinished.setdefault(_words(request), []).append((request, self._stage.now_s()))
+
+    def _forget_unfinished(self, later: Request) -> None:
+        """A thread or task that has got the result of a new command has given up those that had failed before it."""
+        if (identity := later.sender.identity) is None:
+            return
+        for words, earlier in list(self._unfinished.items()):
+            earlier[:] = [each for each in earlier if each[0].sender.identity is not identity or each[1] > later.sent_s]
+            if not earlier:
+                del self._unfinished[words]
 
     def _take_unfinished(self, request: Request) -> Request | None:
         """Return the earlier request that this one repeats. The same command of another client is a new one."""
         earlier, sender = self._unfinished.get(_words(request), []), request.sender
-        for each in earlier:
+        earlier[:] = [each for each in earlier if self._stage.now_s() - each[1] < _RETRY_MAX_S]
+        for index, (each, _) in enumerate(earlier):
             is_unknown = sender.identity is None or each.sender.identity is None
             if each.sender.process is sender.process and (is_unknown or each.sender.identity is sender.identity):
-                earlier.remove(each)
+                del earlier[index]
                 return each
         return None
 
@@ -177,4 +192,4 @@ def _target(kind: Kind) -> str | None:
 
 
 def _words(request: Request) -> object:
-    return tuple(map(tuple, request.exchange.requests))
+    return request.exchange.database, tuple(map(tuple, request.exchange.requests))

@@ -64,8 +64,8 @@ _KINDS: Final = {
     Kind.WORKER_CRASH: (5, [Moment.SENT, Moment.RAN, Moment.ANSWERED]),
     Kind.WORKER_PAUSE: (3, [Moment.SENT, Moment.RAN, Moment.ANSWERED]),
     Kind.WORKER_CLOCK: (2, [Moment.RAN]),
-    Kind.EVICTION: (3, [Moment.SENT, Moment.SENT, Moment.ANSWERED]),
-    Kind.EXPIRY: (3, [Moment.SENT, Moment.SENT, Moment.ANSWERED]),
+    Kind.EVICTION: (3, [Moment.SENT, Moment.SENT, Moment.RAN]),
+    Kind.EXPIRY: (3, [Moment.SENT, Moment.SENT, Moment.RAN]),
 }
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from trivet_deploy.testing.chaos.action import Action
-from trivet_deploy.testing.chaos.words import command_text
+from trivet_deploy.testing.chaos.words import command_text, database_text
 from trivet_wire.connection import ErrorReply
 from trivet_wire.units import MS_PER_S
 
@@ -26,10 +26,10 @@ class DataAction(Action):
 
                 def tell(has_deleted: bool) -> None:
                     if has_deleted:
-                        self._stage.note("fault", f"{self._node.name} evicted the key {command_text([[key]])}")
+                        self._stage.note("fault", f"{self._node.name} evicted the key {self._key_text(key)}")
 
                 with self._told_when_run((b"DEL", key), tell) as tell_otherwise:
-                    tell_otherwise(bool(self._node.call("DEL", key)))
+                    tell_otherwise(bool(self._call_all(self._exchange, (b"DEL", key))[0]))
 
     def _expiry(self) -> None:
         ttls_ms = {}
@@ -41,7 +41,8 @@ class DataAction(Action):
         jump_s = (ttls_ms[key] + 1) / MS_PER_S
 
         def tell(_: bool) -> None:
-            self._stage.note("fault", f"{jump_s:.3f} s passed at once, the time to live of {command_text([[key]])}")
+            jump = f"the time of day jumped {jump_s:.3f} s ahead"
+            self._stage.note("fault", f"{jump}, past the expiry of {self._key_text(key)}")
             if self._stage.insight is not None:
                 self._stage.insight.move_time_of_day(jump_s)
 
@@ -49,9 +50,16 @@ class DataAction(Action):
             self._group.advance_time(jump_s)
             tell_otherwise(True)
 
+    def _key_text(self, key: bytes) -> str:
+        return command_text([[key]]) + database_text(self._exchange.database)
+
     def _ttls_ms(self) -> dict[bytes, int]:
         keys = list(dict.fromkeys(self._keys(self._exchange)))[:_KEYS_MAX]
-        return dict(zip(keys, self._node.call_all(*(("PTTL", key) for key in keys)), strict=True)) if keys else {}
+        return (
+            dict(zip(keys, self._call_all(self._exchange, *((b"PTTL", key) for key in keys)), strict=True))
+            if keys
+            else {}
+        )
 
     @contextlib.contextmanager
     def _told_when_run(

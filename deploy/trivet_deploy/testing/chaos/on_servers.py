@@ -46,10 +46,10 @@ class ServerAction(Action):
 
     def _delay(self) -> None:
         what = "the request" if self._fault.moment is Moment.SENT else "the reply to"
-        what += f" {self._subject}"
-        self._stage.note("fault", f"{what} was held up in the network")
+        what += f" {self._request.words}"
+        self._stage.note("fault", f"{what} was held up in the network", self._request.client)
         self._last(_LENGTHS)
-        self._stage.note("repair", f"{what} went on")
+        self._stage.note("repair", f"{what} went on", self._request.client)
 
     def _kill(self) -> None:
         victim = self._victim()
@@ -62,7 +62,7 @@ class ServerAction(Action):
                 self._last(_UNREPLICATED)
             self._group.kill(victim.address.port)
             unsent = f", before {_names(replicas)} had its last writes" if hides_writes else ""
-            self._stage.note("fault", f"{victim.name} was killed{unsent}{self._during(victim)}")
+            self._note_hit(victim, f"was killed{unsent}")
             self._stage.note_role(victim, "down")
             self._release(Verdict.CLOSE if victim is self._node else Verdict.PASS)
             returns = self._fault.random.random() < _RETURN_CHANCE and self._stage.keeps_data and not hides_writes
@@ -79,7 +79,7 @@ class ServerAction(Action):
         victim = self._victim()
         replicas = self._replicas_of(victim)
         self._group.pause(victim.address.port)
-        self._stage.note("fault", f"{victim.name} was paused{self._during(victim)}")
+        self._note_hit(victim, "was paused")
         self._stage.note_role(victim, "paused")
         if self._fault.moment is not Moment.RAN or victim is not self._node:
             self._release(Verdict.PASS)
@@ -136,11 +136,12 @@ class ServerAction(Action):
         random = self._fault.random
         return random.choice(self._group.servers) if random.random() < _ELSEWHERE_CHANCE else self._node
 
-    def _during(self, victim: Server) -> str:
-        """Return the end of a sentence that says how far the command has come."""
-        words = self._subject
+    def _note_hit(self, victim: Server, deed: str) -> None:
+        """Also say how far the command has come, if it was for this server."""
+        words = self._request.words
         texts = {Moment.SENT: f", before {words} arrived", Moment.RAN: f", before it had sent its reply to {words}"}
-        return texts.get(self._fault.moment, "") if victim is self._node else ""
+        when = texts.get(self._fault.moment, "") if victim is self._node else ""
+        self._stage.note("fault", f"{victim.name} {deed}{when}", self._request.client if when else "")
 
     def _replicas_of(self, server: Server) -> list[Server]:
         role = server.call("ROLE")

@@ -92,9 +92,11 @@ class WorkerAction(Action):
         return random.choice(_PAUSES_S)
 
     def _leases_ms(self) -> list[int]:
-        ttls_ms: dict[bytes, int] = {}
+        ttls_ms: dict[tuple[int, bytes], int] = {}
         for exchange in list(self._stage.recent[self._worker]):
-            if (node := self._stage.server(exchange.port)).state == "running":
+            if self._stage.server(exchange.port).state == "running":
                 with contextlib.suppress(OSError, ErrorReply):
-                    ttls_ms |= {key: node.call("PTTL", key) for key in self._keys(exchange) if key not in ttls_ms}
+                    for key in self._keys(exchange):
+                        if (exchange.database, key) not in ttls_ms:
+                            [ttls_ms[exchange.database, key]] = self._call_all(exchange, (b"PTTL", key))
         return [ttl_ms for ttl_ms in ttls_ms.values() if 0 < ttl_ms <= _LEASE_MAX_MS]

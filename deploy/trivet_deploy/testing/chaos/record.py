@@ -12,8 +12,8 @@ from typing import Final
 import attrs
 
 from trivet_deploy.testing.chaos.stage import Stage, Write
-from trivet_deploy.testing.chaos.story import Attempt, Outcome, Story
-from trivet_deploy.testing.chaos.words import command_text, error_text, name_text, reply_text
+from trivet_deploy.testing.chaos.story import Attempt, Outcome
+from trivet_deploy.testing.chaos.words import command_text, database_text, error_text, name_text, reply_text
 from trivet_deploy.testing.faults.conversation import has_run
 from trivet_deploy.testing.faults.exchanges import REPLY_MAX_BYTES, Exchange
 from trivet_deploy.testing.faults.insight import Effect, Process, Sender
@@ -46,7 +46,7 @@ class Request:
 
     @property
     def words(self) -> str:
-        return command_text(self.exchange.requests)
+        return command_text(self.exchange.requests) + database_text(self.exchange.database)
 
     @property
     def worker(self) -> Worker | None:
@@ -56,9 +56,9 @@ class Request:
     def is_sender_killed(self) -> bool:
         return self.sender.process is not None and self.sender.process.is_killed
 
-    def subject(self, story: Story) -> str:
-        """Return the command as a part of a sentence."""
-        return f"{self.words} of {self.client}" if story.names_clients else self.words
+    def has_run(self, reply: bytes) -> bool:
+        """A script can write, and then return an error that looks like a refusal."""
+        return has_run(reply) or (self.attempt is not None and bool(self.attempt.is_write))
 
 
 class Recorder:
@@ -79,8 +79,8 @@ class Recorder:
         for server in self._stage.group.servers:
             port = server.address.port
             insight.follow(port)
-            for connection, words in insight.waiting(port).items():
-                request = self.sent(Exchange(port, [words], connection))
+            for exchange in insight.waiting(port):
+                request = self.sent(exchange)
                 request.has_waited = True
                 self._add(request, Outcome.UNANSWERED, f"was already waiting on {server.name}")
 
@@ -113,7 +113,7 @@ class Recorder:
     def answered(self, request: Request, reply: bytes) -> None:
         self._close(request)
         node = self._node(request)
-        if has_run(reply):
+        if request.has_run(reply):
             if request.attempt is None:
                 request.attempt = self._add_run(request)
             request.attempt.result += f" and returned {reply_text(reply)}"
@@ -137,8 +137,8 @@ class Recorder:
             self._add(request, Outcome.UNANSWERED, text).content = _digest(request, text.encode())
             request.fate = ""
         elif by_client and not crash and not request.fate:
-            client = request.client if self._story.names_clients else "the client"
-            self._stage.note("application", f"{client} stopped waiting for the reply to {request.words}")
+            text = f"the client stopped waiting for the reply to {request.words}"
+            self._stage.note("application", text, request.client)
         else:
             request.fate = request.attempt.fault = request.fate or crash or "its reply was lost"
 
@@ -178,21 +178,19 @@ class Recorder:
         if port in self._ports:
             now_s, node = self._stage.now_s(), self._stage.server(port).name
             client = "" if sender.identity is None and sender.process is None else self._client(sender, None)
-            text = f"to {node} was refused"
-            fields = (
-                now_s,
-                now_s,
-                0,
-                False,
-                node,
-                "a connection",
-                Outcome.REFUSED,
-                text,
-                "",
-                client,
-                name_text(sender.place),
+            attempt = Attempt(
+                sent_s=now_s,
+                time_s=now_s,
+                number=0,
+                is_repeat=False,
+                node=node,
+                words="a connection",
+                outcome=Outcome.REFUSED,
+                result=f"to {node} was refused",
+                client=client,
+                place=name_text(sender.place),
             )
-            self._story.entries.append(Attempt(*fields, content=text))
+            self._story.entries.append(attempt)
 
     def failed(self, process: Process, error: BaseException) -> None:
         name = self._story.name_of(process.owner, name_text(process.name))

@@ -101,8 +101,8 @@ class Stage:
     def server(self, port: int) -> Server:
         return next(each for each in self.group.servers if each.address.port == port)
 
-    def note(self, kind: str, text: str) -> Event:
-        self.story.entries.append(event := Event(self.now_s(), kind, text))
+    def note(self, kind: str, text: str, client: str = "") -> Event:
+        self.story.entries.append(event := Event(self.now_s(), kind, text, client))
         return event
 
     def note_role(self, server: Server, role: str) -> None:
@@ -142,9 +142,9 @@ class Stage:
             self.note("fault", f"the failover lost {count} of {node}: {', '.join(words[:_LOST_WRITES_NAMED] + more)}")
 
 
-def role_of(server: Server) -> str:
-    """Return `primary` or `replica`, or an empty text if the node does not answer."""
+def role_of(server: Server) -> str | None:
+    """Return `primary` or `replica`, or None if the node does not answer."""
     with contextlib.suppress(OSError, ErrorReply):
         if server.state == "running":
             return "primary" if server.call("ROLE")[0] == b"master" else "replica"
-    return ""
+    return None

@@ -51,11 +51,15 @@ class Attempt:
 
 @attrs.define
 class Event:
-    """`kind` is `fault`, `repair`, or `nodes` for what the servers have done by themselves."""
+    """`kind` is `fault`, `repair`, or `nodes` for what the servers have done by themselves.
+
+    If the text names a command, `client` has sent that.
+    """
 
     time_s: float
     kind: str
     text: str
+    client: str = ""
 
 
 @attrs.frozen

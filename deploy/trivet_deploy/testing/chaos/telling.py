@@ -104,7 +104,8 @@ def _lines(folded: Sequence[_Series | Event], context: int, names_clients: bool)
         untold = entries[context:-context] if is_plain and len(entries) > 2 * context + 1 else []
         for index, entry in enumerate(entries):
             if isinstance(entry, Event):
-                yield Line(entry.time_s, entry.kind, entry.text)
+                sender = f"  (sent by {entry.client})" if entry.client and names_clients else ""
+                yield Line(entry.time_s, entry.kind, entry.text + sender)
                 subject = 0
             elif not context <= index < context + len(untold):
                 yield _line(entry, subject, names_clients)

@@ -23,6 +23,10 @@ def command_text(requests: Sequence[Sequence[bytes]]) -> str:
     return _shortened("; ".join(texts), _WORDS_MAX)
 
 
+def database_text(database: int) -> str:
+    return f" in database {database}" if database else ""
+
+
 def reply_text(reply: bytes) -> str:
     """Do the same for a reply, or for its beginning."""
     reader = reply_reader()

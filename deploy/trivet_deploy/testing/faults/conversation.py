@@ -103,6 +103,7 @@ class Conversation:
         self.rules: Sequence[Rule] = ()
         self.is_lost = False
         self.has_begun = False
+        self.database = 0
         # The last request, if it is the only one since the server has last sent something.
         self.lone_request: list[bytes] | None = None
         self._has_server_sent_last = True
@@ -154,6 +155,7 @@ class Conversation:
 
     def _forward(self, request: list[bytes], raw: bytes) -> bytes:
         self.has_begun = True
+        self.database = database_after(request, self.database)
         self.lone_request, self._has_server_sent_last = request if self._has_server_sent_last else None, False
         self._has_pairs = self._has_pairs and not ends_pairs(request)
         for rule in self.rules:
@@ -214,6 +216,14 @@ class Conversation:
 def has_run(reply: bytes) -> bool:
     """Return False if the node has redirected or refused the command."""
     return not _NOT_RUN.match(reply)
+
+
+def database_after(request: Sequence[bytes], database: int) -> int:
+    """Return the database that a connection has selected after a request."""
+    name = request[0].lower()
+    if name == b"select" and len(request) == 2 and request[1].isdigit() and len(request[1]) < 10:
+        return int(request[1])
+    return 0 if name == b"reset" else database
 
 
 def ends_pairs(request: Sequence[bytes]) -> bool:

@@ -28,6 +28,7 @@ class Exchange:
     port: int
     requests: Sequence[Sequence[bytes]]
     connection: int = 0
+    database: int = 0
     release: Callable[[Verdict], None] = attrs.field(init=False, repr=False)
 
 

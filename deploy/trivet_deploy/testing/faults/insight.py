@@ -6,6 +6,8 @@ from typing import Protocol
 
 import attrs
 
+from trivet_deploy.testing.faults.exchanges import Exchange
+
 # It gets the result of a function, and its exception or None.
 Ended = Callable[[object, BaseException | None], None]
 
@@ -74,8 +76,8 @@ class Insight(ABC):
         """Let the witnesses see the commands of the present process of a node."""
 
     @abstractmethod
-    def waiting(self, port: int) -> dict[int, list[bytes]]:
-        """Return the blocked commands of a node, by connection."""
+    def waiting(self, port: int) -> list[Exchange]:
+        """Return the blocked commands of a node."""
 
     @abstractmethod
     def sender(self, connection: int) -> Sender:

@@ -111,8 +111,8 @@ class OwnerSide:
 
 def _encoded(exchange: Exchange) -> list[object]:
     requests = [[word.decode("latin-1") for word in request] for request in exchange.requests]
-    return [exchange.port, requests, exchange.connection]
+    return [exchange.port, requests, exchange.connection, exchange.database]
 
 
-def _decoded(port: int, requests: list[list[str]], connection: int) -> Exchange:
-    return Exchange(port, [[word.encode("latin-1") for word in request] for request in requests], connection)
+def _decoded(port: int, requests: list[list[str]], connection: int, database: int) -> Exchange:
+    return Exchange(port, [[word.encode("latin-1") for word in request] for request in requests], connection, database)

@@ -13,7 +13,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.testing.faults.conversation import Conversation, Requests, ends_pairs
+from trivet_deploy.testing.faults.conversation import Conversation, Requests, database_after, ends_pairs
 from trivet_deploy.testing.faults.exchanges import REPLY_MAX_BYTES, Exchange, Observer, Verdict
 from trivet_wire.replies import encode_command
 
@@ -52,6 +52,7 @@ class Tap:
         self._released = released
         self._is_on = self._awaits_marker = self._is_closed = False
         self._has_pairs = True
+        self._database = 0
         self._requests = Requests()
         self._replies = _Replies()
         # The requests since MULTI, or None.
@@ -82,7 +83,7 @@ class Tap:
         if not self._is_on:
             if self.observer is None or not data or not self._conversation.is_at_rest:
                 return self._conversation.from_client(data)
-            self._is_on = True
+            self._is_on, self._database = True, self._conversation.database
             if self._conversation.has_begun:
                 self._awaits_marker = True
                 self._to_server.append(_Piece(encode_command([_MARKER])))
@@ -127,7 +128,8 @@ class Tap:
         if self.observer is None or self._is_on or request is None or reply.startswith(b">"):
             return
         if request[0].lower() in _BLOCKING and self._conversation.is_at_rest:
-            self.observer.overheard(Exchange(self._port, [request], self.connection), reply[:REPLY_MAX_BYTES])
+            exchange = Exchange(self._port, [request], self.connection, self._conversation.database)
+            self.observer.overheard(exchange, reply[:REPLY_MAX_BYTES])
 
     def _expect(self, request: list[bytes]) -> Exchange | None:
         """Note that a request will have a reply. Return its exchange, if it is a command of the application."""
@@ -143,7 +145,10 @@ class Tap:
             self._queued = [request]
         elif name not in _UNSEEN:
             requests = [request]
-        self._expected.append(None if requests is None else Exchange(self._port, requests, self.connection))
+        self._expected.append(
+            None if requests is None else Exchange(self._port, requests, self.connection, self._database)
+        )
+        self._database = database_after(request, self._database)
         return self._expected[-1]
 
     def _take(self, pieces: deque[_Piece], ask: Callable[[Exchange, bytes], Verdict]) -> bytes:

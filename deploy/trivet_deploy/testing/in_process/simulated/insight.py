@@ -11,6 +11,7 @@ import trio
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.backend import Backend
 from trivet_deploy.testing.faults import insight
+from trivet_deploy.testing.faults.exchanges import Exchange
 from trivet_deploy.testing.faults.insight import Effect, Insight, Process, Sender, Witness
 from trivet_deploy.testing.in_process.backend import InProcessBackend
 from trivet_deploy.testing.in_process.machines import GroupNode
@@ -44,13 +45,14 @@ class SimulatedInsight(Insight):
             if node.server.monitoring.witness is None:
                 node.server.monitoring.set_witness(partial(self._ran, port, node.server))
 
-    def waiting(self, port: int) -> dict[int, list[bytes]]:
+    def waiting(self, port: int) -> list[Exchange]:
         waits = [wait for node in self._nodes(port) if node.is_up for wait in node.server.blocking.waits()]
-        return {
-            _connection(wait.client): wait.arguments or [command.name.upper().encode(), *getattr(wait, "keys", ())]
-            for wait in waits
-            if (command := wait.client.last_command) is not None
-        }
+        found = []
+        for wait in waits:
+            if (command := wait.client.last_command) is not None:
+                request = wait.arguments or [command.name.upper().encode(), *getattr(wait, "keys", ())]
+                found.append(Exchange(port, [request], _connection(wait.client), wait.client.database.index))
+        return found
 
     def sender(self, connection: int) -> Sender:
         return self._processes.senders.get(connection) or Sender()
