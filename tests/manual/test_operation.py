@@ -28,6 +28,9 @@ def test_a_fourth_shard_is_added_and_removed(shell):
     values = {f"key:{number}": b"%d" % number for number in range(200)}
     with ClusterClient([(HOST, first)], retry_timeout_s=60) as client:
         client.mset_nonatomic(values)
-        shell.run(remove)
+        removal, stop = remove.split("redis-cli", 1)
+        shell.run(removal)
+        assert str(call(primary, "GET", "key:0")).startswith("MOVED ")
+        shell.run(f"redis-cli{stop}")
         assert client.mget(*values) == list(values.values())
     wait_until(lambda: b"cluster_known_nodes:6" in call(first, "CLUSTER", "INFO"), 60, "six nodes are left")

@@ -93,6 +93,15 @@ def test_options_do_not_undo_a_rewritten_password_or_protection(site):
     down(site)
     site.up()
     assert (values(site, "requirepass"), values(site, "tls-auth-clients")) == ({"new"}, {"yes"})
+    down(site)
+    site.password = "old"
+    site.up("--password", "old")
+    down(site)
+    # As in a copy of the directory.
+    for node in site.plan.nodes:
+        (site.folder / node.name / "redis.conf").touch()
+    site.up()
+    assert values(site, "requirepass") == {"old"}
 
 
 # Release 0.1 has no --set.

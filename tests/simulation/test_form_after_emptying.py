@@ -70,6 +70,26 @@ def test_a_restarted_replica_takes_over_from_a_primary_that_has_returned_empty(s
 
 
 @long
+def test_an_old_copy_waits_for_a_primary_that_has_only_lost_its_address(simulate):
+    system, tools, promotions = start(simulate, Shape(shards=2, mode="async", sentinels=0))
+    (primary, replica), (other, emptied) = system.shards
+    for node in (replica, primary):
+        node.kill()
+    # The primary's files are safe elsewhere. A stranger has its address, and another shard has an empty node.
+    empty(primary)
+    empty(emptied)
+    replica.start()
+    system.world.run(3000)
+
+    async def form():
+        with pytest.raises(NotReady, match="slots 0-8191 wait for node"):
+            await tools.form([[replica], [other, emptied]])
+
+    system.operator.complete(form())
+    assert promotions == []
+
+
+@long
 def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
     system, tools, promotions = start(simulate, Shape(shards=2, mode="async"))
     (primary, replica), (_, newcomer) = system.shards

@@ -135,7 +135,7 @@ def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
 
 @long
 @pytest.mark.variants
-@pytest.mark.parametrize("step", ["FORGET", "BUMPEPOCH", "ADDSLOTSRANGE"])
+@pytest.mark.parametrize("step", ["BUMPEPOCH", "FORGET", "ADDSLOTSRANGE"])
 def test_an_interrupted_call_is_continued(simulate, step):
     system, tools = filled(simulate, Shape(shards=3, mode="async", sentinels=0))
     lost = system.shards[0]
@@ -149,7 +149,10 @@ def test_an_interrupted_call_is_continued(simulate, step):
 
     system.operator.complete(interrupted())
     assert scope.cancelled_caught
-    system.operator.complete(Tools(system.operator).give_up_shard(lost[0], system.nodes[0]))
+    tools, entry = Tools(system.operator), system.nodes[0]
+    if step != "FORGET":
+        assert "write `forgotten` in its place" in error_of(system, tools.give_up_shard("mistyped", entry))
+    system.operator.complete(tools.give_up_shard(lost[0] if step == "FORGET" else "forgotten", entry))
     assert_given_up(system)
 
 

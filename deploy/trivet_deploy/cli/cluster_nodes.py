@@ -80,6 +80,7 @@ def give_up_shard(*, node: str, existing: str, heirs: tuple[str, ...], **common:
 
     NODE is the address or ID of any node of that shard. The other shards keep their keys.
     The command refuses a shard of which a node still answers.
+    If it was interrupted after the nodes have forgotten the shard, write `forgotten` for NODE.
     """
     addresses = [address_of(each) for each in heirs]
     execute(lost_shard.give_up_shard(address_of(existing), node, addresses, _find_sentinels), options_of(**common))

@@ -198,8 +198,8 @@ def _same_plan(folder: Path, state: ClusterState, options: dict[str, Any], given
     wanted = changed.pop("settings", ())
     if wanted and (not is_running or settings.would_change(folder, plan, wanted)):
         changed["settings"] = settings.merged(plan.options.settings, wanted)
-    if not is_running and "password" not in given:
-        changed["password"] = settings.rewritten_password(folder, plan)
+    if "password" not in given and (password := settings.rewritten_password(folder, plan)) != plan.options.password:
+        changed["password"] = password
     changeable = attrs.evolve(plan.options, **changed)
     port, sentinel_port = (options[name] if name in given else None for name in ("port", "sentinel_port"))
     if not is_running:

@@ -35,6 +35,8 @@ from trivet_wire.slots import SLOT_COUNT
 
 # In a plan, the owner of the slots that are given up.
 _LOST: Final = "lost"
+# In place of a node's name: the nodes have forgotten the shard already.
+FORGOTTEN: Final = "forgotten"
 _SILENT_FLAGS: Final = ("fail", "fail?", "noaddr")
 _IF_IT_RETURNS: Final = (
     "the cluster ignores a lost node that returns, and that node can delete its keys. "
@@ -85,7 +87,7 @@ class _Survey:
 
 
 def give_up_shard(entry: Address, name: str, heirs: Sequence[Address], find_sentinels: FindSentinels) -> Operation:
-    """Give up the shard of the node `name`, which is an address or an ID.
+    """Give up the shard of the node `name`, which is an address, an ID or FORGOTTEN.
 
     The first of the `heirs` gets the slots, and the others become its replicas. Without any, the primaries share them.
     """
@@ -202,10 +204,11 @@ def _choose_shard(survey: _Survey, name: str, heirs: Sequence[Address]) -> list[
             "If all shards are lost, `trivet form` makes a new cluster of empty nodes"
         )
     is_begun = _LOST in view.owners or any(node.slots and node.address in heirs[:1] for node in view.primaries)
-    if not shard and (named or not is_begun):
+    if not shard and not (name == FORGOTTEN and is_begun):
         silent = ", ".join(map(_label, survey.silent))
         others = f"these do not answer: {silent}" if silent else "all its nodes answer"
-        raise ClusterProblem(f"{name!r} is not one node of this cluster; {others}")
+        advice = f". To finish an interrupted call, write `{FORGOTTEN}` in its place" if is_begun else ""
+        raise ClusterProblem(f"{name!r} is not one node of this cluster; {others}{advice}")
     return shard
 
 
@@ -294,7 +297,7 @@ async def _wait_until_served(cluster: Cluster, view: ClusterView, *, is_whole: b
             server = cluster.connection(node.address)
             nodes = await ask_cluster_nodes(server)
             if slots.difference(*(each.owned_slots() for each in nodes)):
-                return f"{node.address} does not know the new owners yet. The same command continues from here"
+                return f"{node.address} does not know the new owners yet. See its log"
             if is_whole and info_fields(await server.call("CLUSTER", "INFO"))["cluster_state"] != "ok":
                 return f"the slots have new owners, but {node.address} regards the cluster as down. See its log"
             problem = sync_problem(info_fields(await server.call("INFO", "replication")))

@@ -10,6 +10,7 @@ The sentinels or the primaries' vote usually do the first step. It is done here 
 seconds: two promotions at once would lose writes. Each step can be repeated after an interruption.
 """
 
+import re
 from collections.abc import Mapping, Sequence, Set
 from typing import Final
 
@@ -21,28 +22,29 @@ from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_node
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
+from trivet_wire.promotion import Copy, describe_copy
 from trivet_wire.reply_parsing import as_dict, info_fields
 
 _POLL_INTERVAL_S: Final = 0.1
 _FAILOVER_WAIT_S: Final = 10
-# The values of `copy_state` in INFO. Redis and earlier releases lack the field.
-_NONE: Final = "none"
-_STALE: Final = "stale"
-_PROMOTABLE: Final = ("behind", "current")
-_WORST_FIRST: Final = (_NONE, _STALE, "", *_PROMOTABLE)
 
 
 @attrs.frozen
 class _Copy:
-    """What a node says about its copy of a shard's data. `info` has the fields of INFO replication."""
+    """What a node says about its copy of a shard's data. `info` has the fields of INFO."""
 
     address: Address
     primary_id: str
     info: Mapping[str, str]
 
     @property
-    def state(self) -> str:
-        return self.info.get("copy_state", "")
+    def state(self) -> Copy:
+        if "copy_state" in self.info:
+            return Copy.__members__.get(self.info["copy_state"].upper(), Copy.NONE)
+        # Redis and earlier releases do not say it.
+        if self.link_down_s != -1:
+            return Copy.CURRENT
+        return Copy.STALE if any(re.fullmatch(r"db\d+", name) for name in self.info) else Copy.NONE
 
     @property
     def link_down_s(self) -> int:
@@ -52,7 +54,7 @@ class _Copy:
     @property
     def rank(self) -> tuple[bool, int, bool, int]:
         is_member, offset = self.info.get("sync_is_member") == "1", int(self.info.get("slave_repl_offset", "0"))
-        return is_member, _WORST_FIRST.index(self.state), self.link_down_s != -1, offset
+        return is_member, -self.state, self.link_down_s != -1, offset
 
     @property
     def command_for_loss(self) -> str:
@@ -85,7 +87,8 @@ async def take_back(
         return
     deadline = cluster.runtime.now_s() + timeout_s
     while lost := [node for node in former_nodes(await ask_cluster_nodes(entry), present_ids, addresses) if node.slots]:
-        problem = await _replace(cluster, lost[0], joining)
+        is_emptied = _are_all_emptied(await ask_cluster_nodes(entry), present, wanted & set(empty))
+        problem = await _replace(cluster, lost[0], joining, is_emptied=is_emptied)
         if cluster.runtime.now_s() > deadline:
             raise ClusterProblem(problem)
         await cluster.runtime.sleep(_POLL_INTERVAL_S)
@@ -108,10 +111,23 @@ async def take_back(
         await membership.forget(cluster, former.id, members, cluster.notify)
 
 
-async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address]) -> str:
+def _are_all_emptied(nodes: Sequence[NodeView], present: Mapping[Address, NodeView], empty: Set[Address]) -> bool:
+    """Return whether the operator has named an `empty` node for each member that is missing.
+
+    Otherwise a missing primary may only be down, while another node has its address, and can return with newer data.
+    """
+    present_ids = {node.id for node in present.values()}
+    missing = {node.id for node in former_nodes(nodes, present_ids, present.keys())}
+    silent = [node for node in nodes if not node.is_connected and "handshake" not in node.flags]
+    missing.update(node.id for node in silent if node.id not in present_ids)
+    return len(missing) <= len(empty)
+
+
+async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address], *, is_emptied: bool) -> str:
     """Let a replica take over, unless a failover does that. Return what the slots still wait for.
 
-    `empty` are the nodes that have lost their files. Raises ClusterProblem if only the operator can go on.
+    `empty` are the nodes that have lost their files. An old copy takes over only if `former` certainly `is_emptied`.
+    Raises ClusterProblem if only the operator can go on.
     """
     slots = " ".join(former.slots)
     shard = await _rest_of_shard(cluster, former)
@@ -129,20 +145,19 @@ async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address])
         # A failover has happened, and not all nodes know that yet.
         return waiting
     best = max(copies, key=lambda copy: copy.rank)
-    # Without an empty node in its place, the primary may only have moved, and can return with newer data.
-    if best.state == _NONE or (best.state == _STALE and not empty):
-        lacks = "no complete copy" if best.state == _NONE else "only an old copy"
+    if best.state is Copy.NONE or (best.state is Copy.STALE and not is_emptied):
+        lacks = describe_copy(best.state)
         raise ClusterProblem(
-            f"slots {slots} wait for node {former.id[:8]}, because its replica {best.address} has {lacks}. Start that "
+            f"slots {slots} wait for node {former.id[:8]}, because its replica {best.address} {lacks}. Start that "
             f"node with its files. If they are lost for good, send `{best.command_for_loss}` to {best.address}"
         )
-    if best.state in _PROMOTABLE and best.link_down_s < _FAILOVER_WAIT_S and await _can_fail_over(cluster, best):
+    if best.state < Copy.STALE and best.link_down_s < _FAILOVER_WAIT_S and await _can_fail_over(cluster, best):
         return waiting
     (reply,) = await cluster.connection(best.address).call_all([("CLUSTER", "FAILOVER", "TAKEOVER")])
     if isinstance(reply, ErrorReply):
         return f"{waiting}: {best.address} says: {reply}"
     cluster.notify(f"{best.address} takes over slots {slots}, whose primary has lost its data")
-    if best.state == _STALE:
+    if best.state is Copy.STALE:
         cluster.warn(f"{best.address} was not in sync at that time, so it can lack the latest writes")
     return waiting
 
@@ -164,7 +179,7 @@ async def _ask_copy(cluster: Cluster, address: Address) -> _Copy | None:
     """Return None if the node does not answer, or if an empty one answers in its place."""
     server = cluster.connection(address)
     try:
-        info = info_fields(await server.call("INFO", "replication"))
+        info = info_fields(await server.call("INFO"))
         itself = own_view(await ask_cluster_nodes(server))
     except (*UNREACHABLE, ErrorReply):
         return None

@@ -155,6 +155,7 @@ class ClusterPlan:
 
     `removed` nodes have left the cluster. They keep their folders, and start only on request.
     `saved_settings` are the `options.settings` of earlier starts (settings.py).
+    With `has_saved_password`, any other password in the nodes' files is newer than that of `options`.
     """
 
     shape: Shape
@@ -164,6 +165,7 @@ class ClusterPlan:
     removed: tuple[NodePlan, ...] = ()
     added: tuple[AddedNode, ...] = ()
     saved_settings: tuple[Setting, ...] = ()
+    has_saved_password: bool = False
 
     @property
     def own_nodes(self) -> tuple[NodePlan, ...]:
@@ -384,4 +386,5 @@ def plan_from_document(document: dict[str, Any]) -> ClusterPlan:
         tuple(NodePlan(**node) for node in document.get("removed", ())),
         tuple(AddedNode(**node) for node in document.get("added", ())),
         tuple((name, value) for name, value in document.get("saved_settings", ())),
+        document.get("has_saved_password", False),
     )

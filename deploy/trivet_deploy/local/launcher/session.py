@@ -107,6 +107,8 @@ def launch(
         for server in missing:
             write_configuration(folder.resolve(), server, state.plan)
         state = attrs.evolve(state, plan=settings.save_given(folder.resolve(), state.plan, new))
+        if only is None:
+            state = attrs.evolve(state, plan=settings.save_password(folder.resolve(), state.plan))
         if mode:
             save_mode(folder.resolve(), state.plan, mode)
         if state.plan.options.tls:

@@ -12,7 +12,6 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.folders import config_path, edited, write_private
 from trivet_deploy.local.launcher.plan import ClusterPlan, NodePlan, ServerPlan, Setting, default_settings
 from trivet_node.config.loading import ConfigError, load_config
@@ -92,15 +91,19 @@ def set_by_user(folder: Path, plan: ClusterPlan, server: ServerPlan) -> set[str]
     return {_subject(words)[0] for words in lines}
 
 
+def save_password(folder: Path, plan: ClusterPlan) -> ClusterPlan:
+    """Replace other passwords that CONFIG REWRITE has saved, and return the plan after that. Raises OSError."""
+    subjects, line = {("requirepass",)}, ["requirepass", plan.options.password]
+    for node in plan.own_nodes:
+        if _saved(folder, node, subjects) not in ([], [line]):
+            _replace(folder, node, subjects, [line])
+    return attrs.evolve(plan, has_saved_password=True)
+
+
 def rewritten_password(folder: Path, plan: ClusterPlan) -> str:
-    """Return the password that all nodes have saved by CONFIG REWRITE since the last `trivet up`, else the plan's."""
-    try:
-        changed_ns = min(config_path(folder, node).stat().st_mtime_ns for node in plan.nodes)
-        is_newer = changed_ns > state_file.path_in(folder).stat().st_mtime_ns
-    except FileNotFoundError:
-        is_newer = False
-    saved = [value for _, value in current(folder, plan, "requirepass")]
-    return saved[0] if is_newer and len(saved) == len(plan.nodes) and len(set(saved)) == 1 else plan.options.password
+    """Return the password that all nodes have saved since save_password(), else that of the plan."""
+    saved = [value for _, value in current(folder, plan, "requirepass")] if plan.has_saved_password else []
+    return saved[0] if len(saved) == len(plan.nodes) and len(set(saved)) == 1 else plan.options.password
 
 
 def _lines(settings: Iterable[Setting]) -> list[_Words]:

@@ -11,7 +11,7 @@ from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_vie
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_addresses, sync_state
-from trivet_deploy.admin.queries.waits import Wait, waits_of_node, waits_of_sentinel
+from trivet_deploy.admin.queries.waits import ReportedWait, waits_of_node, waits_of_sentinel
 from trivet_deploy.local.launcher.plan import ClusterPlan
 from trivet_deploy.local.supervisor.port_holders import Holder, holder_of
 from trivet_deploy.local.supervisor.processes import ProcessId, identify
@@ -38,7 +38,7 @@ class ServerStatus:
     members: Sequence[str] = ()
     wait_ms: float | None = None
     # The shards that wait for the only copy of their data, according to this server.
-    waits: Sequence[Wait] = ()
+    waits: Sequence[ReportedWait] = ()
 
 
 async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[ServerStatus]:
@@ -106,7 +106,7 @@ async def _add_status(
 ) -> None:
     role, serves, state = "-", "-", DOWN
     info: dict[str, str] = {}
-    waits: list[Wait] = []
+    waits: list[ReportedWait] = []
     pid = None if process is None else process.pid
     if process is not None and process.is_paused():
         state = PAUSED
