@@ -5,6 +5,7 @@ import gc
 from collections.abc import Collection, Iterator
 from typing import Final
 
+from trivet_client.simulation import calls_checked
 from trivet_deploy.simulation.host.machine import World
 from trivet_deploy.testing.in_process.clients import ClientSockets
 from trivet_deploy.testing.in_process.simulated.stand_ins import (
@@ -41,6 +42,7 @@ def installed(turns: Turns, world: World, clients: ClientSockets, ports: Collect
         on_trio.install(undo, world)
         locks.install(undo)
         threads.install(undo)
+        undo.enter_context(calls_checked(lambda: turns.processes.connecting(turns.process())))
         _REFERENCES.install(undo)
         _HOLDERS.install(undo)
         if gc.isenabled():

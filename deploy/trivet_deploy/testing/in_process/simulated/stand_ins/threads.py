@@ -137,8 +137,9 @@ def _join(thread: threading.Thread, timeout: float | None = None) -> None:
 
 
 def _submit(pool: Any, function: Callable[..., Any], /, *arguments: Any, **keywords: Any) -> Future[Any]:
-    if joined() is None or pool._shutdown or pool._broken:
+    if (turns := joined()) is None or pool._shutdown or pool._broken:
         return _SUBMIT(pool, function, *arguments, **keywords)
+    turns.processes.connecting(turns.process())
     if pool not in _POOLS:
         _POOLS[pool] = own = ThreadPoolExecutor.__new__(ThreadPoolExecutor)
         fresh = {"_work_queue": queue.SimpleQueue(), "_idle_semaphore": threading.Semaphore(0), "_threads": set()}
