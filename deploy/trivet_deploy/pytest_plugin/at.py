@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import re
 from collections.abc import Sequence
 
+import psutil
 import pytest
 
 from trivet_deploy.errors import LocalServerError
@@ -43,7 +45,13 @@ class FixedAddresses:
             self._ports[address] = _NOWHERE
         if len({port for _, port in self.fixtures.get("trivet_server", ())}) > 1:
             raise pytest.UsageError("--trivet-at has several ports for trivet_server, which is a single node")
-        redirect(self._ports)
+        # Clients can look up a name themselves, and then connect to the number.
+        self._numbers = {number: address for address in self._ports for number in _numbers_of(*address)}
+        _require_no_connection({*self._ports, *self._numbers})
+        self._redirect()
+
+    def _redirect(self) -> None:
+        redirect({number: self._ports[address] for number, address in self._numbers.items()} | self._ports)
 
     def free_port(self) -> int | None:
         """Return the port of trivet_server's address if its node can really listen there, for other programs too."""
@@ -56,7 +64,7 @@ class FixedAddresses:
         ports = [each.address.port for each in servers if each.is_sentinel == (name == "trivet_sentinels")]
         for number, address in enumerate(self.fixtures.get(name, ())):
             self._ports[address] = ports[number % len(ports)] if ports else _NOWHERE
-        redirect(self._ports)
+        self._redirect()
 
     def keep(self, name: str, group: ServerGroup) -> None:
         """Remember the data of servers that are about to end. Servers that a test has shut down have none."""
@@ -76,3 +84,21 @@ class FixedAddresses:
             limit = "" if is_real else ", for clients in Python; other programs are not redirected"
             lines.append(f"trivet: {', '.join(f'{host}:{port}' for host, port in addresses)} leads to {name}{limit}")
         return lines
+
+
+def _numbers_of(host: str, port: int) -> list[tuple[str, int]]:
+    if host != "localhost":
+        # `socket` may have the redirections of a parent process.
+        with contextlib.suppress(OSError, UnicodeError):
+            return [key_of(str(each[4][0]), port) for each in _socket.getaddrinfo(host, port, 0, _socket.SOCK_STREAM)]
+    return []
+
+
+def _require_no_connection(addresses: set[tuple[str, int]]) -> None:
+    with contextlib.suppress(psutil.Error):
+        for peer in (each.raddr for each in psutil.Process().net_connections("tcp")):
+            if peer and key_of(peer.ip, peer.port) in addresses:
+                raise pytest.UsageError(
+                    f"a plugin has connected to the real server at {peer.ip}:{peer.port} during its import, before "
+                    "--trivet-at could redirect it. Load that plugin with `pytest_plugins` in conftest.py instead"
+                )

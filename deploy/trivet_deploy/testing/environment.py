@@ -1,6 +1,6 @@
 """What a group needs besides its servers: ports, files, requests, time, and the means of faults.
 
-`Environment` has them for servers in processes and containers. Servers inside this process have a subclass.
+`Environment` has them for servers in processes and containers. Embedded and simulated ones have subclasses.
 """
 
 import contextlib
@@ -102,7 +102,7 @@ class Environment:
     def recall(self, folder: Path, aspect: Aspect, question: object, ask: Callable[[], T]) -> T:
         """Return ask(), or the earlier answer to `question` if that aspect of the node in `folder` is as it was then.
 
-        Only servers inside this process show that without a request.
+        Only embedded and simulated servers show that without a request.
         """
         return ask()
 

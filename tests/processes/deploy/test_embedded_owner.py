@@ -201,6 +201,28 @@ print(len(threads), client.ping())
 
 
 @pytest.mark.long
+def test_the_time_is_told_while_a_finalizer_holds_one_of_the_threads():
+    script = """
+import time, freezegun, redis, trivet_deploy
+client = redis.Redis.from_url(trivet_deploy.embedded().url)
+client.ping()
+seen, pending = [], [True]
+def as_a_finalizer():
+    if pending and pending.pop():
+        clock.move_to("2002-01-01")
+        seen.append(client.time()[0])
+    return original()
+with freezegun.freeze_time("2001-01-01") as clock:
+    # Only the threads that tell the time call this while the main thread sleeps.
+    original, freezegun.api.get_current_time = freezegun.api.get_current_time, as_a_finalizer
+    while not seen:
+        time.sleep(0.01)
+print(*seen)
+"""
+    assert run_script(script) == ["1009843200"]
+
+
+@pytest.mark.long
 def test_servers_serve_others_while_their_owner_is_stopped_and_end_with_it():
     script = "import sys, trivet_deploy; print(trivet_deploy.embedded().port, flush=True); sys.stdin.read()"
     with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
@@ -232,10 +254,14 @@ os.kill(client.info()["process_id"], 9)
 while not server.backend.group.is_gone():
     time.sleep(0.01)
 print(server.clean())
+try:
+    store.close()
+except trivet_deploy.LocalServerError as error:
+    print("append-only" in str(error))
 server.replace_by(trivet_deploy.LocalServer(server="embedded"))
 print(server.clean(), redis.Redis.from_url(trivet_deploy.embedded(sys.argv[1]).url).get("k").decode())
 """
-    assert run_script(script, tmp_path) == ["False", "True", "kept"]
+    assert run_script(script, tmp_path) == ["False", "True", "True", "kept"]
 
 
 @pytest.mark.long
@@ -249,3 +275,19 @@ except trivet_deploy.LocalServerError as error:
     print(error)
 """
     assert " ".join(run_script(script)) == "Trivet needs Linux or macOS. On Windows, use WSL or its container image."
+
+
+@pytest.mark.long
+def test_the_helper_is_a_python_whatever_the_executable_is():
+    script = """
+import sys, redis
+sys.executable, sys.frozen = "/bin/false", True
+import trivet_deploy
+try:
+    trivet_deploy.embedded()
+except trivet_deploy.LocalServerError as error:
+    print("no Python" in str(error))
+del sys.frozen
+print(redis.Redis.from_url(trivet_deploy.embedded().url).ping())
+"""
+    assert run_script(script) == ["True", "True"]

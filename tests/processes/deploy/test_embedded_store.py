@@ -163,9 +163,10 @@ def test_a_cell_can_run_again(tmp_path):
     with embedded(tmp_path / "link") as again:
         assert again is store
     assert call(store.port, "INCR", "k") == 2
-    edited = embedded(tmp_path / "data", settings={"databases": 2})
-    assert (call(edited.port, "INCR", "k"), call(edited.port, "CONFIG", "GET", "databases")[1]) == (3, b"2")
-    embedded(tmp_path / "data", settings={"databases": 2}).close()
+    with pytest.raises(LocalServerError, match="open with other arguments"):
+        embedded(tmp_path / "data", settings={"maxmemory": "much"})
+    assert call(store.port, "INCR", "k") == 3
+    embedded(tmp_path / "data").close()
     assert os.listdir(tmp_path / "data") == ["dump.rdb"]
 
 
@@ -178,3 +179,63 @@ def test_a_cell_with_a_port_can_run_again_also_after_a_shutdown():
         wait_until(lambda: store._server.nodes[0].state == "dead", 30, "the node has ended")
         with embedded(port=port):
             assert call(port, "PING") == b"PONG"
+
+
+def test_a_store_in_memory_does_not_give_up_its_port():
+    with embedded() as store:
+        call(store.port, "SET", "k", 1)
+        with pytest.raises(LocalServerError, match="open with other arguments"):
+            embedded(port=store.port)
+        assert call(store.port, "GET", "k") == b"1"
+
+
+def test_files_get_the_umask_of_the_moment_of_opening(tmp_path):
+    with embedded(tmp_path / "open"):
+        before = os.umask(0o077)
+        try:
+            store = embedded(tmp_path / "secret")
+        finally:
+            os.umask(before)
+        store.close()
+    modes = [(tmp_path / name).stat().st_mode & 0o777 for name in ("secret", "secret/dump.rdb", "open/dump.rdb")]
+    assert modes == [0o700, 0o600, 0o644 & ~before]
+
+
+@pytest.mark.long
+def test_the_exit_saves_a_store_that_has_lost_its_append_only_file(tmp_path):
+    script = """
+import shutil, sys, redis, trivet_deploy
+with redis.Redis.from_url(trivet_deploy.embedded(sys.argv[1]).url) as client:
+    client.set("k", "kept")
+shutil.rmtree(sys.argv[1] + "/appendonlydir")
+"""
+    run_script(script, tmp_path)
+    assert stored(tmp_path) == b"kept"
+
+
+@pytest.mark.long
+def test_ctrl_c_during_the_start_or_the_end_loses_nothing(tmp_path):
+    script = """
+import contextlib, fcntl, os, signal, sys, redis, trivet_deploy
+def interrupted(function):
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    signal.setitimer(signal.ITIMER_REAL, 0.2)
+    with contextlib.suppress(KeyboardInterrupt):
+        function()
+        sys.exit("it was not interrupted")
+trivet_deploy.embedded().close()
+fcntl.flock(holder := os.open(sys.argv[1], os.O_RDONLY), fcntl.LOCK_EX)
+interrupted(lambda: trivet_deploy.embedded(sys.argv[1]))
+os.close(holder)
+store = trivet_deploy.embedded(sys.argv[1])
+with redis.Redis.from_url(store.url) as client:
+    client.set("k", "kept")
+    os.kill(helper := client.info()["process_id"], signal.SIGSTOP)
+try:
+    interrupted(store.close)
+finally:
+    os.kill(helper, signal.SIGCONT)
+"""
+    run_script(script, tmp_path)
+    assert os.listdir(tmp_path) == ["dump.rdb"]
+    assert stored(tmp_path) == b"kept"

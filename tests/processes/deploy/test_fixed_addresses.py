@@ -60,6 +60,15 @@ def test_subprocess(first):
     subprocess.run([sys.executable, "-c", script], check=True)
     assert redis.Redis(port=PORT).get("k") == first.encode()
 
+def test_own_environment(monkeypatch):
+    command = [sys.executable, "-c", "import redis; redis.Redis(port=PORT, socket_timeout=30).incr('n')"]
+    monkeypatch.setenv("PYTHONPATH", "src")
+    subprocess.run(command, check=True)
+    subprocess.run(command, check=True, env={})
+    assert redis.Redis(port=PORT).get("n") == b"2"
+    with pytest.raises(OSError, match="cannot lead this program"):
+        subprocess.run([command[0], "-u", "-I", *command[1:]])
+
 def test_uvloop():
     async def main():
         async with redis.asyncio.Redis(port=PORT) as client:
@@ -152,7 +161,29 @@ def test_a_suite_runs_unchanged_beside_a_real_server(project, real, options):
 @pytest.mark.long
 def test_other_clients_do_not_reach_the_real_server_either(project, real):
     output = project.run(at(OTHER_CLIENTS, real), f"--trivet-at=127.0.0.1:{real}")
-    assert "7 passed" in output, output
+    assert "8 passed" in output, output
+
+
+@pytest.mark.long
+def test_a_name_is_redirected_also_after_a_look_up_and_for_the_help(project, real):
+    # The resolver reads 127.1 as 127.0.0.1, without a name server.
+    conftest = """
+import socket, gevent.socket, redis
+assert redis.Redis(socket.gethostbyname("127.1"), PORT, socket_timeout=30).ping()
+with gevent.socket.socket() as sock:
+    sock.connect(("127.1", PORT))
+print("conftest has connected")
+"""
+    (project.folder / "conftest.py").write_text(at(conftest, real))
+    assert "conftest has connected" in project.run("", f"--trivet-at=127.1:{real}", "-s", "--help")
+
+
+@pytest.mark.long
+def test_a_plugin_that_has_connected_too_early_is_named(project):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        (project.folder / "early.py").write_text(f"import socket; s = socket.create_connection(('127.0.0.1', {port}))")
+        assert "a plugin has connected" in project.run("", "-p", "early", f"--trivet-at=localhost:{port}")
 
 
 @pytest.mark.long

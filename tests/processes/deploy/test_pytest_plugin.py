@@ -153,7 +153,11 @@ def test_the_plugin_imports_nothing_before_it_is_used() -> None:
         "import sys, pytest; old = set(sys.modules); import trivet_deploy.pytest_plugin; print(*set(sys.modules) - old)"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
-    assert set(done.stdout.split()) == {"trivet_deploy", "trivet_deploy.pytest_plugin"}
+    assert set(done.stdout.split()) == {
+        "trivet_deploy",
+        "trivet_deploy.pytest_plugin",
+        "trivet_deploy.pytest_plugin.servers",
+    }
 
 
 @pytest.mark.parametrize("place", ["arguments", "PYTEST_ADDOPTS"])

@@ -1,7 +1,8 @@
 """Replaces the functions with which this process connects, so that fixed addresses lead to ports of 127.0.0.1.
 
 `socket` and uvloop get the new address. gevent and eventlet have sockets of their own, which an audit hook connects
-before they can. The hook also keeps redis-cli and its kin from an address at which another server may listen.
+before they can. The hook also refuses to start redis-cli and its kin, or a Python that ignores PYTHONPATH, if they
+could reach another server.
 
 Subprocesses run this module too, so it uses only the standard library.
 """
@@ -11,11 +12,13 @@ from __future__ import annotations
 import _socket
 import contextlib
 import errno
+import functools
 import importlib
 import json
 import os
 import re
 import socket
+import subprocess
 import sys
 from collections.abc import Mapping
 from typing import Any
@@ -26,8 +29,11 @@ _VARIABLE = "TRIVET_REDIRECTIONS"
 _INHERITED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "inherited")
 _DEFAULT_PORT = 6379
 _TOOL = r"(?:^|[\s/;&|(])(?:redis|valkey)-(?:cli|benchmark)(?:\s|$)"
-# The events that start a program, and which of their arguments is the command.
-_STARTS = {"subprocess.Popen": 1, "os.posix_spawn": 1, "os.exec": 1, "os.system": 0}
+_PYTHON = r"(?:\S*/)?python[\d.]*(?:\s|$)"
+# With these options, Python does not run inherited/sitecustomize.py.
+_ISOLATED = _PYTHON + r"(?:-[XW] \S+ |-[^cm\s]\S* )*-[bBdiOPqsuv]*[IES]"
+# The helper of embedded servers connects to nothing.
+_HELPER = "trivet_deploy.testing.in_process"
 
 
 class _State:
@@ -45,9 +51,15 @@ def redirect(ports: Mapping[tuple[str, int], int]) -> None:
     if (inherited := sys.modules.get("_trivet_redirection")) is not None:
         inherited._State.ports = {}
     _use(ports)
-    os.environ[_VARIABLE] = json.dumps([[*address, port] for address, port in ports.items()])
-    if _INHERITED not in (paths := os.environ.get("PYTHONPATH", "")).split(os.pathsep):
-        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [_INHERITED, paths]))
+    os.environ.update(_variables(os.environ))
+
+
+def _variables(environment: Mapping[Any, Any]) -> dict[str, str]:
+    """Return what a child must have in its environment in order to inherit the redirections."""
+    paths = _text(environment.get("PYTHONPATH"))
+    if _INHERITED not in paths.split(os.pathsep):
+        paths = os.pathsep.join(filter(None, [_INHERITED, paths]))
+    return {"PYTHONPATH": paths, _VARIABLE: json.dumps([[*address, port] for address, port in _State.ports.items()])}
 
 
 def inherit() -> None:
@@ -81,6 +93,7 @@ def _use(ports: Mapping[tuple[str, int], int]) -> None:
     for name in ("connect", "connect_ex"):
         setattr(socket.socket, name, _connecting(getattr(socket.socket, name)))
     socket.getaddrinfo = _resolving(socket.getaddrinfo)
+    subprocess.Popen.__init__ = _starting(subprocess.Popen.__init__)  # type: ignore[method-assign]
     with contextlib.suppress(ImportError):
         loop = importlib.import_module("uvloop").Loop
         loop.create_connection = _creating(loop.create_connection)
@@ -106,6 +119,19 @@ def _resolving(original: Any) -> Any:
     return getaddrinfo
 
 
+def _starting(original: Any) -> Any:
+    """Tests often give a child its own environment, or change PYTHONPATH."""
+
+    @functools.wraps(original)
+    def start(*arguments: Any, **options: Any) -> None:
+        if _State.ports and not _inherits(given := options.get("env")):
+            environment = {_text(name): value for name, value in (os.environ if given is None else given).items()}
+            options["env"] = environment | _variables(environment)
+        original(*arguments, **options)
+
+    return start
+
+
 def _creating(original: Any) -> Any:
     async def create_connection(
         loop: Any, protocol_factory: Any, host: Any = None, port: Any = None, **rest: Any
@@ -120,15 +146,10 @@ def _creating(original: Any) -> Any:
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event == "socket.connect":
         _connect_first(*arguments)
-    elif event in _STARTS:
-        _check_command(arguments[_STARTS[event]])
-    elif event == "socket.getaddrinfo" and _is_foreign(*arguments[:2]):
-        # Its result would be the address of the real server.
-        raise socket.gaierror(socket.EAI_FAIL, f"--trivet-at cannot redirect this look-up of {_text(arguments[0])}")
-
-
-def _is_foreign(host: object, port: object) -> bool:
-    return _target(host, port) is not None and _text(host).lower() not in _OWN_NAMES
+    elif event in ("subprocess.Popen", "os.posix_spawn", "os.exec"):
+        _check_command(arguments[1], arguments[-1])
+    elif event == "os.system":
+        _check_command(arguments[0], None)
 
 
 def _connect_first(sock: _socket.socket, address: Any) -> None:
@@ -146,12 +167,31 @@ def _connect_first(sock: _socket.socket, address: Any) -> None:
         _socket.socket.settimeout(sock, timeout_s)
 
 
-def _check_command(command: Any) -> None:
-    text = " ".join(map(_text, command)) if isinstance(command, (list, tuple)) else _text(command)
-    if not re.search(_TOOL, text):
-        return
+def _check_command(command: Any, environment: Mapping[Any, Any] | None) -> None:
+    """Refuse a program that would reach another server than the test's."""
+    words = list(map(_text, command)) if isinstance(command, (list, tuple)) else [_text(command)]
+    text = " ".join(words)
+    is_tool = re.search(_TOOL, text) and not re.search(r"\b(which|whereis|type|command -v)\s", text)
     has_address = re.search(r"\s(-p|-u|-s|-v|--version|--help|--cluster)(\s|$)", text)
+    is_python = re.match(_PYTHON, text) and _HELPER not in text
+    escapes = is_python and (re.match(_ISOLATED, text) or not _inherits(environment))
     for (host, port), target in _State.ports.items():
-        is_meant = re.search(rf"[\s:]{port}\b", text) or (port == _DEFAULT_PORT and not has_address)
-        if is_meant and (host, port) != ("localhost", target):
-            raise OSError(errno.EPERM, f"--trivet-at cannot lead this program from {host}:{port} to port {target}")
+        is_meant = is_tool and (re.search(rf"[\s:]{port}\b", text) or (port == _DEFAULT_PORT and not has_address))
+        if (host, port) != ("localhost", target) and (is_meant or (escapes and _may_listen(host, port))):
+            problem = f"--trivet-at cannot lead this program from {host}:{port} to port {target}"
+            raise OSError(errno.EPERM, f"{problem}, and another server may listen there")
+
+
+def _inherits(environment: Mapping[Any, Any] | None) -> bool:
+    given = {_text(name): _text(value) for name, value in (os.environ if environment is None else environment).items()}
+    return _VARIABLE in given and _INHERITED in given.get("PYTHONPATH", "").split(os.pathsep)
+
+
+def _may_listen(host: str, port: int) -> bool:
+    """Find out without a connection."""
+    if host == "localhost":
+        with contextlib.closing(_socket.socket()) as probe, contextlib.suppress(OSError):
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((_LOOPBACK, port))
+            return False
+    return True

@@ -4,6 +4,7 @@ Paths travel as text, because pyfakefs replaces their classes.
 """
 
 import contextlib
+import posix
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -66,6 +67,12 @@ class _Process:
 
     def resume(self) -> None:
         self.group.call("control", self.number, "resume")
+
+
+def _umask() -> int:
+    mask = posix.umask(0o077)
+    posix.umask(mask)
+    return mask
 
 
 class _Links(LinkFaults):
@@ -131,7 +138,7 @@ class EmbeddedBackend(Backend, Environment):
         if self._group is None:
             helper = Helper.running()
             self._group = Group(helper, helper.join())
-            self._group.call("open", self._directory)
+            self._group.call("open", self._directory, 0 if self._directory is None else _umask())
         return self._group
 
     # The back end.

@@ -19,7 +19,7 @@ from trivet_deploy.testing.in_process.embedded import messages, originals, time_
 
 _PROGRAM: Final = f"import sys; sys.path[:] = sys.argv[2:]; from {__package__}.process.main import main; main()"
 # A test may have changed these by the time when it starts servers.
-_PYTHON: Final = sys.executable
+_EXECUTABLE: Final = sys.executable or ""
 _PATHS: Final = [os.path.abspath(each) for each in sys.path if isinstance(each, str)]
 _VARIABLES: Final = dict(posix.environ)
 _END_TIMEOUT_S: Final = 10.0
@@ -28,28 +28,30 @@ _END_TIMEOUT_S: Final = 10.0
 class Helper:
     """Threads can share it. Its methods raise LocalServerError if the process has ended or belongs to the parent."""
 
-    _current: ClassVar["Helper | None"] = None
+    # The last one takes new groups.
+    _all: ClassVar[list["Helper"]] = []
     _lock: ClassVar = originals.thread.RLock()
 
     @classmethod
     def running(cls) -> "Helper":
-        """Return the helper of this process, and start it if need be."""
+        """Return the helper of this process, and start it if need be. It has the same user and group."""
         with cls._lock:
-            if cls._current is None or cls._current.has_ended():
-                cls._current = cls()
-            return cls._current
+            if not cls._all or cls._all[-1].has_ended() or cls._all[-1]._user != _user():
+                cls._all.append(cls())
+            return cls._all[-1]
 
     @classmethod
     def disown(cls) -> None:
         """Close the sockets in the child of a fork(), so that the helper ends with the parent."""
-        helper, cls._current, cls._lock = cls._current, None, originals.thread.RLock()
-        if helper is not None:
+        helpers, cls._all, cls._lock = cls._all, [], originals.thread.RLock()
+        for helper in helpers:
             helper._close_sockets()
 
     def __init__(self) -> None:
         # What must be done before the helper ends, by group.
         self.at_exit: dict[int, Callable[[], None]] = {}
-        self._owner = posix.getpid()
+        python = _python()
+        self._owner, self._user = posix.getpid(), _user()
         self._numbers = itertools.count()
         self._groups: set[int] = set()
         self._teller: tuple[time_of_day.Teller, _socket.socket] | None = None
@@ -57,10 +59,10 @@ class Helper:
         self._idle: list[_socket.socket] = []
         self._control, far = _pair()
         try:
-            _spawn(far)
+            _spawn(python, far)
         except OSError as error:
             self._control.close()
-            raise LocalServerError(f"cannot start {_PYTHON!r} for the embedded servers: {error}") from error
+            raise LocalServerError(f"cannot start {python} for the embedded servers: {error}") from error
         finally:
             far.close()
         atexit.register(id, _AfterAllHandlers(self._end))
@@ -185,6 +187,20 @@ def _ended() -> LocalServerError:
     return LocalServerError("the process of the embedded servers has ended")
 
 
+def _user() -> tuple[int, int]:
+    return posix.geteuid(), posix.getegid()
+
+
+def _python() -> str:
+    """In a host such as uWSGI, or in a frozen application, sys.executable is not Python."""
+    name = f"bin/python{sys.version_info.major}.{sys.version_info.minor}"
+    known = [_EXECUTABLE] if "python" in _EXECUTABLE.rpartition("/")[2].lower() else []
+    for path in [*known, f"{sys.exec_prefix}/{name}", f"{sys.base_exec_prefix}/{name}"]:
+        if not getattr(sys, "frozen", False) and posix.access(path, posix.X_OK):
+            return path
+    raise LocalServerError("embedded servers run in a second Python process, and this program has no Python to start")
+
+
 def _pair() -> tuple[_socket.socket, _socket.socket]:
     pair = _socket.socketpair()
     for sock in pair:
@@ -193,13 +209,13 @@ def _pair() -> tuple[_socket.socket, _socket.socket]:
     return pair
 
 
-def _spawn(control: _socket.socket) -> None:
+def _spawn(python: str, control: _socket.socket) -> None:
     files: list[tuple[Any, ...]] = [
         (posix.POSIX_SPAWN_DUP2, control.fileno(), 0),
         (posix.POSIX_SPAWN_OPEN, 1, "/dev/null", posix.O_WRONLY, 0),
     ]
-    command = [_PYTHON, "-c", _PROGRAM, str(posix.getpid()), *_PATHS]
-    pid = posix.posix_spawn(_PYTHON, command, _VARIABLES, file_actions=files)
+    command = [python, "-c", _PROGRAM, str(posix.getpid()), *_PATHS]
+    pid = posix.posix_spawn(python, command, _VARIABLES, file_actions=files)
     # It forks at once. An event loop of the owner may have reaped it already.
     with contextlib.suppress(ChildProcessError):
         posix.waitpid(pid, 0)

@@ -9,6 +9,7 @@ On the channel of the clock, the helper sends a QUESTION with a new number, and 
 
 import _socket
 from _pickle import dumps, loads
+from enum import Enum, auto
 from struct import Struct
 from typing import Any, Final
 
@@ -20,6 +21,23 @@ Reading = tuple[int, int, int, bool]
 # The owner may have restored the default of SIGPIPE.
 NO_SIGNAL: Final = getattr(_socket, "MSG_NOSIGNAL", 0)
 _SIZE: Final = Struct("=Q")
+
+
+class Whereabouts(Enum):
+    """Where the files of a store are, seen from a path."""
+
+    HERE = auto()
+    DELETED_HERE = auto()
+    ELSEWHERE = auto()
+
+
+class Unsaved(Enum):
+    """Why a store has not written its last snapshot."""
+
+    # The node goes on, so a later attempt can work.
+    REFUSED = auto()
+    DIRECTORY_DELETED = auto()
+    FAILED = auto()
 
 
 def send(channel: _socket.socket, message: object) -> None:

@@ -12,6 +12,7 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.testing.in_process.embedded import originals
 from trivet_deploy.testing.in_process.embedded.backend import EmbeddedBackend
+from trivet_deploy.testing.in_process.embedded.messages import Unsaved, Whereabouts
 from trivet_deploy.testing.standalone import LocalServer
 
 
@@ -54,20 +55,23 @@ class EmbeddedStore:
 
         Raises LocalServerError if saving fails. Then the node goes on, so you can free the disk and call close() again.
         """
-        if problem := self._save_and_end():
-            hint = (
-                "\nThe store is still open. Remove the cause, and call close() again." if self in _Open.stores else ""
-            )
-            raise LocalServerError(problem + hint)
+        match self._save_and_end():
+            case Unsaved.REFUSED, text:
+                raise LocalServerError(f"{text}\nThe store is still open. Remove the cause, and call close() again.")
+            case _, text:
+                raise LocalServerError(text)
 
-    def _save_and_end(self) -> str:
+    def _save_and_end(self) -> tuple[Unsaved, str] | None:
         with _Open.lock:
             if self not in _Open.stores:
-                return ""
-            problem, goes_on = "", False
-            if self.directory is not None and not self._group.is_gone():
-                problem, goes_on = self._group.call("save")
-            if not goes_on:
+                return None
+            problem: tuple[Unsaved, str] | None = None
+            if self.directory is not None and self._group.is_gone():
+                text = f"the process of the store has ended. The append-only file in {self.directory} has its writes"
+                problem = Unsaved.FAILED, text
+            elif self.directory is not None:
+                problem = self._group.call("save")
+            if problem is None or problem[0] is not Unsaved.REFUSED:
                 self._end()
             return problem
 
@@ -77,14 +81,15 @@ class EmbeddedStore:
 
     def _close_at_exit(self) -> None:
         """A directory that the program has deleted, such as a temporary one, is no failure."""
-        directory = self.directory
-        if directory and self._whereabouts(str(directory)) != "deleted" and (problem := self._save_and_end()):
-            sys.stderr.write(f"trivet: {problem}\n")
+        if self.directory and (problem := self._save_and_end()) and problem[0] is not Unsaved.DIRECTORY_DELETED:
+            sys.stderr.write(f"trivet: {problem[1]}\n")
 
-    def _whereabouts(self, directory: str | None) -> str:
-        if directory is None or self.directory is None or self._group.is_gone():
-            return "elsewhere"
-        return str(self._group.call("whereabouts", directory))
+    def _whereabouts(self, directory: str | None) -> Whereabouts:
+        if directory is None or self.directory is None:
+            return Whereabouts.ELSEWHERE
+        if self._group.is_gone():
+            return Whereabouts.HERE if Path(directory).resolve() == self.directory else Whereabouts.ELSEWHERE
+        return Whereabouts(self._group.call("whereabouts", directory))
 
 
 class _Open:
@@ -114,7 +119,7 @@ def embedded(
     redis.conf. Without a `port`, it takes a free one. Raises LocalServerError.
 
     If this process has the directory open already, as when a notebook's cell runs again, you get the same store, and
-    only the last `with` block closes it. With other arguments, the store is closed and opened anew. The same holds for
+    only the last `with` block closes it. The other arguments must then be the same. That also holds for
     a store in memory with the same `port`.
     """
     path = None if directory is None else _absolute(directory)
@@ -145,13 +150,16 @@ def _absolute(directory: str | os.PathLike[str]) -> str:
 
 
 def _open_already(path: str | None, port: int | None, arguments: object) -> EmbeddedStore | None:
-    """Return the store that embedded() can return again. Close one that has its place, but cannot serve."""
+    """Return the store that embedded() can return again. End one that has its place, but cannot serve."""
     for store in list(_Open.stores):
         whereabouts = store._whereabouts(path)
-        if whereabouts == "deleted":
+        if whereabouts is Whereabouts.DELETED_HERE:
             store._end()
-        elif whereabouts == "here" or (path is None and store.directory is None and store.port == port):
-            if store._arguments == arguments and store._server.nodes[0].state == "running":
+        elif whereabouts is Whereabouts.HERE or (path is None and store.directory is None and store.port == port):
+            if store._server.nodes[0].state != "running":
+                store._end()
+            elif store._arguments == arguments:
                 return store
-            store.close()
+            else:
+                raise LocalServerError(f"{store!r} is open with other arguments; close() that store first")
     return None

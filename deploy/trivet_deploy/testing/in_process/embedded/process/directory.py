@@ -17,6 +17,7 @@ from typing import BinaryIO, Final, cast
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.simulation.host.errors import os_error
+from trivet_deploy.testing.in_process.runner import RUNNING
 from trivet_wire.process.files import SystemDisk
 
 # The helper of a program that has been killed holds the lock for a moment longer.
@@ -27,8 +28,9 @@ _LOCK_POLL_S: Final = 0.01
 class DirectoryDisk(SystemDisk):
     """Relative paths begin at `path`, which no other embedded node can use until close(). Raises LocalServerError."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, umask: int) -> None:
         self.path = path.resolve()
+        self._umask = umask
         self._files: weakref.WeakSet[BinaryIO] = weakref.WeakSet()
         self._directories: list[int] = []
         self._claimed: set[Path] = set()
@@ -36,7 +38,9 @@ class DirectoryDisk(SystemDisk):
         # A second name of the snapshot that is_same() does not reveal, because the node would replace it by a copy.
         self.shared_base: Path | None = None
         try:
-            self.path.mkdir(parents=True, exist_ok=True)
+            with RUNNING:
+                os.umask(umask)
+                self.path.mkdir(parents=True, exist_ok=True)
             self._directories.append(super().hold_directory(self.path))
             self._lock()
         except OSError as error:
@@ -57,11 +61,15 @@ class DirectoryDisk(SystemDisk):
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
         """Make it the current directory for a block, also after close_files(). No other node may run meanwhile."""
-        os.fchdir(self._directories[0])
+        self._enter()
         try:
             yield
         finally:
             os.chdir("/")
+
+    def _enter(self) -> None:
+        os.fchdir(self._directories[0])
+        os.umask(self._umask)
 
     def is_deleted(self) -> bool:
         with self.entered():
@@ -86,7 +94,7 @@ class DirectoryDisk(SystemDisk):
     def _at(self, path: str | Path) -> Path:
         if self._is_closed:
             raise os_error(errno.EBADF, path)
-        os.fchdir(self._directories[0])
+        self._enter()
         path = Path(path)
         return path.relative_to(self.path) if path.is_relative_to(self.path) else path
 

@@ -31,18 +31,23 @@ class Groups:
 
     def __init__(self) -> None:
         self._groups: dict[int, Group] = {}
+        self._closed: set[int] = set()
 
     def call(self, number: int, method: str, arguments: Sequence[Any]) -> object:
         if method == "processor_time":
             return time.process_time()
         if method == "open":
             self._groups[number] = Group(*arguments)
-        group = self._groups.pop(number, None) if method == "close" else self._groups.get(number)
-        if group is None:
-            if method == "close":
-                return None
+        elif method == "close":
+            self._closed.add(number)
+        elif number in self._groups:
+            return getattr(self._groups[number], method)(*arguments)
+        else:
             raise LocalServerError("the embedded servers have been closed")
-        return None if method == "open" else getattr(group, method)(*arguments)
+        # After Ctrl-C, the owner can close a group that is still being opened.
+        if number in self._closed and (group := self._groups.pop(number, None)) is not None:
+            group.close()
+        return None
 
     def dedicate(self, channel: socket.socket, number: int, method: str, arguments: Sequence[Any]) -> None:
         if method == "clock":
@@ -56,8 +61,8 @@ class Groups:
 class Group:
     links: InProcessLinks
 
-    def __init__(self, directory: str | None) -> None:
-        self.backend = ThreadBackend() if directory is None else StoreBackend(Path(directory))
+    def __init__(self, directory: str | None, umask: int) -> None:
+        self.backend = ThreadBackend() if directory is None else StoreBackend(Path(directory), umask)
         self._specs: dict[int, ServerSpec] = {}
         self._processes: list[Instance] = []
         self._fingerprints: dict[Hashable, int] = {}
@@ -128,11 +133,11 @@ class Group:
 
     # Only for stores.
 
-    def save(self) -> tuple[str, bool]:
+    def save(self) -> tuple[messages.Unsaved, str] | None:
         assert isinstance(self.backend, StoreBackend)
         with self._lock:
             return self.backend.save()
 
-    def whereabouts(self, directory: str) -> str:
+    def whereabouts(self, directory: str) -> messages.Whereabouts:
         assert isinstance(self.backend, StoreBackend)
         return self.backend.whereabouts(Path(directory))

@@ -19,6 +19,7 @@ from typing import Final
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.backend import ServerSpec
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.testing.in_process.embedded.messages import Unsaved, Whereabouts
 from trivet_deploy.testing.in_process.embedded.process.directory import DirectoryDisk
 from trivet_deploy.testing.in_process.embedded.process.runner import ThreadBackend
 from trivet_deploy.testing.in_process.host import GroupHost, GroupProcess
@@ -133,9 +134,9 @@ class _Node(GroupNode):
 
 
 class StoreBackend(ThreadBackend):
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, umask: int) -> None:
         super().__init__()
-        self._disk = DirectoryDisk(path)
+        self._disk = DirectoryDisk(path, umask)
         self._node: _Node | None = None
 
     def new_machine(self, spec: ServerSpec) -> GroupMachine:
@@ -154,43 +155,42 @@ class StoreBackend(ThreadBackend):
                 if node is not None and node.store_config and node.shared_base is not None and not node.has_loaded:
                     _remove_append_only_file(node.store_config)
 
-    def whereabouts(self, path: Path) -> str:
-        """Return `here` if the node's files are in `path`, `deleted` if they were there, and else `elsewhere`."""
+    def whereabouts(self, path: Path) -> Whereabouts:
         config = self._node.store_config if self._node else None
         with RUNNING, self._disk.entered():
             has_files = config is not None and (_append_only_files(config) or os.path.isfile(config.dbfilename))
             is_here = path.is_dir() and path.samefile(".")
         if has_files:
-            return "here" if is_here else "elsewhere"
-        return "deleted" if is_here or path.resolve() == self._disk.path else "elsewhere"
+            return Whereabouts.HERE if is_here else Whereabouts.ELSEWHERE
+        return Whereabouts.DELETED_HERE if is_here or path.resolve() == self._disk.path else Whereabouts.ELSEWHERE
 
-    def save(self) -> tuple[str, bool]:
-        """End the node, and leave only the snapshot. Return why that has failed, and whether a later call can work.
+    def save(self) -> tuple[Unsaved, str] | None:
+        """End the node, and leave only the snapshot. If that fails, return why, also as a text.
 
-        If it can, the node goes on: on a full disk, its memory may be the only place of the last writes.
+        The node then goes on if it can: on a full disk, its memory may be the only place of the last writes.
         """
         node, path = self._node, self._disk.path
         if node is None or not self.runner.peek(lambda: node.is_ready):
-            return "", False
+            return None
         if self.runner.peek(self._disk.is_deleted):
-            return f"cannot write the snapshot, because the directory {path} has been deleted", False
+            return Unsaved.DIRECTORY_DELETED, f"cannot write the snapshot, because {path} has been deleted"
         server = node.server
         self.runner.call(node.shut_down_saving)
         deadline_s = self.monotonic_s() + _SCRIPT_WAIT_S
         while self.runner.peek(node.is_shutting_down):
             if server.scripts.is_running() and self.monotonic_s() > deadline_s:
                 text = f"cannot write the snapshot in {path}, because a script that has written does not end"
-                return f"{text}. The next embedded() reads the append-only file", False
+                return Unsaved.FAILED, f"{text}. The next embedded() reads the append-only file"
             self.sleep(self.poll_interval_s)
         if server.shutdown.state == FINISHED and node.is_saved:
             with RUNNING, self._disk.entered():
                 _remove_append_only_file(server.config)
-            return "", False
+            return None
         self.runner.call(node.go_on)
         lines = node.log_from(0).decode(errors="replace").splitlines()[-5:]
         risk = "may lack the last writes" if server.aof.data_at_risk() else "has all writes"
         text = f"cannot write the snapshot in {path}. The append-only file {risk}. The end of the log:\n"
-        return text + "\n".join(lines), node.is_up
+        return Unsaved.REFUSED if node.is_up else Unsaved.FAILED, text + "\n".join(lines)
 
 
 # The following functions work in the current directory.

@@ -1,0 +1,352 @@
+"""The servers of a session, and how they are prepared for each test.
+
+Simulated servers take over the time of the process. So their fixture ends with each test, as if its scope were the
+function, and so do the fixtures that use it. seeds.py runs a test with the marker `trivet_seeds` many times.
+
+With `--trivet-at` (at.py), the servers of a fixture run from before the first conftest.py until the process ends. Tests
+that do not name the fixture find the data of earlier ones, as on a real server. Between simulated tests, the plugin
+holds that data, and embedded servers serve the time before the first test and after the last.
+
+pytest loads this module in every project, so it follows the rules in the docstring of the package.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import os
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+if TYPE_CHECKING:
+    from trivet_deploy.pytest_plugin.at import FixedAddresses
+    from trivet_deploy.pytest_plugin.seeds import Seeds
+    from trivet_deploy.testing.breakable import BreakableGroup
+
+# For each fixture the class of its servers, and the options of the command line that it takes.
+FIXTURES = {
+    "trivet_cluster": ("LocalCluster", ("primaries", "replicas", "down_after_ms")),
+    "trivet_sentinels": ("LocalSentinels", ("replicas", "down_after_ms")),
+    "trivet_server": ("LocalServer", ("down_after_ms",)),
+}
+OPTIONS = {
+    "primaries": "number of primaries of trivet_cluster",
+    "replicas": "number of replicas of each primary",
+    "down_after_ms": "milliseconds without an answer after which a node counts as failed",
+}
+SIMULATED = "simulated"
+_EMBEDDED = "embedded"
+
+
+class Servers:
+    """The servers of a session, by fixture."""
+
+    config: pytest.Config
+
+    def __init__(self, parser: pytest.Parser) -> None:
+        self._parser = parser
+        self._running: dict[str, BreakableGroup] = {}
+        # The arguments with which the servers of each fixture were started.
+        self._arguments: dict[str, dict[str, Any]] = {}
+        self._test: pytest.Item | None = None
+        # The fixtures that a test has used since they were prepared.
+        self.used: set[str] = set()
+        # For each fixture that pytest has set up, the function that tears it down.
+        self._finishers: dict[str, Callable[[], None]] = {}
+        # It ends the story of the present test, if that is observed.
+        self._single_run = contextlib.ExitStack()
+        self._is_observed = False
+        self._seeds: Seeds | None = None
+        self.fixed: FixedAddresses | None = None
+        # The port of a fixed address at which an embedded trivet_server really listens.
+        self._port: int | None = None
+        # The fixtures with a scope wider than a function that may have asked for servers.
+        self._lasting: set[Any] = set()
+        # The settings of pytest-timeout, if its timer runs for the whole present test.
+        self.timeout: object = None
+
+    def seeds(self) -> Seeds:
+        if self._seeds is None:
+            self._seeds = importlib.import_module(f"{__package__}.seeds").Seeds(self.config)
+        return self._seeds
+
+    def begin_session(self, config: pytest.Config) -> None:
+        """Start the servers of fixed addresses. Raises UsageError."""
+        self.config = config
+        if self.fixed or not (values := self._option("trivet_at") or config.getini("trivet_at")):
+            return
+        self.fixed = fixed = importlib.import_module(f"{__package__}.at").FixedAddresses(values)
+        is_alone = not (self._option("numprocesses") or self._option("tx") or hasattr(config, "workerinput"))
+        self._port = fixed.free_port() if is_alone else None
+        try:
+            for name in fixed.fixtures:
+                self._start_between_tests(name)
+        except (importlib.import_module("trivet_deploy").LocalServerError, pytest.fail.Exception) as error:
+            raise pytest.UsageError(f"--trivet-at cannot start its servers: {error}") from error
+
+    def _option(self, name: str) -> Any:
+        """Return an option of the command line, also before pytest has loaded the first conftest.py."""
+        value = getattr(self.config.option, name, None)
+        return value if value or type(value) is int else getattr(self.config.known_args_namespace, name, None)
+
+    def _is_fixed(self, name: str) -> bool:
+        return self.fixed is not None and name in self.fixed.fixtures
+
+    def fixtures_for(self, test: pytest.Item) -> list[str]:
+        """Return the fixtures that a test uses, by their names or by fixed addresses."""
+        return [name for name in FIXTURES if name in fixtures_of(test) or self._is_fixed(name)]
+
+    def _start_between_tests(self, name: str) -> None:
+        self._test = None
+        arguments = self._wanted(name)
+        if arguments["server"] == SIMULATED:
+            arguments["server"] = _EMBEDDED
+        self._start(name, arguments)
+
+    def _start(self, name: str, arguments: dict[str, Any]) -> None:
+        """Start the servers of a fixture, in place of those that it has."""
+        port = self._port if name == "trivet_server" and arguments.get("server") == _EMBEDDED else None
+        new = _new(name, arguments if port is None else {"port": port, **arguments})
+        if (running := self._running.get(name)) is not None:
+            running.replace_by(new)
+        else:
+            self._running[name] = running = new.start()
+        self._arguments[name] = arguments
+        self._lead_to(name, running)
+        if self.fixed is not None:
+            self.fixed.hand_over(name, running)
+
+    def _lead_to(self, name: str, servers: BreakableGroup | None) -> None:
+        if self.fixed is not None:
+            self.fixed.lead_to(name, servers)
+
+    # This object is a plugin, too.
+
+    def pytest_configure(self, config: pytest.Config) -> None:
+        """If a conftest.py has loaded the plugin, this is the first chance."""
+        self.begin_session(config)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_teardown(self) -> Any:
+        """Simulated servers of fixed addresses also serve the teardown of fixtures with a wider scope."""
+        yield
+        for name in list(self._running):
+            if self.fixed and self._is_fixed(name) and self._arguments[name].get("server") == SIMULATED:
+                try:
+                    if self._test is not None and not self._starts_clean(self._test, name):
+                        self.fixed.keep(name, self._running[name])
+                finally:
+                    self._close(name)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_sessionfinish(self) -> None:
+        for name in FIXTURES:
+            if self._is_fixed(name) and name not in self._running:
+                self._start_between_tests(name)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_protocol(self, item: pytest.Item) -> Any:
+        with contextlib.ExitStack() as self._single_run:
+            self._is_observed = False
+            if fixtures_of(item) or seed_count(item) or "trivet_seed" in getattr(item, "fixturenames", ()):
+                self._observe()
+            yield
+        self.timeout = None
+
+    @pytest.hookimpl(tryfirst=True, optionalhook=True)
+    def pytest_timeout_set_timer(self, settings: Any) -> None:
+        self.timeout = None if settings.func_only else settings
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Any:
+        name = fixturedef.argname
+        if fixturedef.scope != "function" and name not in FIXTURES:
+            self._lasting.add(fixturedef)
+        if name in FIXTURES and fixturedef.func.__module__ == __package__ and self._test is not None:
+            self._finishers[name] = partial(fixturedef.finish, request)
+            if self.server_of(self._test, name) == SIMULATED:
+                self._test.addfinalizer(self._finishers[name])
+        yield
+
+    def _observe(self) -> None:
+        """Collect the story of the present test."""
+        if not self._is_observed:
+            self._is_observed = True
+            self._single_run.enter_context(self.seeds().single_run())
+
+    def note(self, test: pytest.Item, call: pytest.CallInfo[None], report: pytest.TestReport) -> None:
+        if self._is_observed:
+            self.seeds().note(test, call, report)
+
+    def server_of(self, test: pytest.Item | None, name: str) -> object:
+        """Return the argument `server` of a fixture in a test, or an empty text."""
+        if test and (marker := test.get_closest_marker(name)) and "server" in marker.kwargs:
+            return marker.kwargs["server"]
+        # A test may have changed the working directory.
+        if server := self._option("trivet_server"):
+            return _absolute(server, self.config.invocation_params.dir)
+        if test and test.get_closest_marker("trivet_seeds"):
+            return SIMULATED
+        default = _EMBEDDED if self._is_fixed(name) else ""
+        return _absolute(self.config.getini("trivet_server") or default, self.config.rootpath)
+
+    def needs_processes(self, test: pytest.Item) -> bool:
+        return any(self.server_of(test, name) not in (_EMBEDDED, SIMULATED) for name in fixtures_of(test))
+
+    def begin(self, test: pytest.Item) -> None:
+        """Prepare the servers that a test names, and the running ones that it may get by request.getfixturevalue()."""
+        self._test = test
+        named = getattr(test, "fixturenames", ())
+        for name in FIXTURES:
+            may_ask = "request" in named and name in self._running
+            if self._is_fixed(name):
+                self._begin_at_address(test, name)
+            elif self.server_of(test, name) == SIMULATED:
+                if name in named or may_ask:
+                    self._end(name)
+            elif name in named or (may_ask and (name in self.used or self._wanted(name) != self._arguments[name])):
+                self.prepare(name)
+
+    def _starts_clean(self, test: pytest.Item, name: str) -> bool:
+        return name in fixtures_of(test) or seed_count(test) is not None
+
+    def _begin_at_address(self, test: pytest.Item, name: str) -> None:
+        assert self.fixed is not None
+        running, is_simulated = self._running.get(name), self.server_of(test, name) == SIMULATED
+        if self._starts_clean(test, name) or (running is not None and name in self.used):
+            self.fixed.hand_over(name, None)
+        elif running is not None and self._wanted(name) == self._arguments[name]:
+            self.new_logs(name)
+            return
+        elif running is not None:
+            self.fixed.keep(name, running)
+        if is_simulated:
+            self._end(name)
+        self.prepare(name)
+
+    def prepare(self, name: str) -> None:
+        """Start the servers of a fixture for a test, or clean them. If the test wants other ones, replace them.
+
+        This is not done by the fixture, because pytest does not call a fixture of the session again after an error.
+        """
+        self._observe()
+        arguments = self._wanted(name)
+        running = self._running.get(name)
+        if running is None or arguments != self._arguments[name] or not self._clean(name, running):
+            self._start(name, arguments)
+        if arguments.get("server") == SIMULATED and self._test and not self._test.get_closest_marker("trivet_seeds"):
+            # These tests all have the same seed, but must not all get the same uuid4().
+            randomness = importlib.import_module("trivet_deploy.testing.in_process.simulated.stand_ins.randomness")
+            randomness.vary(self._test.nodeid)
+        self.used.discard(name)
+        self.new_logs(name)
+
+    def _clean(self, name: str, running: BreakableGroup) -> bool:
+        """A client that was blocked may be a worker that asks again. Only new ports keep it from the next test."""
+        had_waits = importlib.import_module("trivet_deploy.testing.reset").end_waits(running.servers)
+        return not (had_waits and self._may_move(name)) and running.clean()
+
+    def _may_move(self, name: str) -> bool:
+        """Return whether no client that outlives a test is meant to keep the address of these servers."""
+        lasting = (each for each in self._lasting if each.cached_result is not None)
+        is_needed = any(name in each.argnames for each in lasting)
+        return not (is_needed or self._is_fixed(name) or "port" in self._arguments[name])
+
+    def run(self, name: str) -> Iterator[Any]:
+        """Provide the servers of a fixture, and end them at the end of the session."""
+        if name not in self._running:
+            # The servers are simulated, or a test has called request.getfixturevalue().
+            self.prepare(name)
+        yield self._running[name]
+        if not self._is_fixed(name):
+            self._close(name)
+
+    def _close(self, name: str) -> None:
+        self._lead_to(name, None)
+        self._running.pop(name).close()
+
+    def _end(self, name: str) -> None:
+        """End the servers that earlier tests have used, and the fixtures that depend on them."""
+        if name in self._running and name in self._finishers:
+            self._finishers.pop(name)()
+        if name in self._running:
+            self._close(name)
+
+    def new_logs(self, name: str) -> list[tuple[str, str]]:
+        """Return a section of a test's report for each server that has logged something since the test began."""
+        running = self._running.get(name)
+        return [] if running is None else [(f"Log of {server}", text) for server, text in running.new_logs().items()]
+
+    def _wanted(self, name: str) -> dict[str, Any]:
+        """Return the arguments for a fixture in the present test."""
+        marker = self._test.get_closest_marker(name) if self._test else None
+        if marker and marker.args:
+            pytest.fail(f"the marker {name} takes arguments by name, such as {name}(password='x')", pytrace=False)
+        configured, marked = self._configured(name), marker.kwargs if marker else {}
+        arguments = {**configured, **marked}
+        if server := self.server_of(self._test, name):
+            arguments["server"] = server
+        has_seed = "seed" in arguments or arguments.get("server") == SIMULATED
+        if has_seed and self._test and (seed := self.seeds().run.story.seed) is not None:
+            arguments["seed"] = seed
+        if marked.get("settings"):
+            arguments["settings"] = {**configured.get("settings", {}), **marked["settings"]}
+        return arguments
+
+    def _configured(self, name: str) -> dict[str, Any]:
+        """Return the arguments for a fixture that the command line and the configuration file of pytest contain."""
+        arguments: dict[str, Any] = {}
+        for option in FIXTURES[name][1]:
+            value = self._option(f"trivet_{option}")
+            value = self._number_in_file(option) if value is None else value
+            if value != "":
+                if not str(value).isdecimal():
+                    pytest.fail(f"trivet_{option} is a number from 0, not {value!r}", pytrace=False)
+                arguments[option] = int(value)
+        if name != "trivet_server" and (self._option("trivet_sync") or self.config.getini("trivet_sync")):
+            arguments["sync"] = True
+        if lines := self.config.getini("trivet_settings"):
+            # If a value is missing, the log of the node names the line.
+            arguments["settings"] = {name: value for name, _, value in (line.partition(" ") for line in lines)}
+        return arguments
+
+    def _number_in_file(self, option: str) -> int | str:
+        """Return a number of the configuration file, with or without quotes. The text is empty if it is missing."""
+        name = f"trivet_{option}"
+        try:
+            return str(self.config.getini(name))
+        except (TypeError, pytest.UsageError):
+            # In [tool.pytest], a value must have the type of its option. Only pytest 9 has that table.
+            self._parser.addini(name, OPTIONS[option], type="int")
+        try:
+            return int(self.config.getini(name))
+        except (TypeError, pytest.UsageError):
+            pytest.fail(f"{name} is a whole number", pytrace=False)
+
+
+def _absolute(server: str, folder: os.PathLike[str]) -> str:
+    return os.path.join(folder, os.path.expanduser(server)) if os.sep in server else server
+
+
+def seed_count(item: pytest.Item) -> int | None:
+    """Return the number in the marker `trivet_seeds`: None without the marker, and 0 if it is wrong."""
+    if (marker := item.get_closest_marker("trivet_seeds")) is None:
+        return None
+    count, *others = [*marker.args, *marker.kwargs.values()] or [0]
+    return count if type(count) is int and count > 0 and not others and set(marker.kwargs) <= {"count"} else 0
+
+
+def _new(name: str, arguments: Mapping[str, Any]) -> BreakableGroup:
+    """Return the servers of a fixture, not started."""
+    servers: BreakableGroup = getattr(importlib.import_module("trivet_deploy"), FIXTURES[name][0])(**arguments)
+    return servers
+
+
+def fixtures_of(item: pytest.Item) -> list[str]:
+    """Return the fixtures of this module that a test uses."""
+    # Only the request knows those from getfixturevalue().
+    used = getattr(getattr(item, "_request", None) or item, "fixturenames", ())
+    return [name for name in FIXTURES if name in used]
