@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from trivet_deploy.testing.cluster import LocalCluster
     from trivet_deploy.testing.standalone import LocalSentinels, LocalServer
 
+# The environment before any conftest.py or test has changed it. A replay is tried with it.
+FIRST_ENVIRONMENT = dict(os.environ)
 # The name under which pytest keeps the servers of a session.
 _SERVERS = "trivet-servers"
 _FLAGS_WITH_VALUE = [f"--trivet-{name.replace('_', '-')}" for name in ("server", "seed", "seeds", "report", *OPTIONS)]
