@@ -38,6 +38,16 @@ def missed_servers(story: Story, findings: Findings) -> list[str]:
     return [*lines, _ADVICE]
 
 
+def ended_threads(story: Story) -> list[str]:
+    """Return a sentence if a simulated run may have failed for the lack of a thread."""
+    if story.unrepeatable is None or not Findings.dismissed:
+        return []
+    return [
+        "A thread that uses the servers by itself ends with its seed or test, so the application must start it again. "
+        f"The last ones that were ended: {', '.join(Findings.dismissed)}."
+    ]
+
+
 def warnings_of(story: Story, findings: Findings) -> list[str]:
     """Return a text for each reason why a pass may mean less than it seems."""
     missed = missed_servers(story, findings) if findings.real_servers or has_tested_nothing(story, findings) else []

@@ -12,20 +12,27 @@ from typing import Any, Final
 
 import pytest
 
+from trivet_deploy.pytest_plugin import FIRST_ENVIRONMENT
+
 NOT_TRIED: Final = "This replay has not been tried in a new process."
 # In the new process, it names the file for the result.
 _RESULT_VARIABLE: Final = "TRIVET_REPLAY_RESULT"
 # The options of pytest and of common plugins that can decide how a test runs. Each has a value.
 _KEPT: Final = ("-p", "-c", "-o", "-W", "--override-ini", "--rootdir", "--import-mode", "--asyncio-mode", "--ds")
+# Unlike `pytest`, `python -m pytest` lets the tests import from the current directory.
+_IS_MODULE: Final = Path(sys.argv[0]).parts[-2:] == ("pytest", "__main__.py")
 
 
 class NotTried(Exception):
     """The new process has not run the test. The text says why."""
 
 
-def replay_command(item: Any, seed_options: Sequence[str]) -> list[str]:
+def replay_command(item: pytest.Item, seed_options: Sequence[str]) -> list[str]:
+    """Return a command for the directory in which the user has started pytest."""
     config = item.config
-    words = ["pytest", str(config.cwd_relative_nodeid(item.nodeid)), *_kept_options(config)]
+    _, separator, name = str(item.nodeid).partition("::")
+    test = f"{os.path.relpath(item.path, config.invocation_params.dir)}{separator}{name}"
+    words = [*(["python", "-m"] if _IS_MODULE else []), "pytest", test, *_kept_options(config)]
     for name in ("server", "primaries", "replicas", "down-after-ms"):
         if (value := config.getoption(f"--trivet-{name}")) is not None:
             words.append(f"--trivet-{name}={value}")
@@ -64,12 +71,12 @@ def failure_in_new_process(config: pytest.Config, command: Sequence[str], timeou
         options += ["-o", f"cache_dir={folder}/cache"] if hasattr(config, "cache") else []
         options += ["-n0"] if hasattr(config.option, "numprocesses") else []
         options += ["--no-cov"] if hasattr(config.option, "no_cov") else []
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_XDIST_")}
+        environment = {name: value for name, value in FIRST_ENVIRONMENT.items() if not name.startswith("PYTEST_XDIST_")}
         # A pipe would stay open for as long as a child of the process lives.
         with Path(folder, "output").open("w+", errors="replace") as output:
             try:
                 subprocess.run(
-                    [sys.executable, "-m", *command, *options],
+                    [sys.executable, *(command[1:] if _IS_MODULE else ["-P", "-m", *command]), *options],
                     cwd=config.invocation_params.dir,
                     env={**environment, _RESULT_VARIABLE: str(result)},
                     stdin=subprocess.DEVNULL,

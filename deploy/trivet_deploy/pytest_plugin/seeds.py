@@ -72,6 +72,8 @@ class Seeds:
         if report.failed and run.story.began_s is not None:
             replay = [self.replay_line(item, run), *([] if self._given else [NOT_TRIED])]
             self.explain(item, report, run, [f"The test has failed with seed {run.story.seed}."], replay)
+        elif report.failed:
+            report.sections += [("Ended threads", text) for text in remarks.ended_threads(run.story)]
         for text in remarks.warnings_of(run.story, run.findings) if call.when == "teardown" else ():
             warn(item, text)
 
@@ -83,10 +85,7 @@ class Seeds:
     ) -> None:
         """Add the story of a run to a report, after some lines and those about its replay."""
         lines += [*remarks.missed_servers(run.story, run.findings), *doubts(run.story)]
-        if names := run.findings.dismissed:
-            lines.append(
-                f"Threads that use the servers end with their seed. These have been ended: {', '.join(names)}."
-            )
+        lines += remarks.ended_threads(run.story)
         lines += replay or [self.replay_line(item, run)]
         if run.story.began_s is not None:
             if folder := self._config.getoption("trivet_report"):

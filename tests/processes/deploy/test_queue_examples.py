@@ -19,6 +19,6 @@ def test_a_crash_loses_an_order_unless_it_is_sent_again(tmp_path, library, seeds
     output = project.run_command(sys.executable, "-m", "pytest", f"test_{library}.py", *options)
     assert "1 failed, 1 passed" in output
     assert "work crashed" in output
-    assert f"Replay: pytest test_{library}.py::test_each_order_is_shipped --trivet-seed " in output
+    assert f"Replay: python -m pytest test_{library}.py::test_each_order_is_shipped --trivet-seed " in output
     assert "cannot be repeated" not in output
     assert "Traceback" not in output

@@ -69,7 +69,7 @@ def test_a_failure_is_shrunk_told_and_replayed(project):
     assert output.count("its reply was lost") == 2
     assert output.count("output of a run\n") == 1
     assert "cannot be repeated" not in output
-    test, value = re.search(r"Replay: pytest (\S+) --trivet-seed (\d+:\d+,\d+)", output).groups()
+    test, value = re.search(r"Replay: python -m pytest (\S+) --trivet-seed (\d+:\d+,\d+)", output).groups()
     failed, _ = ElementTree.parse(project.folder / "junit.xml").iter("testcase")
     assert "its reply was lost" in failed.find("failure").text
     assert failed.find("properties/property").attrib == {"name": "trivet_seed", "value": value}

@@ -46,7 +46,7 @@ def run_with(project, folder, tests, *options):
 
 
 def replay(project, output):
-    return project.run_command(sys.executable, "-m", *shlex.split(re.search(r"^Replay: (.*)", output, re.M)[1]))
+    return project.run_command(*shlex.split(re.search(r"^Replay: (.*)", output, re.M)[1]))
 
 
 @pytest.mark.release
@@ -156,8 +156,30 @@ def test_victim(trivet_server): assert not LEFT
 """
     output = project.run(tests, "--shop", "tea", "-k", "test")
     assert "2 failed, 1 passed" in output
-    assert re.findall("Replay: .*", output) == ["Replay: pytest test_shop.py::test_option --shop tea --trivet-seed 0"]
+    (command,) = re.findall("Replay: (.*)", output)
+    assert command == "python -m pytest test_shop.py::test_option --shop tea --trivet-seed 0"
     assert output.count("this seed does NOT fail in this way") == 1
+
+
+def test_a_replay_is_tried_as_the_user_would_type_it(project):
+    (project.folder / "pytest.ini").touch()
+    (project.folder / "tests").mkdir()
+    (project.folder / "tests/test_it.py").write_text("""
+import os, pytest
+
+def test_careless(): os.environ["LEFT"] = "1"
+
+@pytest.mark.trivet_seeds(1)
+def test_victim(): assert "LEFT" not in os.environ
+
+@pytest.mark.trivet_seeds(1)
+@pytest.mark.parametrize("name", ["a::b"])
+def test_failing(name): assert False
+""")
+    output = project.run_command("sh", "-c", "cd tests && pytest")
+    assert re.findall("Replay: (.*)", output) == ["pytest 'test_it.py::test_failing[a::b]' --trivet-seed 0"]
+    assert output.count("this seed does NOT fail in this way") == 1
+    assert "not confirmed" not in output
 
 
 WORKERS = """
@@ -217,11 +239,54 @@ def test_an_idle_thread_serves_all_seeds(trivet_server):
         SERVANT[0].start()
     CALLS.put(lambda: connect(trivet_server).incr("runs"))
     assert RESULTS.get(timeout=60) == 1
+
+WRITES, WRITER = queue.Queue(), []
+
+def write():
+    while True:
+        try:
+            RESULTS.put(WRITES.get(timeout=1)())
+        except queue.Empty:
+            pass
+
+@pytest.mark.trivet_seeds(3)
+def test_a_thread_that_polls_its_queue_serves_all_seeds(trivet_server):
+    if not WRITER:
+        WRITER.append(threading.Thread(target=write, daemon=True))
+        WRITER[0].start()
+        time.sleep(5)
+    WRITES.put(lambda: connect(trivet_server).incr("runs"))
+    assert RESULTS.get(timeout=60) == 1
 """
 
 
 def test_the_threads_of_a_seed_do_not_reach_the_next(project):
-    assert re.search(r"^5 passed in", project.run(IMPORTS + WORKERS), re.M)
+    assert re.search(r"^6 passed in", project.run(IMPORTS + WORKERS), re.M)
+
+
+def test_a_run_that_misses_an_ended_thread_names_it(project):
+    tests = f"""{IMPORTS}
+import queue
+HEART = []
+
+def beat(url):
+    while True:
+        try:
+            queue.Queue().get(timeout=1)
+        except queue.Empty:
+            redis.Redis.from_url(url).incr("beats")
+
+@pytest.mark.parametrize("number", range(2))
+def test_it(trivet_server, number):
+    if not HEART:
+        HEART.append(threading.Thread(target=beat, args=[trivet_server.url], name="heart"))
+        HEART[0].start()
+    time.sleep(3.5)
+    assert connect(trivet_server).get("beats") == b"3"
+"""
+    output = project.run(tests, "--trivet-server", "simulated")
+    assert "1 failed, 1 passed" in output
+    assert "The last ones that were ended: heart." in output
 
 
 @pytest.mark.release

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import errno
+import queue
 import socket
 import threading
 import time
@@ -146,3 +147,42 @@ def test_a_thread_of_an_earlier_simulation_does_not_reach_the_next():
         goes_on.set()
         assert has_tried.wait(60)
         assert (stolen, client.llen("jobs")) == ([], 1)
+
+
+@pytest.mark.parametrize("has_ticked", [True, False])
+def test_a_scheduler_of_an_earlier_simulation_does_not_reach_the_next_through_its_worker(has_ticked):
+    def schedule():
+        if has_ticked:
+            ticks.put(None)
+        while not goes_on.wait(10):
+            pass
+        ticks.put(lambda: stolen.append(client.lpop("jobs")))
+
+    def work():
+        try:
+            next(filter(None, iter(ticks.get, "end")))()
+        finally:
+            has_tried.set()
+
+    goes_on, has_tried, stolen, ticks = threading.Event(), threading.Event(), [], queue.Queue()
+    with LocalServer(server="simulated") as server:
+        client = redis.Redis.from_url(server.url)
+        for function in (work, schedule):
+            threading.Thread(target=function, daemon=True).start()
+            time.sleep(1)
+    with LocalServer(server="simulated", seed=1):
+        client.rpush("jobs", "mail")
+        goes_on.set()
+        assert has_tried.wait(60)
+        assert (stolen, client.llen("jobs")) == ([], 1)
+
+
+def test_an_endless_wait_names_a_paused_worker(server):
+    def nap():
+        time.sleep(5)
+
+    with server.worker(nap) as worker:
+        time.sleep(1)
+        worker.pause()
+        with pytest.raises(EndlessWait, match=r"(?s)The worker nap is paused\..* in nap"):
+            worker.join()

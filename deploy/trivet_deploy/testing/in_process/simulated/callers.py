@@ -1,6 +1,7 @@
 """Tells whose code is running. Tools keep the real time, also on the threads of the application."""
 
 import functools
+import itertools
 import sys
 from collections.abc import Iterator
 from types import FrameType
@@ -57,6 +58,11 @@ def caller() -> str:
             return module
         frame = frame.f_back
     return ""
+
+
+def is_in_queue() -> bool:
+    """Return whether a stand-in works for a queue of the standard library."""
+    return "queue" in itertools.takewhile(is_helper, map(module_of, stack(sys._getframe(1))))
 
 
 def place(frame: FrameType | None = None) -> str:

@@ -3,6 +3,7 @@
 The pytest plugin imports this module for every test with servers, so it imports nothing of the simulation.
 """
 
+from collections import deque
 from typing import ClassVar
 
 import attrs
@@ -12,6 +13,8 @@ import attrs
 class Findings:
     # It is set while pytest runs a test. Then the end of the simulation is the end of the application, too.
     current: ClassVar["Findings | None"] = None
+    # The names of the last threads that any simulation has ended. A later run may miss one of them.
+    dismissed: ClassVar[deque[str]] = deque(maxlen=5)
 
     # Whether the application has tried to connect to a simulated server.
     has_connected: bool = False
@@ -21,5 +24,3 @@ class Findings:
     real_servers: set[str] = attrs.Factory(set)
     # A sentence for each thing that works differently than outside the simulation.
     differences: list[str] = attrs.Factory(list)
-    # The names of the threads that the simulation has ended.
-    dismissed: list[str] = attrs.Factory(list)

@@ -27,7 +27,7 @@ from trivet_wire.units import US_PER_S
 
 T = TypeVar("T")
 
-# No service has these ports, so a connection that escapes the simulation is refused.
+# No service has the default ports, so a connection to them that escapes the simulation is refused.
 _FIRST_PORT: Final = 914
 # A thread gets Dismissed at so many waits, some of which may be in its `finally` blocks.
 _DISMISSALS: Final = 20

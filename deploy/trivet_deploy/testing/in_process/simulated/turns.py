@@ -117,18 +117,13 @@ class Turns:
         """
         actor = self.actor()
         if actor is None:
-            self.keep_out()
+            leftovers.keep_out()
             name = threading.current_thread().name
             self.outside.note(f"The thread {name}, which is older than the simulation, used the servers at {{place}}.")
             actor = Actor(name, real.get_ident(), native_id=threading.get_native_id(), is_away=True, is_guest=True)
             self._threads[actor.thread_id] = actor
             self._start_watchdog()
         return actor
-
-    def keep_out(self) -> None:
-        """Raise Dismissed if an earlier simulation has left the caller behind."""
-        if leftovers.is_caller_cut_off():
-            raise leftovers.dismissal(threading.current_thread())
 
     # What actors do.
 
@@ -150,7 +145,9 @@ class Turns:
         until_us = math.inf if is_endless else now_us + round(max(timeout_s or 0, 0) * US_PER_S) + _LATE_US
         wait = Wait(actor, kind, is_ready, now_us, until_us, expects_outside, tasks=tasks)
         wait.is_in_client = callers.caller() == "trivet_client.shells.blocking"
-        actor.has_used_servers |= wait.is_in_client
+        wait.polls_queue = kind is Kind.THREAD and not is_endless and callers.is_in_queue()
+        if wait.is_in_client:
+            actor.note_use_of_servers()
         if has_only_client_timers or wait.is_in_client:
             wait.is_upkeep = not has_deadline()
         self._looks = 0
@@ -172,6 +169,8 @@ class Turns:
             if actor.green is not None:
                 raise GreenletExit
             raise Ended(None if is_endless else max(until_us - self._scheduler.now_us, 0) / US_PER_S)
+        if wait.polls_queue:
+            actor.has_no_work = not is_ready()
         return bool(is_ready())
 
     def _stand_still(self) -> NoReturn:
@@ -241,23 +240,18 @@ class Turns:
 
         With `for_good`, they never get another turn.
         """
-        busy = [wait for wait in self._waits.copy() if wait.actor.has_used_servers and not leftovers.is_idle(wait)]
-        doomed = [(wait, thread) for wait in busy if (thread := wait.actor.thread) is not None]
-        for wait, thread in doomed:
-            wait.error = leftovers.dismissal(thread)
-            if for_good:
-                self._waits.remove(wait)
-        return bool(doomed)
+        dismissed = leftovers.dismiss(self._waits.copy())
+        for wait in dismissed if for_good else ():
+            self._waits.remove(wait)
+        return bool(dismissed)
 
     def end(self) -> None:
         """Let the threads go on in real time, and end the greenlets."""
         with RUNNING, self._mutex:
             self.timeline.has_ended = True
             waits, self._waits = self._waits, []
-        idle = {wait.actor for wait in waits if leftovers.is_idle(wait)}
-        for actor in {*self._threads.copy().values(), *(wait.actor for wait in waits)} - idle - {self.actor()}:
-            if actor.thread is not None:
-                leftovers.cut_off(actor.thread)
+        actors = {*self._threads.copy().values(), *(wait.actor for wait in waits)}
+        leftovers.leave_behind([actor for actor in actors if actor is not self.actor()], waits)
         inside_id, self._inside_id = self._inside_id, real.get_ident()
         for actor in (wait.actor for wait in waits):
             if actor.green and actor.thread_id == real.get_ident():
@@ -381,7 +375,10 @@ class Turns:
         threads = [wait for wait in waits if wait.actor.green is None]
         if threads:
             victim = next((wait for wait in threads if wait.actor is self.first), threads[0])
-            victim.error = error(waits, [*self.timeline.quiet.stopped(), *self.outside.unrepeatable])
+            paused = [wait for wait in self._waits.copy() if self.processes.is_stopped(wait.actor.process)]
+            names = sorted({wait.actor.process.name for wait in paused if wait.actor.process is not None})
+            stopped = [*self.timeline.quiet.stopped(), *(f"The worker {name} is paused." for name in names)]
+            victim.error = error([*waits, *paused], [*stopped, *self.outside.unrepeatable])
             self.timeline.note_turn()
         return bool(threads)
 

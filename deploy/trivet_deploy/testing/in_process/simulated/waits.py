@@ -1,6 +1,7 @@
 """Who waits, and for what."""
 
 import threading
+import weakref
 from collections import deque
 from collections.abc import Callable
 from enum import Enum, auto
@@ -34,8 +35,17 @@ class Actor:
     # None: it belongs to the test, not to a worker.
     process: Process | None = None
     has_used_servers: bool = False
+    # Whether its last poll of a queue has found nothing, and whether it has ever used the servers after such a poll.
+    has_no_work: bool = False
+    acts_unasked: bool = False
+    # The threads whose waits on a condition, an event or a queue it has ended.
+    woken: weakref.WeakSet[threading.Thread] = attrs.Factory(weakref.WeakSet)
     # The handlers of signals, which it calls in the middle of its wait.
     interruptions: deque[Callable[[], object]] = attrs.Factory(deque)
+
+    def note_use_of_servers(self) -> None:
+        self.has_used_servers = True
+        self.acts_unasked |= self.has_no_work
 
 
 class Kind(Enum):
@@ -68,6 +78,8 @@ class Wait:
     is_upkeep: bool = False
     # Whether Trivet's blocking client waits.
     is_in_client: bool = False
+    # Whether it is a wait on a queue, with a timeout.
+    polls_queue: bool = False
     # The actor raises it.
     error: BaseException | None = None
     # Returns the stacks of the tasks of an event loop.

@@ -9,7 +9,7 @@ import queue
 import threading
 from typing import Any, Final
 
-from trivet_deploy.testing.in_process.simulated import callers, real
+from trivet_deploy.testing.in_process.simulated import callers, leftovers, real
 from trivet_deploy.testing.in_process.simulated.stand_ins.likeness import StandIn, function_like, pairs
 from trivet_deploy.testing.in_process.simulated.stand_ins.patches import Converters, replace
 from trivet_deploy.testing.in_process.simulated.turns import Ended, Turns, joined
@@ -24,12 +24,14 @@ _QUEUE: Final[Any] = queue
 class Lock(StandIn, original=real.LockType):
     """It is a real lock for all other threads, and after the simulation."""
 
-    __slots__ = ("__weakref__", "_lock", "is_awaited_outside", "release")
+    __slots__ = ("__weakref__", "_lock", "is_awaited_outside", "release", "waiter")
 
     def __init__(self, lock: Any = None) -> None:
         self._lock = lock = lock or real.new_lock()
         self.release = lock.release
         self.is_awaited_outside = False
+        # The last thread that has waited for it, if that was started in a simulation.
+        self.waiter: threading.Thread | None = None
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._lock, name)
@@ -49,8 +51,9 @@ class Lock(StandIn, original=real.LockType):
         if lock.acquire(False):
             return True
         if (turns := joined()) is None:
-            self.is_awaited_outside = True
+            self.is_awaited_outside, self.waiter = True, leftovers.idle_caller()
             return lock.acquire(True, timeout)
+        self.waiter = turns.admit().thread
         return self._acquire_in_turn(turns, timeout)
 
     def _acquire_in_turn(self, turns: Turns, timeout: float) -> bool:
@@ -112,10 +115,14 @@ def _new_reentrant_lock() -> Any:
 
 
 def _notify(condition: Any, n: int = 1) -> None:
-    if condition._waiters and (turns := joined()):
-        woken = list(condition._waiters)[:n]
-        if any(type(waiter) is not Lock or waiter.is_awaited_outside for waiter in woken):
-            turns.outside.note("A thread that is older than the simulation was woken at {place}.")
+    if locks := list(condition._waiters)[:n]:
+        threads = [lock.waiter for lock in locks if type(lock) is Lock and lock.waiter is not None]
+        if turns := joined():
+            turns.admit().woken.update(threads)
+            if any(type(lock) is not Lock or lock.is_awaited_outside for lock in locks):
+                turns.outside.note("A thread that is older than the simulation was woken at {place}.")
+        else:
+            leftovers.note_waking(threads)
     _NOTIFY(condition, n)
 
 

@@ -19,7 +19,7 @@ from trivet_deploy.network import LOOPBACK
 from trivet_deploy.simulation.host.errors import os_error
 from trivet_deploy.testing.addresses import redirected
 from trivet_deploy.testing.in_process.clients import ClientSockets
-from trivet_deploy.testing.in_process.simulated import callers, real
+from trivet_deploy.testing.in_process.simulated import callers, leftovers, real
 from trivet_deploy.testing.in_process.simulated.findings import Findings
 from trivet_deploy.testing.in_process.simulated.stand_ins.descriptors import Usage, addresses_of, take_error, usage_of
 from trivet_deploy.testing.in_process.simulated.stand_ins.patches import replace
@@ -94,7 +94,7 @@ def _connect_to_world(turns: Turns, sock: socket.socket, port: int) -> None:
         raise os_error(errno.EISCONN)
     turns.processes.connecting(turns.process())
     actor, blocks = turns.admit(), sock.gettimeout() != 0
-    actor.has_used_servers = True
+    actor.note_use_of_servers()
     if Findings.current is not None:
         Findings.current.has_connected = True
     if actor.is_guest:
@@ -176,7 +176,7 @@ def _waited(sock: socket.socket, events: int, flags: int = 0, *, is_listener: bo
     turns = _joined_for(sock)
     if turns is None:
         if Turns.current is not None and addresses_of(sock) is not None:
-            Turns.current.keep_out()
+            leftovers.keep_out()
             Turns.current.outside.touch()
         return False
     usage, timeout_s = usage_of(sock), sock.gettimeout()
@@ -184,7 +184,7 @@ def _waited(sock: socket.socket, events: int, flags: int = 0, *, is_listener: bo
         turns.processes.sending(turns.process(), sock, usage.addresses[1][1])
     is_real = usage.addresses is None and not usage.is_pair and not is_listener
     if usage.addresses is not None and (actor := turns.actor()) is not None:
-        actor.has_used_servers = True
+        actor.note_use_of_servers()
     if is_real:
         _note_real(turns, usage, "was used")
     elif events == select.POLLOUT and usage.addresses is not None and not callers.is_client(callers.caller()):
