@@ -348,3 +348,23 @@ def test_a_fault_of_data_hits_the_database_of_the_command_before_the_next_one(ki
             second.get("lock")
             assert (second.get("lock"), first.get("lock")) == (None, b"1")
     assert chaos.story.count("lock in database 1") == 3
+
+
+def test_no_finally_reaches_the_server_through_a_client_or_a_pool_of_the_test(server, client):
+    def work():
+        try:
+            shared.set("began", 1)
+            time.sleep(100)
+        finally:
+            with contextlib.suppress(BaseException):
+                pool.submit(client.set, "through the pool", 1)
+            shared.set("through the client", 1)
+
+    with BlockingClient.from_url(server.url) as shared, ThreadPoolExecutor() as pool:
+        shared.ping()
+        pool.submit(int).result()
+        with server.worker(work):
+            time.sleep(1)
+        time.sleep(1)
+        shared.ping()
+    assert client.keys() == [b"began"]
