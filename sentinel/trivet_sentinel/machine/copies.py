@@ -30,8 +30,14 @@ def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
     copy = _judge_alone(sentinel, group, node)
     if copy is not Copy.STALE or has_only_lost_its_disk(sentinel, group.primary):
         return copy
-    covered = (other for other in group.replicas.values() if other.role == "slave" and _has_all_of(node, other))
+    covered = (other for other in group.replicas.values() if _is_witness(group, other) and _has_all_of(node, other))
     return min([copy, *(_judge_alone(sentinel, group, other) for other in covered)])
+
+
+def _is_witness(group: Group, node: Node) -> bool:
+    """Return whether a replica's INFO is from after the primary's last write. An older one says nothing of the rest."""
+    since_ms = group.primary.link.waiting_since_ms or group.primary.down_since_ms
+    return node.role == "slave" and since_ms is not None and (node.info_received_ms or 0) > since_ms
 
 
 def _has_all_of(node: Node, other: Node) -> bool:

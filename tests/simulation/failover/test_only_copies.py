@@ -210,6 +210,27 @@ def test_a_replica_that_was_down_waits_for_the_primary(simulate, shape, all_rest
 
 
 @each(ALONE, WATCHED)
+@pytest.mark.parametrize("gap_ms", [1000, 0])
+def test_two_replicas_that_were_down_do_not_vouch_for_each_other(simulate, shape, gap_ms):
+    """The last INFO of the second one is from before its crash, and looks current."""
+    system = simulate(attrs.evolve(shape, replicas=2))
+    primary, first, second = shard = system.shards[0]
+    fill(system, primary)
+    system.world.run(2000)
+    first.kill()
+    second.kill()
+    fill(system, primary, "second")
+    primary.kill()
+    system.world.run(4000)
+    first.start()
+    system.world.run(gap_ms)
+    second.start()
+    system.world.run(LONG_MS)
+    primary.start()
+    assert sizes(system, shard) == [2 * KEYS] * 3
+
+
+@each(ALONE, WATCHED)
 @pytest.mark.parametrize("way", ["kill", "pause"])
 def test_a_former_primary_waits_for_its_successor(simulate, shape, way):
     system = simulate(shape)
