@@ -47,12 +47,15 @@ def outage(strike: Strike) -> bool:
 
 
 def absent_replica(strike: Strike) -> bool:
-    """A replica misses everything until the faults end, or until everything restarts."""
+    """One replica of a shard, or all, miss everything until the faults end, or until everything restarts."""
     node = _replica(strike)
-    if node is not None:
-        node.kill()
-        strike.tell("is killed, until the faults end", node)
-    return node is not None
+    if node is None:
+        return False
+    replicas = [each for each in strike.system.shard_of(node) if each.is_ready and not each.is_primary]
+    for each in replicas if strike.random.random() < 0.5 else [node]:
+        each.kill()
+        strike.tell("is killed, until the faults end", each)
+    return True
 
 
 def replica_power_failure(strike: Strike) -> bool:
