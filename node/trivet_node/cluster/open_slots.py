@@ -14,6 +14,7 @@ from trivet_node.cluster.nodes import ClusterNode, is_id
 from trivet_node.cluster.slots import parse_range, slots_by_node, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, ClusterState
 from trivet_node.command import CommandError
+from trivet_wire import errors
 
 _TO: Final = "->-"
 _FROM: Final = "-<-"
@@ -29,6 +30,9 @@ def start_migrating(state: ClusterState, slot: int, node_id: str) -> None:
     """CLUSTER SETSLOT MIGRATING: begin to move a slot of this node to another."""
     if state.table.owners[slot] is not state.myself:
         raise CommandError(b"ERR I'm not the owner of hash slot %d" % slot)
+    if state.must_keep_replicas() and not state.healthy and state.replicas_of(state.myself):
+        # A replica may have keys that this node lacks. They would stay behind if the slot moved as an empty one.
+        raise CommandError(errors.CLUSTER_DOWN)
     state.table.migrating[slot] = _other_primary(state, node_id)
     state.announce_open_slots()
 
