@@ -148,6 +148,8 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
         if _knows_latest_history(sentinel, group, node, fields):
             group.history_id = node.history_ids[0]
         copies.note_final_point(sentinel, group, node)
+    if has_restarted and node is group.primary and node.has_started_empty:
+        _announce_replicas(sentinel, group)
     if node is group.primary and node.role == "master" and not group.cluster:
         _discover_replicas(sentinel, group, fields)
     node.replication_mode = fields.get("replication_mode", "")
@@ -206,6 +208,12 @@ def _update_history(node: Node, fields: dict[str, str]) -> None:
     node.history_ids = tuple(one for one in ids if one.strip("0"))
     node.offset = _number(fields.get("master_repl_offset"))
     node.promotion_offset = _number(fields.get("second_repl_offset")) - 1
+
+
+def _announce_replicas(sentinel: Sentinel, group: Group) -> None:
+    """Tell a primary that has lost its data to hold its clients, because it will get the data back from a replica."""
+    if record.active(sentinel, group) is None and any(node.offset > 0 for node in group.replicas.values()):
+        links.send(sentinel, group.primary.link, ("REPLCONF", "EXPECT-REPLICAS", "yes"))
 
 
 def _update_shard(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> None:

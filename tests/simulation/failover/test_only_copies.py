@@ -317,6 +317,21 @@ def test_without_a_cluster_an_emptied_primary_gets_its_data_back(simulate, shape
     assert sizes(system, system.nodes) == [KEYS] * len(system.nodes)
 
 
+def test_sentinels_make_an_emptied_primary_wait_for_its_replica(simulate):
+    """By then the replica tries to connect only every 800 ms, and the sentinels every 100 ms."""
+    system = simulate(ALONE)
+    primary, _ = system.nodes
+    fill(system, primary)
+    system.world.run(2000)
+    primary.kill()
+    primary.storage.wipe()
+    system.world.run(750)
+    primary.start()
+    system.world.run(150)
+    assert system.call(primary, "INCR", f"{{{KEY}}}first7", limit_ms=5000) == 8
+    assert sizes(system, system.nodes) == [KEYS, KEYS]
+
+
 @each(ALONE, UNWATCHED)
 def test_an_emptied_primary_keeps_its_first_writes_in_a_file(simulate, shape):
     system = simulate(shape)

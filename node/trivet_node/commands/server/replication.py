@@ -223,6 +223,8 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
             return
         if option == b"order":
             promotion.receive_order(client, value)
+        elif option == b"expect-replicas":
+            recovery.expect_replicas(server)
         else:
             _set_replica_property(server, client, option, value)
     client.reply.ok()

@@ -9,9 +9,10 @@ whose end was not on disk. In Redis, the replicas then delete their newer data t
     end()                REPLICAOF gives this node another role
     refused()            the replica does not send its data: it is a redis-server, or its data have another origin
 
-A primary that has lost all its files looks new, so it serves at once. Only its replicas know better:
+A primary that has lost all its files looks new, so it serves at once. Only others know better:
 
     note_empty_start()   this node has loaded nothing
+    expect_replicas()    a sentinel knows a replica with data: clients wait for it as after begin()
     mention_own_data()   a replica says in its handshake that its keys have come from this address
     save_only_copy()     this node takes them as above. If it has served other data for long, the replica keeps them
 
@@ -71,6 +72,15 @@ def note_empty_start(server: Server) -> None:
     """Call this if the files name no point of a history."""
     if server.role.is_primary and server.keyspace.size() == 0 and server.config.replica_recovery_wait != 0:
         server.replication.empty_start = EmptyStart(server.stopwatch.clock.monotonic_ms())
+
+
+def expect_replicas(server: Server) -> None:
+    """Let clients wait if this primary has just started empty. A sentinel usually connects sooner than a replica."""
+    start = server.replication.empty_start
+    if start is None or start.attempts != 0 or is_under_way(server) or server.synchronous.in_sync.members():
+        return
+    if server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS:
+        begin(server)
 
 
 def mention_own_data(server: Server, handshake: Handshake) -> None:
@@ -155,6 +165,9 @@ def take_newer_data(server: Server, replica: Replica, replication_id: bytes, nex
     recovery = server.replication.recovery
     offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
     if recovery.state != WAITS_FOR_REPLICAS or offer.port == 0 or server.role.is_replica:
+        return False
+    if server.replication.is_empty_since_start() and not recovery.torn_id:
+        # There is no history to continue. save_only_copy() decides.
         return False
     recovery.offers.pop(offer.name(), None)
     if not _is_newer(server, offer):
