@@ -19,8 +19,6 @@ NOT_TRIED: Final = "This replay has not been tried in a new process."
 _RESULT_VARIABLE: Final = "TRIVET_REPLAY_RESULT"
 # The options of pytest and of common plugins that can decide how a test runs. Each has a value.
 _KEPT: Final = ("-p", "-c", "-o", "-W", "--override-ini", "--rootdir", "--import-mode", "--asyncio-mode", "--ds")
-# Unlike `pytest`, `python -m pytest` lets the tests import from the current directory.
-_IS_MODULE: Final = Path(sys.argv[0]).parts[-2:] == ("pytest", "__main__.py")
 
 
 class NotTried(Exception):
@@ -32,13 +30,19 @@ def replay_command(item: pytest.Item, seed_options: Sequence[str]) -> list[str]:
     config = item.config
     _, separator, name = str(item.nodeid).partition("::")
     test = f"{os.path.relpath(item.path, config.invocation_params.dir)}{separator}{name}"
-    words = [*(["python", "-m"] if _IS_MODULE else []), "pytest", test, *_kept_options(config)]
+    words = [*(["python", "-m"] if _is_module(config) else []), "pytest", test, *_kept_options(config)]
     for name in ("server", "primaries", "replicas", "down-after-ms"):
         if (value := config.getoption(f"--trivet-{name}")) is not None:
             words.append(f"--trivet-{name}={value}")
     words += [f"--trivet-at={address}" for address in config.getoption("trivet_at", None) or ()]
     words += ["--trivet-sync"] if config.getoption("trivet_sync") else []
     return [*words, *seed_options]
+
+
+def _is_module(config: pytest.Config) -> bool:
+    """Return whether the user has typed `python -m pytest`, which lets tests import from the current directory."""
+    arguments = getattr(config, "workerinput", {}).get("mainargv", sys.argv)
+    return Path(arguments[0]).parts[-2:] == ("pytest", "__main__.py")
 
 
 def _kept_options(config: pytest.Config) -> Iterator[str]:
@@ -76,7 +80,7 @@ def failure_in_new_process(config: pytest.Config, command: Sequence[str], timeou
         with Path(folder, "output").open("w+", errors="replace") as output:
             try:
                 subprocess.run(
-                    [sys.executable, *(command[1:] if _IS_MODULE else ["-P", "-m", *command]), *options],
+                    [sys.executable, *(command[1:] if _is_module(config) else ["-P", "-m", *command]), *options],
                     cwd=config.invocation_params.dir,
                     env={**environment, _RESULT_VARIABLE: str(result)},
                     stdin=subprocess.DEVNULL,

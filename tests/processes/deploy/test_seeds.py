@@ -93,6 +93,7 @@ def test_the_debugger_stops_once_at_the_shrunk_failure(project):
 
 def test_seeds_run_in_the_workers_of_xdist(project):
     output = project.run(FAILING, "-n", "1")
+    assert "Replay: python -m pytest " in output
     assert "1 failed, 1 passed" in output
     assert output.count("its reply was lost") == 2
 

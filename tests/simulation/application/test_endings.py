@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import errno
+import os
 import queue
 import socket
 import threading
@@ -17,6 +18,7 @@ from redis.backoff import ConstantBackoff, NoBackoff
 from redis.retry import Retry
 
 from trivet_deploy import LocalServer
+from trivet_deploy.testing.in_process.simulated import real
 from trivet_deploy.testing.in_process.simulated.endless import EndlessWait
 
 
@@ -127,6 +129,15 @@ def test_skipped_time_does_not_count_for_the_limit(server):
     assert time.monotonic() - began == pytest.approx(86400, abs=0.01)
 
 
+def wait_really(event):
+    """The simulation does not wait for a thread that it has cut off."""
+    deadline_s = real.monotonic() + 60
+    while not event.is_set():
+        assert real.monotonic() < deadline_s
+        real.sleep(0.005)
+        time.sleep(0.001)
+
+
 def test_a_thread_of_an_earlier_simulation_does_not_reach_the_next():
     def work():
         while not goes_on.wait(10):
@@ -145,7 +156,7 @@ def test_a_thread_of_an_earlier_simulation_does_not_reach_the_next():
         # The thread finds an open connection in the pool.
         client.rpush("jobs", "mail")
         goes_on.set()
-        assert has_tried.wait(60)
+        wait_really(has_tried)
         assert (stolen, client.llen("jobs")) == ([], 1)
 
 
@@ -173,8 +184,32 @@ def test_a_scheduler_of_an_earlier_simulation_does_not_reach_the_next_through_it
     with LocalServer(server="simulated", seed=1):
         client.rpush("jobs", "mail")
         goes_on.set()
-        assert has_tried.wait(60)
+        wait_really(has_tried)
         assert (stolen, client.llen("jobs")) == ([], 1)
+
+
+@pytest.mark.long
+def test_a_thread_that_has_blocked_unseen_does_not_reach_the_next_simulation():
+    def work():
+        client.ping()
+        os.read(reader, 1)
+        try:
+            stolen.append(client.lpop("jobs"))
+        finally:
+            has_tried.set()
+
+    (reader, writer), has_tried, stolen = os.pipe(), threading.Event(), []
+    with LocalServer(server="simulated") as server:
+        client = redis.Redis.from_url(server.url)
+        threading.Thread(target=work, daemon=True).start()
+        time.sleep(0.1)
+    with LocalServer(server="simulated", seed=1):
+        client.rpush("jobs", "mail")
+        os.write(writer, b"x")
+        wait_really(has_tried)
+        assert (stolen, client.llen("jobs")) == ([], 1)
+    os.close(reader)
+    os.close(writer)
 
 
 def test_an_endless_wait_names_a_paused_worker(server):

@@ -34,8 +34,9 @@ def dismiss(waits: Collection[Wait]) -> list[Wait]:
 
 
 def leave_behind(actors: Collection[Actor], waits: Collection[Wait]) -> None:
-    """The simulation of these actors ends. One that has blocked unseen counts as idle."""
-    idle = {wait.actor for wait in waits if _is_idle(wait)} | {actor for actor in actors if actor.is_away}
+    """The simulation of these actors ends. One that has blocked unseen counts as idle, unless it uses the servers."""
+    idle = {wait.actor for wait in waits if _is_idle(wait)}
+    idle |= {actor for actor in actors if actor.is_away and not actor.has_used_servers}
     busy = [actor for actor in actors if actor.thread is not None and actor not in idle]
     while busy:
         actor = busy.pop()
