@@ -431,10 +431,11 @@ def _apply(server: Server, effect: ServerEffect) -> None:
         roles.become_replica(server, effect.host, effect.port, Cause.CLUSTER, effect.shard_id)
         imports.end_after_demotion(server)
     elif isinstance(effect, BecomePrimary):
-        is_foreign_cache = server.role.has_foreign_data() and not promotion.keeps_files(server)
+        has_foreign_data = server.role.has_foreign_data()
         roles.become_primary(server, Cause.CLUSTER)
         if server.cluster is not None:
-            if is_foreign_cache:
+            if has_foreign_data:
+                # They would come back to life if their slots moved here.
                 _drop_slots(server, ALL_SLOTS & ~server.cluster.state.myself.slots)
             imports.end_followed(server, server.cluster.state, may_wait=True)
             exports.resume(server, server.cluster.state)

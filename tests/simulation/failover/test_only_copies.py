@@ -96,6 +96,16 @@ def test_a_replica_that_has_moved_does_not_take_over_its_new_shard(simulate, sha
     system.expect(lambda: system.call(primary, "GET", f"{{{KEY}}}first1") == b"1", "the primary's service")
 
 
+def test_a_moved_replica_that_an_operator_promotes_drops_the_keys_of_its_former_shard(simulate):
+    system = simulate(VOTING)
+    (primary, replica), (other, _), _ = system.shards
+    fill(system, primary)
+    other.pause()
+    demand(system, replica, "CLUSTER", "REPLICATE", other.state.myself.id)
+    demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER")
+    assert [system.call(node, "DBSIZE") for node in (primary, replica)] == [KEYS, 0]
+
+
 def test_a_promotion_that_arrives_after_the_move_is_refused(simulate):
     system = simulate(WATCHED)
     (primary, replica), (other, _), _ = system.shards
