@@ -13,7 +13,7 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     a replaced primary restarts, no cluster     its own, until it settles                             RETURNED
     a node restarts without writes that its     those that no other node has                          UNSAVED
     disk did not need to have yet               those that only nodes with a fault have               OLDER_PRIMARY
-    a node loses its files                      those that no other node has                          LOST_DISK
+    a node loses its files or leaves its shard  those that no other node has                          LOST_DISK
     a primary restarts empty, no cluster        its own of ten seconds, until its shard has settled   EMPTY_PRIMARY
     one of the first two events, or such a      those to that slot until the move has ended           KEY_MOVE
     restart of a primary, in a move by keys
@@ -66,6 +66,7 @@ class _Life:
     server: Server
     boot_id: str
     seen_ms: float
+    # False after the loss of the files, and while the node has the data of a shard that it has left.
     has_files: bool = True
     has_had_bad_disk: bool = False
 
@@ -139,7 +140,7 @@ class Losses:
         return None if self._system.shape.shards else Reason.RETURNED
 
     def note_lost_files(self, node: SimulatedNode) -> None:
-        """Call this when the node's process has ended."""
+        """A node no longer has the data of its shard: its files are gone, or it has left for another shard."""
         lost = self._values(node)
         self._lives[node].has_files = False
         self._grant(Reason.LOST_DISK, node, lost - self._values(*self._system.nodes))
@@ -356,6 +357,10 @@ class Losses:
         if life is not None and life.server is node.server:
             life.seen_ms, disk = now_ms, node.storage
             life.has_had_bad_disk |= bool(disk.write_error or disk.sync_error or disk.sync_ms)
+            is_foreign = node.server.role.has_foreign_data()
+            if is_foreign and life.has_files and node in self._system.nodes:
+                self.note_lost_files(node)
+            life.has_files = not is_foreign
             return
         before = self._values(node)
         self._lives[node] = _Life(node.server, node.boot_id, now_ms)
