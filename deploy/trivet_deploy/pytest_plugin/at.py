@@ -30,6 +30,7 @@ class FixedAddresses:
         self.fixtures: dict[str, list[tuple[str, int]]] = {}
         self._ports: dict[tuple[str, int], int] = {}
         self._kept: dict[str, Contents] = {}
+        self._simulated: dict[str, list[int]] = {}
         for value in values:
             if not (found := re.fullmatch(_FORM, value, re.ASCII)) or not 1 <= int(found[4]) <= _PORT_MAX:
                 raise pytest.UsageError(
@@ -51,7 +52,8 @@ class FixedAddresses:
         self._redirect()
 
     def _redirect(self) -> None:
-        redirect({number: self._ports[address] for number, address in self._numbers.items()} | self._ports)
+        simulated = [port for ports in self._simulated.values() for port in ports]
+        redirect({number: self._ports[address] for number, address in self._numbers.items()} | self._ports, simulated)
 
     def free_port(self) -> int | None:
         """Return the port of trivet_server's address if its node can really listen there, for other programs too."""
@@ -62,19 +64,26 @@ class FixedAddresses:
         """Let the addresses of a fixture lead to its nodes or sentinels, in their order. With None, lead nowhere."""
         servers = group.servers if group else ()
         ports = [each.address.port for each in servers if each.is_sentinel == (name == "trivet_sentinels")]
+        self._simulated[name] = ports if group and group.backend.name == "simulated" else []
         for number, address in enumerate(self.fixtures.get(name, ())):
             self._ports[address] = ports[number % len(ports)] if ports else _NOWHERE
         self._redirect()
 
     def keep(self, name: str, group: ServerGroup) -> None:
-        """Remember the data of servers that are about to end. Servers that a test has shut down have none."""
+        """Remember the data of servers. If a test has broken them, the earlier copy stays."""
         with contextlib.suppress(LocalServerError, ErrorReply, OSError):
             self._kept[name] = contents_of(group)
 
-    def hand_over(self, name: str, group: ServerGroup | None) -> None:
-        """Give new servers what keep() has remembered. With None, forget it."""
-        if (contents := self._kept.pop(name, None)) is not None and group is not None:
-            fill(group, contents)
+    def hand_over(self, name: str, group: ServerGroup) -> None:
+        """Give empty servers what keep() has remembered."""
+        if name in self._kept:
+            fill(group, self._kept[name])
+
+    def return_to_kept(self, name: str, group: ServerGroup) -> None:
+        """Replace the data of servers by what keep() has remembered, unless a test has broken them."""
+        with contextlib.suppress(LocalServerError, ErrorReply, OSError):
+            group.flush()
+            self.hand_over(name, group)
 
     def describe(self) -> list[str]:
         """Return the lines for pytest's header."""

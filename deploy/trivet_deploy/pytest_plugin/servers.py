@@ -3,9 +3,10 @@
 Simulated servers take over the time of the process. So their fixture ends with each test, as if its scope were the
 function, and so do the fixtures that use it. seeds.py runs a test with the marker `trivet_seeds` many times.
 
-With `--trivet-at` (at.py), the servers of a fixture run from before the first conftest.py until the process ends. Tests
-that do not name the fixture find the data of earlier ones, as on a real server. Between simulated tests, the plugin
-holds that data, and embedded servers serve the time before the first test and after the last.
+With `--trivet-at` (at.py), the servers of a fixture run from before the first conftest.py until the process ends, and
+tests find the data of earlier ones, as on a real server. A test that names the fixture or has seeds only borrows the
+servers: the plugin holds a copy of the data, and the next test gets that. It does the same between simulated tests.
+Embedded servers serve the time before the first of those and after the last.
 
 pytest loads this module in every project, so it follows the rules in the docstring of the package.
 """
@@ -65,6 +66,12 @@ class Servers:
         self._port: int | None = None
         # The fixtures with a scope wider than a function that may have asked for servers.
         self._lasting: set[Any] = set()
+        # The names of our fixtures, and of the lasting ones that depend on them.
+        self._users = set(FIXTURES)
+        # The fixtures at fixed addresses whose changes are undone after the present test.
+        self._borrowed: set[str] = set()
+        # The fixture that outlives a test and is being torn down.
+        self._ending: object = None
         # The settings of pytest-timeout, if its timer runs for the whole present test.
         self.timeout: object = None
 
@@ -105,6 +112,8 @@ class Servers:
         if arguments["server"] == SIMULATED:
             arguments["server"] = _EMBEDDED
         self._start(name, arguments)
+        assert self.fixed is not None
+        self.fixed.hand_over(name, self._running[name])
 
     def _start(self, name: str, arguments: dict[str, Any]) -> None:
         """Start the servers of a fixture, in place of those that it has."""
@@ -116,8 +125,6 @@ class Servers:
             self._running[name] = running = new.start()
         self._arguments[name] = arguments
         self._lead_to(name, running)
-        if self.fixed is not None:
-            self.fixed.hand_over(name, running)
 
     def _lead_to(self, name: str, servers: BreakableGroup | None) -> None:
         if self.fixed is not None:
@@ -136,7 +143,7 @@ class Servers:
         for name in list(self._running):
             if self.fixed and self._is_fixed(name) and self._arguments[name].get("server") == SIMULATED:
                 try:
-                    if self._test is not None and not self._starts_clean(self._test, name):
+                    if name not in self._borrowed:
                         self.fixed.keep(name, self._running[name])
                 finally:
                     self._close(name)
@@ -165,11 +172,26 @@ class Servers:
         name = fixturedef.argname
         if fixturedef.scope != "function" and name not in FIXTURES:
             self._lasting.add(fixturedef)
+            if not self._users.isdisjoint(fixturedef.argnames):
+                self._users.add(name)
         if name in FIXTURES and fixturedef.func.__module__ == __package__ and self._test is not None:
             self._finishers[name] = partial(fixturedef.finish, request)
             if self.server_of(self._test, name) == SIMULATED:
                 self._test.addfinalizer(self._finishers[name])
         yield
+        if self.fixed is not None and self._outlives_test(fixturedef):
+            self._share_writes()
+            # The last finalizer runs first.
+            fixturedef.addfinalizer(partial(self._begin_teardown, fixturedef))
+
+    def _begin_teardown(self, fixturedef: Any) -> None:
+        self._ending = fixturedef
+        self._undo_writes()
+
+    def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:
+        if fixturedef is self._ending:
+            self._ending = None
+            self._share_writes()
 
     def _observe(self) -> None:
         """Collect the story of the present test."""
@@ -210,22 +232,36 @@ class Servers:
             elif name in named or (may_ask and (name in self.used or self._wanted(name) != self._arguments[name])):
                 self.prepare(name)
 
-    def _starts_clean(self, test: pytest.Item, name: str) -> bool:
-        return name in fixtures_of(test) or seed_count(test) is not None
-
     def _begin_at_address(self, test: pytest.Item, name: str) -> None:
         assert self.fixed is not None
-        running, is_simulated = self._running.get(name), self.server_of(test, name) == SIMULATED
-        if self._starts_clean(test, name) or (running is not None and name in self.used):
-            self.fixed.hand_over(name, None)
-        elif running is not None and self._wanted(name) == self._arguments[name]:
-            self.new_logs(name)
-            return
-        elif running is not None:
+        running, borrows = self._running.get(name), name in fixtures_of(test) or seed_count(test) is not None
+        if running is not None and name not in self._borrowed:
+            if not borrows and name not in self.used and self._wanted(name) == self._arguments[name]:
+                self.new_logs(name)
+                return
             self.fixed.keep(name, running)
-        if is_simulated:
+        self._borrowed.discard(name)
+        if self.server_of(test, name) == SIMULATED:
             self._end(name)
+        if borrows:
+            self._borrowed.add(name)
         self.prepare(name)
+        self.fixed.hand_over(name, self._running[name])
+
+    def _outlives_test(self, fixturedef: Any) -> bool:
+        """Return whether a fixture has a wider scope than a test, and does not take the servers as an argument."""
+        return fixturedef.scope != "function" and fixturedef.argname not in self._users
+
+    def _share_writes(self) -> None:
+        """What a fixture that outlives the test has written to borrowed servers must not be undone with the test."""
+        for name in self._borrowed & self._running.keys():
+            assert self.fixed is not None
+            self.fixed.keep(name, self._running[name])
+
+    def _undo_writes(self) -> None:
+        for name in self._borrowed & self._running.keys():
+            assert self.fixed is not None
+            self.fixed.return_to_kept(name, self._running[name])
 
     def prepare(self, name: str) -> None:
         """Start the servers of a fixture for a test, or clean them. If the test wants other ones, replace them.

@@ -86,7 +86,7 @@ def test_dead_server(trivet_server):
         socket.create_connection(("localhost", PORT))
 
 def test_after_it():
-    assert redis.Redis(port=PORT).dbsize() == 0
+    assert redis.Redis(port=PORT).get("k") == b"uvloop"
 """
 
 
@@ -184,6 +184,58 @@ def test_a_plugin_that_has_connected_too_early_is_named(project):
         port = listener.getsockname()[1]
         (project.folder / "early.py").write_text(f"import socket; s = socket.create_connection(('127.0.0.1', {port}))")
         assert "a plugin has connected" in project.run("", "-p", "early", f"--trivet-at=localhost:{port}")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=simulated", marks=pytest.mark.release)])
+def test_a_test_that_takes_the_servers_leaves_the_data_of_the_others(project, real, server):
+    tests = """
+import subprocess, sys, pytest, redis
+client = redis.Redis(port=PORT)
+
+@pytest.fixture(scope="session", autouse=True)
+def configured():
+    client.incr("configured")
+
+@pytest.fixture(scope="class")
+def seeded():
+    client.set("seeded", 1)
+    yield
+    client.delete("seeded")
+
+def own_work(*keys):
+    assert sorted(client.keys()) == [b"configured", *keys]
+    client.flushall()
+    client.set("own", 1)
+
+@pytest.mark.trivet_seeds(3)
+def test_seeds_come_first(trivet_server):
+    own_work()
+
+def test_plain():
+    assert client.keys() == [b"configured"]
+    client.set("plain", 1)
+
+@pytest.mark.usefixtures("seeded")
+class TestInside:
+    def test_named(self, trivet_server):
+        own_work(b"plain", b"seeded")
+
+    @pytest.mark.trivet_seeds(2)
+    def test_seeds(self, trivet_server):
+        own_work(b"plain", b"seeded")
+
+@pytest.mark.trivet_seeds(1)
+def test_child(trivet_server):
+    client.get("plain")
+    script = "import socket; socket.create_connection(('localhost', PORT))"
+    assert b"simulated server" in subprocess.run([sys.executable, "-c", script], capture_output=True).stderr
+
+def test_last():
+    assert (sorted(client.keys()), client.get("configured")) == ([b"configured", b"plain"], b"1")
+"""
+    output = project.run(at(tests, real), f"--trivet-at=localhost:{real}", *server.split())
+    assert "6 passed" in output, output
 
 
 @pytest.mark.long

@@ -20,7 +20,7 @@ import re
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 _LOOPBACK = "127.0.0.1"
@@ -28,6 +28,8 @@ _OWN_NAMES = ("localhost", "localhost.", _LOOPBACK, "::1", "::ffff:127.0.0.1", "
 _VARIABLE = "TRIVET_REDIRECTIONS"
 _INHERITED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "inherited")
 _DEFAULT_PORT = 6379
+# In a child, this target stands for a simulated server.
+_SIMULATED = -1
 _TOOL = r"(?:^|[\s/;&|(])(?:redis|valkey)-(?:cli|benchmark)(?:\s|$)"
 _PYTHON = r"(?:\S*/)?python[\d.]*(?:\s|$)"
 # With these options, Python does not run inherited/sitecustomize.py.
@@ -39,6 +41,8 @@ _HELPER = "trivet_deploy.testing.in_process"
 class _State:
     # By host and port. The names of this machine are all "localhost".
     ports: Mapping[tuple[str, int], int] = {}
+    # The targets that only this process can reach.
+    simulated: Collection[int] = ()
     is_installed = False
 
 
@@ -46,11 +50,12 @@ def key_of(host: str, port: int) -> tuple[str, int]:
     return "localhost" if host.lower() in _OWN_NAMES else host.lower(), port
 
 
-def redirect(ports: Mapping[tuple[str, int], int]) -> None:
+def redirect(ports: Mapping[tuple[str, int], int], simulated: Collection[int]) -> None:
     """Replace all redirections, here and for later subprocesses. The keys are those of key_of()."""
     if (inherited := sys.modules.get("_trivet_redirection")) is not None:
         inherited._State.ports = {}
     _use(ports)
+    _State.simulated = simulated
     os.environ.update(_variables(os.environ))
 
 
@@ -59,7 +64,8 @@ def _variables(environment: Mapping[Any, Any]) -> dict[str, str]:
     paths = _text(environment.get("PYTHONPATH"))
     if _INHERITED not in paths.split(os.pathsep):
         paths = os.pathsep.join(filter(None, [_INHERITED, paths]))
-    return {"PYTHONPATH": paths, _VARIABLE: json.dumps([[*address, port] for address, port in _State.ports.items()])}
+    rows = [[*address, _SIMULATED if port in _State.simulated else port] for address, port in _State.ports.items()]
+    return {"PYTHONPATH": paths, _VARIABLE: json.dumps(rows)}
 
 
 def inherit() -> None:
@@ -82,7 +88,10 @@ def _text(value: object) -> str:
 def _target(host: object, port: object) -> int | None:
     if not _State.ports or not (digits := _text(port)).isdecimal():
         return None
-    return _State.ports.get(key_of(_text(host), int(digits)))
+    if (target := _State.ports.get(key_of(_text(host), int(digits)))) == _SIMULATED:
+        problem = "--trivet-at leads to a simulated server, which only pytest's own process can reach"
+        raise ConnectionRefusedError(errno.ECONNREFUSED, problem)
+    return target
 
 
 def _use(ports: Mapping[tuple[str, int], int]) -> None:
@@ -113,7 +122,7 @@ def _resolving(original: Any) -> Any:
         if target is None or flags & socket.AI_PASSIVE or type not in (0, socket.SOCK_STREAM):
             return original(host, port, family, type, proto, flags)
         # A client may keep the result, and the target can change.
-        address = _LOOPBACK, int(port) if _target(_LOOPBACK, port) == target else target
+        address = _LOOPBACK, int(port) if _State.ports.get(("localhost", int(port))) == target else target
         return [(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", address)]
 
     return getaddrinfo
