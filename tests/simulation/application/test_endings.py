@@ -122,6 +122,15 @@ def test_polling_ends_at_the_limit_with_its_stack(server, poll):
     assert redis.Redis.from_url(server.url).ping()
 
 
+def test_the_limit_says_how_far_the_clock_has_advanced(server):
+    server.time_limit_s, client, began = 3, redis.Redis.from_url(server.url), time.monotonic()
+    with pytest.raises(EndlessWait, match=r"The clock has advanced by \d+ s") as caught:
+        while not client.get("ready"):
+            time.sleep(100)
+    told_s = int(str(caught.value).partition("advanced by ")[2].split()[0])
+    assert told_s == pytest.approx(time.monotonic() - began, abs=1)
+
+
 def test_skipped_time_does_not_count_for_the_limit(server):
     server.time_limit_s = 3
     began = time.monotonic()

@@ -36,7 +36,7 @@ class TimeLimit:
         """`awake_us` is the virtual time without the skips."""
         return max(awake_us / US_PER_S, self.turns * _TURN_S) > self._limit_s() + self._spared_s
 
-    def error(self, awake_us: int, waits: Iterable[Wait], stopped: Iterable[str]) -> TimeLimitReached:
+    def error(self, awake_us: int, now_us: int, waits: Iterable[Wait], stopped: Iterable[str]) -> TimeLimitReached:
         limit_s, is_late = self._limit_s(), awake_us / US_PER_S > self.turns * _TURN_S
         self._spared_s += _GRACE_S
         reached = f"{limit_s:g} s of virtual time" if is_late else f"{round(limit_s / _TURN_S)} waits"
@@ -44,6 +44,11 @@ class TimeLimit:
             f"the application is still at work after the limit of {reached}, so it may poll for something that never "
             f"happens. If the test needs longer, raise `time_limit_s` of the servers, which is {limit_s:g}."
         )
+        if is_late and now_us - awake_us >= US_PER_S:
+            text += (
+                f" The clock has advanced by {now_us / US_PER_S:.0f} s, because only the time around commands and "
+                "faults counts, and the rest of each sleep is skipped."
+            )
         return TimeLimitReached(_with_stacks([text, *stopped], waits))
 
 

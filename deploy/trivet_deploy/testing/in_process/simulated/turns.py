@@ -324,7 +324,7 @@ class Turns:
             now_us = self._scheduler.now_us
             waits = [each for each in self._waits.copy() if self._can_run(each.actor)]
             if self._limit.is_reached(timeline.awake_us):
-                self._fail(waits, partial(self._limit.error, timeline.awake_us))
+                self._fail(waits, partial(self._limit.error, timeline.awake_us, now_us))
             ready = [each for each in waits if each.can_end(now_us)]
             if not ready:
                 self._advance(waits)
