@@ -8,7 +8,7 @@ import attrs
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.chaos.director import Director
-from trivet_deploy.testing.chaos.draw import OF_WORKERS, Draw, chosen_kinds, draw
+from trivet_deploy.testing.chaos.draw import OF_DATA, OF_WORKERS, Draw, chosen_kinds, draw
 from trivet_deploy.testing.chaos.stage import Group, Setting, Stage
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.chaos.telling import doubts, tell
@@ -62,6 +62,7 @@ def run_chaos(
         is_simulated=setting.insight is not None,
         is_trivet=group.backend.is_trivet,
     )
+    story.removed_keys.update({kind.value: 0 for kind in chosen if kind in OF_DATA})
     without_workers = [kind for kind in chosen if kind not in OF_WORKERS]
     # Simulated servers always have a seed.
     seeds = getattr(group.backend, "seed", group.seed), story.seed, secrets.randbelow(10**9)

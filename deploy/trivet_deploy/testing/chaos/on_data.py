@@ -26,6 +26,7 @@ class DataAction(Action):
 
                 def tell(has_deleted: bool) -> None:
                     if has_deleted:
+                        self._stage.story.removed_keys[self._fault.kind.value] += 1
                         self._stage.note("fault", f"{self._node.name} evicted the key {self._key_text(key)}")
 
                 with self._told_when_run((b"DEL", key), tell) as tell_otherwise:
@@ -41,6 +42,7 @@ class DataAction(Action):
         jump_s = (ttls_ms[key] + 1) / MS_PER_S
 
         def tell(_: bool) -> None:
+            self._stage.story.removed_keys[self._fault.kind.value] += 1
             jump = f"the time of day jumped {jump_s:.3f} s ahead"
             self._stage.note("fault", f"{jump}, past the expiry of {self._key_text(key)}")
             if self._stage.insight is not None:

@@ -5,6 +5,7 @@ enters the story when its reply passes the tap.
 """
 
 import itertools
+from collections import Counter
 from collections.abc import Collection, Sequence
 from enum import Enum, auto
 from typing import ClassVar
@@ -87,6 +88,8 @@ class Story:
     roles: list[RoleSeen] = attrs.field(factory=list, repr=False)
     faults: list[int] = attrs.Factory(list)
     commands: int = 0
+    # For each fault of data that a block has named, how many keys it has removed.
+    removed_keys: Counter[str] = attrs.Factory(Counter)
     # The name of each thread, task, worker or connection that has sent a command.
     clients: dict[object, str] = attrs.field(factory=dict, repr=False)
     # With a single client, the story leaves out its name.
