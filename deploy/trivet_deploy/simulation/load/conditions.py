@@ -131,7 +131,9 @@ class Conditions:
             primary = next((each for each in self._system.shard_of(node) if each.address == link.host), None)
             if primary is not None:
                 self._followers[node] = node.server, self._world.now_ms
-                self._copies |= {node, primary}
+                # A replica that is paused or cut off may not know yet that its primary has lost everything.
+                if primary.is_ready and primary.server.replication.history.id == node.server.replication.history.id:
+                    self._copies |= {node, primary}
                 if self.is_settled(node) and self.is_settled(primary):
                     self._in_step_ms[node] = self._world.now_ms
 
