@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
 from trivet_deploy.testing.chaos.story import Story
@@ -52,3 +53,12 @@ def warnings_of(story: Story, findings: Findings) -> list[str]:
     """Return a text for each reason why a pass may mean less than it seems."""
     missed = missed_servers(story, findings) if findings.real_servers or has_tested_nothing(story, findings) else []
     return [*filter(None, [" ".join(missed)]), *findings.differences]
+
+
+def idle_faults(removed_keys: Mapping[str, int]) -> list[str]:
+    """Return a warning for each fault of data that has removed no key in any seed."""
+    return [
+        f"No seed had the fault {kind}. It needs a command whose key exists, and for expiry has a time to live."
+        for kind, count in removed_keys.items()
+        if not count
+    ]

@@ -11,6 +11,7 @@ import itertools
 import math
 import shlex
 import time
+from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -48,6 +49,7 @@ class Search:
         self._durations_s: dict[str | None, float] = {}
         self._has_tested = False
         self._warnings: dict[str, None] = {}
+        self._removed_keys: Counter[str] = Counter()
 
     def first_failure(self, stories: Sequence[Story], is_replay: bool) -> Run:
         """Run the seeds until one does not pass. Return the last run."""
@@ -59,6 +61,9 @@ class Search:
                 break
             if not remarks.has_tested_nothing(story, run.findings):
                 self._warnings |= dict.fromkeys(remarks.warnings_of(story, run.findings))
+            self._removed_keys.update(story.removed_keys)
+        if not is_replay:
+            self._warnings |= dict.fromkeys(remarks.idle_faults(self._removed_keys))
         return run
 
     def reports(self, stories: Sequence[Story], is_replay: bool) -> list[pytest.TestReport]:
