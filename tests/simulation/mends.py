@@ -7,6 +7,7 @@ import attrs
 from trivet_node.clients.client import Client
 from trivet_node.cluster import introductions, slot_export
 from trivet_node.cluster.claims import abandoned_slots, dead_claims
+from trivet_node.cluster.claims import successors as claim_successors
 from trivet_node.commands.streams.delivery import Delivery
 from trivet_node.server import checks, cluster, output
 from trivet_node.server.failover import handover, promotion, recovery
@@ -167,6 +168,13 @@ MENDS = {
         "waited 120 s in vain for the end of the slot moves",
         ("sync", "lasting distant replica"),
         ((slot_export, "_PAUSES_MAX", 0),),
+    ),
+    "a slot that a replaced primary has left": Mend(
+        claim_successors,
+        "awaits_successor",
+        returning(False),
+        "needless loss",
+        ("async", "shards", "abandon at slot move: the target has reserved an epoch"),
     ),
     "a replica that has missed the successor": Mend(
         introductions, "meet_if_due", returning(None), "not healed", ("one shard", "absent replica", "lasting outage")

@@ -32,6 +32,7 @@ FOUND_AT = {
     "SENTINEL FAILOVER during FAILOVER": 207,
     "a full disk without sentinels": 2502,
     "a move to a distant shard": 864,
+    "a slot that a replaced primary has left": 41_001_719,
     "a replica that has missed the successor": 555,
 }
 TRIES = 250

@@ -29,6 +29,7 @@ So the second PONG counts as CLAIM-ACK; that of a voter only if its gossip shows
 from typing import Final
 
 from trivet_node.cluster import messages, sending, versions
+from trivet_node.cluster.claims import successors
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, take_epoch
 from trivet_node.cluster.failure import mark_returned
 from trivet_node.cluster.messages import NodeRecord
@@ -69,7 +70,7 @@ def _check_answers(state: ClusterState) -> None:
     silent = _silent_replicas(state)
     valid_from_ms = _valid_from_ms(state, silent)
     is_confirmed = _is_confirmed(state, silent, valid_from_ms) and _newest_replica(state) is None
-    if not state.myself.is_voter() or is_confirmed:
+    if not state.myself.is_voter() or (is_confirmed and not successors.awaits_successor(state)):
         state.unconfirmed_since_ms = NEVER
         state.has_lost_data = False
         if any(replica.claim_confirmed_ms < valid_from_ms for replica in _replicas(state)):

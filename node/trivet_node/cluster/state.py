@@ -167,6 +167,8 @@ class ClusterState:
         self.takeover_epoch: int = 0
         # The primary that this node has replaced, until that one claims no slots any more (claims/).
         self.predecessor_id: str = ""
+        # The last replica of this node that has become a primary.
+        self.successor_id: str = ""
         # Another node may be claiming slots that this node hands over. Its claim must be newer, so this node keeps its
         # config epoch until then.
         self.is_handing_over: bool = False
@@ -296,6 +298,8 @@ class ClusterState:
             node.last_vote_ms = NEVER
             self._leave_primary(node)
             node.expects_replicas = True
+            if node.primary_id == self.myself.id:
+                self.successor_id = node.id
         node.flags = (node.flags & ~REPLICA) | PRIMARY
         self.save_change_of(node)
         node.primary_id = ""

@@ -10,7 +10,8 @@ author has failed. These are all special cases:
         claim of its successor arrives.
     3   The same, for a receiver of an earlier release.      the claim is sent first      successors: pass_claim_on
     4   A replica's message arrives after its later claim.   the old role is ignored      successors: precedes_claim
-    5   A replaced primary has slots left in its ledger.     it follows its successor     successors: must_yield
+    5   A replaced primary has slots left: in its ledger,    it follows its successor     successors: must_yield
+        or by a claim that its successor has missed.         it runs no writes            successors: awaits_successor
     6   A replica's primary was replaced, but has lost no    it follows the new primary   successors: new_primary
         slots in the replica's view.
     7   Only third nodes know a silent primary's claim.      they send UPDATE             dead_claims: unknown_to

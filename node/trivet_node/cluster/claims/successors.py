@@ -6,7 +6,7 @@ cases; ownership.py changes owners and roles.
 
 from trivet_node.cluster import messages, sending, slot_ledger
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import ClusterNode, same_shard
+from trivet_node.cluster.nodes import FAIL, ClusterNode, same_shard
 from trivet_node.cluster.state import ClusterState
 
 
@@ -49,6 +49,18 @@ def must_yield(state: ClusterState, claimant: ClusterNode, epoch: int) -> bool:
     myself = state.myself
     is_successor = claimant.is_primary() and same_shard(claimant, myself) and epoch > myself.config_epoch
     return is_successor and state.follows_record and not state.may_renew_claim and myself.is_voter()
+
+
+def awaits_successor(state: ClusterState) -> bool:
+    """Return whether a working successor is about to take the slots that this replaced primary has left.
+
+    The successor has missed the claim on them. It takes them with its own copy of the keys (abandoned_slots.py), so a
+    write that this node ran until then would be lost.
+    """
+    successor = state.nodes.get(state.successor_id)
+    if successor is None or state.follows_record or not successor.is_voter() or successor.flags & FAIL != 0:
+        return False
+    return same_shard(successor, state.myself) and successor.config_epoch > state.myself.config_epoch
 
 
 def new_primary(state: ClusterState) -> ClusterNode | None:
