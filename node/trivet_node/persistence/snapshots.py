@@ -59,6 +59,8 @@ class SnapshotState:
         # The pairs (seconds, changes) of the setting `save`.
         self.points: tuple[tuple[int, int], ...] = points
         self.in_progress: bool = False
+        # The running snapshot only records the replication history. Redis would not have begun it.
+        self.is_for_history: bool = False
         # BGSAVE SCHEDULE: start a background save as soon as possible.
         self.scheduled: bool = False
         # FLUSHALL has deleted keys that are still in the snapshot on disk. After a crash they would return.
@@ -112,6 +114,7 @@ class SnapshotState:
     def started(self, now_ms: int, dirty: int) -> None:
         """Record the start of a background save."""
         self.in_progress = True
+        self.is_for_history = False
         self._is_before_history = False
         self.scheduled = False
         self.count += 1

@@ -6,6 +6,7 @@ import errno
 import pytest
 
 from tests.support.scripted_node import ScriptedWorld, StartFailed
+from trivet_deploy.simulation.system import Shape
 from trivet_wire.connection import encode_request
 
 BASE = "appendonlydir/appendonly.aof.1.base.rdb"
@@ -201,3 +202,16 @@ def test_file_and_stream_keep_their_databases_and_their_offset_after_set_repl(wo
     for each, second in ((has_it, [b"both", b"one"]), (lacks_it, [b"both"])):
         assert each.run("KEYS *") == [b"first"]
         assert sorted(each.first.run_all("SELECT 2\nKEYS *")[1]) == second
+
+
+@pytest.mark.parametrize(("command", "reply"), [("SAVE", b"OK"), ("BGSAVE", b"Background saving started")])
+def test_a_snapshot_that_only_records_the_history_gives_way_to_a_requested_one(simulate, command, reply):
+    system = simulate(Shape(sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"}), is_formed=False)
+    primary = system.nodes[0]
+    primary.job_s = (1, 1)
+    for node in system.nodes:
+        node.start()
+    system.expect(lambda: primary.is_ready and primary.server.snapshots.in_progress, "the snapshot")
+    assert system.call(primary, command) == reply
+    system.expect(lambda: not primary.server.snapshots.in_progress, "its end")
+    assert not primary.server.snapshots.lacks_history

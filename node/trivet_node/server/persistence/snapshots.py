@@ -42,6 +42,13 @@ def stop_background_save(server: Server) -> None:
         server.drivers.snapshots.stop_background_save()
 
 
+def is_busy_saving(server: Server) -> bool:
+    """Return whether SAVE and BGSAVE must be refused. A snapshot that no client expects is stopped instead."""
+    if server.snapshots.is_for_history:
+        stop_background_save(server)
+    return server.snapshots.in_progress
+
+
 def start_background_save(server: Server) -> bool:
     """BGSAVE: start a snapshot in the background. Return whether it started."""
     now_ms = int(server.keyspace.now_ms)
@@ -76,7 +83,9 @@ def save_if_due(server: Server) -> None:
         return
     now_ms = int(server.keyspace.now_ms)
     if snapshots.scheduled or (must_save_history(server) and not snapshots.waits_after_failure(now_ms)):
+        is_for_history = not snapshots.scheduled
         start_background_save(server)
+        snapshots.is_for_history = is_for_history
         return
     point = snapshots.due(now_ms, int(server.keyspace.dirty))
     if point is not None:
