@@ -23,7 +23,8 @@ class ReportedWait:
         text = f"a shard waits for {self.missing}: {self.reason.rstrip('.')}. "
         if self.command:
             return f"{text}To accept the loss, send `{self.command}` to {self.receiver}"
-        return f"{text}If all nodes of a cluster's shard are lost, `trivet cluster give-up-shard` accepts that"
+        command = "trivet cluster give-up-shard LOST_NODE WORKING_NODE"
+        return f"{text}If all nodes of a cluster's shard are lost, `{command}` accepts that"
 
 
 def waits_of_node(address: Address, info: Mapping[str, str]) -> list[ReportedWait]:

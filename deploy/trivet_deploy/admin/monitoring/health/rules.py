@@ -34,6 +34,16 @@ class Finding:
     advice: str
 
 
+def _advise_on_missing_primary(sample: FleetSample) -> str:
+    if any(service.waits_for_data(sample)):
+        return "Follow the advice of the rule waits-for-data."
+    return (
+        "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, or REPLICAOF NO ONE. "
+        "If a synchronous shard has lost all members: FAILOVER ACCEPT-LOSS. "
+        "If no node of the shard is left: `trivet cluster give-up-shard`."
+    )
+
+
 RULES: Final = (
     Rule(
         "waits-for-data",
@@ -45,9 +55,7 @@ RULES: Final = (
         "no-primary",
         CRITICAL,
         service.no_primary,
-        "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, or REPLICAOF NO ONE. "
-        "If a synchronous shard has lost all members: FAILOVER ACCEPT-LOSS. "
-        "If no node of the shard is left: `trivet cluster give-up-shard`.",
+        _advise_on_missing_primary,
         needs_all_nodes=True,
     ),
     Rule(
