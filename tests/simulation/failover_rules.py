@@ -14,7 +14,7 @@ from functools import partial
 from typing import NamedTuple
 
 from trivet_deploy.simulation.rules import served, watch_rules
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.slots import key_slot
 
@@ -32,7 +32,7 @@ _NOTICED_PAUSE_MS = 500
 def voting_cluster(shards=3, replicas=1, appendfsync="everysec", **settings):
     """Return the shape of a cluster that elects new primaries itself."""
     settings = {"cluster-require-full-coverage": "yes", **settings}
-    return Shape(shards, replicas, sentinels=0, mode="async", appendfsync=appendfsync, settings=settings)
+    return Deployment(shards, replicas, sentinels=0, mode="async", appendfsync=appendfsync, settings=settings)
 
 
 def numbers_in(node, key):

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from tests.simulation.operating import MESSAGES_MS, TICK_MS, between, configure
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 # A node checks its clients at every tenth tick.
 CHECK_MS = 10 * TICK_MS
@@ -22,7 +22,7 @@ async def time_of_closing(system, server, *request):
 
 @pytest.mark.parametrize(("index", "late_ms"), [(0, CHECK_MS), (-1, 1000)], ids=["node", "sentinel"])
 def test_idle_clients_are_closed_after_the_timeout_but_subscribers_are_not(simulate, index, late_ms):
-    shape = Shape(replicas=0, sentinels=1, mode="async", settings={"timeout": 5}, sentinel_lines=("timeout 5",))
+    shape = Deployment(replicas=0, sentinels=1, mode="async", settings={"timeout": 5}, sentinel_lines=("timeout 5",))
     system = simulate(shape)
     server, limit_ms = system.servers[index], system.world.now_ms + 5000
     idle = system.operator.begin(time_of_closing(system, server, "PING"))
@@ -33,7 +33,7 @@ def test_idle_clients_are_closed_after_the_timeout_but_subscribers_are_not(simul
 
 
 def test_a_soft_limit_disconnects_a_subscriber_that_stays_above_it(simulate):
-    system = simulate(Shape(replicas=0, sentinels=0, mode="async"))
+    system = simulate(Deployment(replicas=0, sentinels=0, mode="async"))
     (node,) = system.nodes
     configure(system, [node], "client-output-buffer-limit", "pubsub 0 1mb 5")
 

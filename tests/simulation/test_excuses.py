@@ -10,11 +10,11 @@ from trivet_deploy.simulation.host.machine import BrokenRule
 from trivet_deploy.simulation.load import Load
 from trivet_deploy.simulation.operator import Operator
 from trivet_deploy.simulation.rules import watch_rules
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 # Only an operator promotes a replica there.
-MANUAL = Shape(sentinels=0, mode="async")
-THREE = Shape(shards=3, sentinels=0, mode="async")
+MANUAL = Deployment(sentinels=0, mode="async")
+THREE = Deployment(shards=3, sentinels=0, mode="async")
 IDLE_SLOT = 16_000
 
 
@@ -110,7 +110,7 @@ def test_a_forced_failover_excuses_only_its_own_node(simulate):
 
 @pytest.mark.parametrize(("appendfsync", "excused"), [("everysec", {Reason.UNSAVED}), ("always", set())])
 def test_a_power_failure_loses_only_what_the_setting_allows(simulate, appendfsync, excused):
-    system = simulate(Shape(replicas=0, sentinels=0, mode="async", appendfsync=appendfsync))
+    system = simulate(Deployment(replicas=0, sentinels=0, mode="async", appendfsync=appendfsync))
     load, (node,) = loaded(system), system.nodes
     system.world.run(600)
     node.lose_power(loses_all_unsynced=True)
@@ -118,7 +118,7 @@ def test_a_power_failure_loses_only_what_the_setting_allows(simulate, appendfsyn
 
 
 def test_a_crash_excuses_no_loss_from_the_files(simulate):
-    system = simulate(Shape(replicas=0, sentinels=0, mode="async"))
+    system = simulate(Deployment(replicas=0, sentinels=0, mode="async"))
     load, (node,) = loaded(system), system.nodes
     node.kill()
     node.storage.lose_unsynced(None)

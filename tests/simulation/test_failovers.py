@@ -9,7 +9,7 @@ from tests.simulation.failover_rules import NODE_TIMEOUT_MS, Witness, data_of, v
 from tests.support.amount import scaled
 from trivet_deploy.simulation.rules import served
 from trivet_deploy.simulation.servers import NODE_FILE
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
 from trivet_node.cluster.heartbeats import next_check_ms
 from trivet_node.cluster.nodes import NEVER
 from trivet_sentinel.machine import copies, selection
@@ -18,7 +18,7 @@ from trivet_wire.promotion import Copy
 pytestmark = pytest.mark.long
 
 ROUNDS = 3
-GROUP = Shape(replicas=2, mode="async")
+GROUP = Deployment(replicas=2, mode="async")
 WATCHED_CLUSTER = attrs.evolve(GROUP, shards=3)
 SHAPES = [voting_cluster(3, 2), voting_cluster(5, 2), WATCHED_CLUSTER, GROUP, attrs.evolve(GROUP, sentinels=5)]
 # A second for down-after-milliseconds, five for a stale replica, and the rest for elections.

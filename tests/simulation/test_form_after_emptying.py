@@ -3,7 +3,7 @@
 import pytest
 
 from trivet_deploy.admin.cluster.formation import NotReady
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_deploy.simulation.tools import Tools
 
 long = pytest.mark.long
@@ -35,9 +35,9 @@ def assert_whole(system):
 @pytest.mark.parametrize(
     "shape",
     [
-        pytest.param(Shape(shards=2, mode="async"), id="sentinels"),
-        pytest.param(Shape(shards=3, mode="async", sentinels=0), id="votes", marks=long),
-        pytest.param(Shape(shards=2), id="sync", marks=long),
+        pytest.param(Deployment(shards=2, mode="async"), id="sentinels"),
+        pytest.param(Deployment(shards=3, mode="async", sentinels=0), id="votes", marks=long),
+        pytest.param(Deployment(shards=2), id="sync", marks=long),
     ],
 )
 def test_form_leaves_the_promotion_to_the_failover(simulate, shape):
@@ -50,7 +50,7 @@ def test_form_leaves_the_promotion_to_the_failover(simulate, shape):
 
 @long
 def test_form_promotes_if_the_vote_has_no_majority(simulate):
-    system, tools, promotions = start(simulate, Shape(shards=2, mode="async", sentinels=0))
+    system, tools, promotions = start(simulate, Deployment(shards=2, mode="async", sentinels=0))
     empty(system.nodes[0])
     system.operator.complete(tools.form(system.shards))
     assert promotions == [system.nodes[1].address]
@@ -60,7 +60,7 @@ def test_form_promotes_if_the_vote_has_no_majority(simulate):
 @long
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_a_restarted_replica_takes_over_from_a_primary_that_has_returned_empty(simulate, mode):
-    system, tools, _ = start(simulate, Shape(shards=2, mode=mode))
+    system, tools, _ = start(simulate, Deployment(shards=2, mode=mode))
     for server in system.servers:
         server.kill()
     system.nodes[0].storage.wipe()
@@ -71,7 +71,7 @@ def test_a_restarted_replica_takes_over_from_a_primary_that_has_returned_empty(s
 
 @long
 def test_an_old_copy_waits_for_a_primary_that_has_only_lost_its_address(simulate):
-    system, tools, promotions = start(simulate, Shape(shards=2, mode="async", sentinels=0))
+    system, tools, promotions = start(simulate, Deployment(shards=2, mode="async", sentinels=0))
     (primary, replica), (other, emptied) = system.shards
     for node in (replica, primary):
         node.kill()
@@ -91,7 +91,7 @@ def test_an_old_copy_waits_for_a_primary_that_has_only_lost_its_address(simulate
 
 @long
 def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
-    system, tools, promotions = start(simulate, Shape(shards=2, mode="async"))
+    system, tools, promotions = start(simulate, Deployment(shards=2, mode="async"))
     (primary, replica), (_, newcomer) = system.shards
     replica.kill()
     system.shards[0].remove(replica)

@@ -1,10 +1,10 @@
 """The shard configuration changes while a replica connects, or while it is away."""
 
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 
 def test_a_replica_joins_if_the_mode_begins_between_its_handshake_and_its_psync(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     primary, replica = system.nodes
     assert system.call(replica, "CONFIG", "SET", "replication-mode", "sync") == b"OK"
     link = replica.server.role.link
@@ -41,13 +41,13 @@ def _fail_over_without(system, absent):
 
 
 def test_a_replica_that_no_sentinel_knows_learns_the_new_primary_from_the_former_one(simulate):
-    system = simulate(Shape(replicas=2))
+    system = simulate(Deployment(replicas=2))
     _fail_over_without(system, system.nodes[2])
     system.wait_until_whole()
 
 
 def test_a_replica_of_a_replica_stays_there_after_a_failover(simulate):
-    system = simulate(Shape(replicas=2))
+    system = simulate(Deployment(replicas=2))
     first, second, third = system.nodes
     chained = system.add_node(system.shards[0])
     chained.lines = [f"replicaof {third.address} {third.port}"]

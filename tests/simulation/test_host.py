@@ -11,7 +11,7 @@ import trio
 from tests.support.processes import free_port
 from trivet_deploy.simulation.clients import ClientMachine
 from trivet_deploy.simulation.host.machine import BrokenRule, World
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.shell import snapshot_process
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.host.sockets import READABLE, WRITABLE, ListenError
@@ -338,7 +338,7 @@ def test_the_process_that_writes_a_snapshot_runs_no_code_of_a_node(simulate, mon
 
     original = snapshot_process.complete_chunks
     monkeypatch.setattr(snapshot_process, "complete_chunks", complete_chunks)
-    system = simulate(Shape(mode="async", sentinels=0, appendfsync=""))
+    system = simulate(Deployment(mode="async", sentinels=0, appendfsync=""))
     assert system.call(system.nodes[0], "BGSAVE") == b"Background saving started"
     system.world.run(1000)
     assert set(listeners) == {None}

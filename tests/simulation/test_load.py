@@ -16,11 +16,11 @@ from trivet_deploy.simulation.rules import watch_rules
 from trivet_deploy.simulation.seeds import faults
 from trivet_deploy.simulation.seeds.promise import Promise
 from trivet_deploy.simulation.seeds.strike import Scene, Strike
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.slots import key_slot
 
-VOTING = Shape(shards=3, sentinels=0, mode="async")
+VOTING = Deployment(shards=3, sentinels=0, mode="async")
 
 
 def loaded(system, *workloads):
@@ -37,7 +37,7 @@ def finish(load):
     load.check()
 
 
-@pytest.mark.parametrize("shape", [Shape(), Shape(shards=2), VOTING], ids=str)
+@pytest.mark.parametrize("shape", [Deployment(), Deployment(shards=2), VOTING], ids=str)
 @pytest.mark.sweep(2)
 def test_all_workloads_survive_a_failover(simulate, shape):
     system = simulate(shape)
@@ -81,7 +81,7 @@ def test_an_impossible_history_is_refused(check, steps, kind):
 
 
 def test_a_loss_without_a_fault_is_noticed_without_the_promise(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     load = loaded(system, "log")
     system.call(system.nodes[0], "FLUSHALL")
     with pytest.raises(BrokenRule, match=r"^needless loss:"):
@@ -100,7 +100,7 @@ def test_no_primary_stays_away_if_its_only_replica_is_about_to_restart(simulate)
 
 
 def with_a_dead_primary_and_uneven_replicas(simulate):
-    system = simulate(Shape(replicas=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(replicas=2, sentinels=0, mode="async"))
     load = loaded(system, "log")
     primary, _, older = system.nodes
     system.world.cut([primary], [older])
@@ -120,7 +120,7 @@ def test_the_promotion_of_the_older_replica_is_noticed(simulate):
 
 
 def test_a_promotion_that_was_never_saved_does_not_count_as_the_last(simulate):
-    system = simulate(Shape(replicas=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(replicas=2, sentinels=0, mode="async"))
     load = loaded(system, "log")
     former, promoted, other = system.nodes
     heal = system.world.cut([former], [promoted, other])
@@ -164,7 +164,7 @@ def test_a_loss_that_could_not_be_avoided_is_not_blamed_on_a_later_stop(simulate
 
 
 def test_a_promoted_node_that_restarts_without_what_it_had_is_noticed(simulate):
-    system = simulate(Shape(sentinels=0, mode="async", appendfsync="no", settings={"replica-recovery-wait": 0}))
+    system = simulate(Deployment(sentinels=0, mode="async", appendfsync="no", settings={"replica-recovery-wait": 0}))
     load = loaded(system, "log")
     former, promoted = system.nodes
     load.stop()
@@ -182,7 +182,7 @@ def test_a_promoted_node_that_restarts_without_what_it_had_is_noticed(simulate):
 
 @pytest.mark.parametrize("mode", ["sync", "async"])
 def test_a_key_outside_its_shard_is_noticed(simulate, mode):
-    system = simulate(Shape(shards=2, mode=mode))
+    system = simulate(Deployment(shards=2, mode=mode))
     load = loaded(system, "log")
     source, target = (shard[0] for shard in system.shards)
     system.call(target, "CLUSTER", "SETSLOT", load.slots[0], "IMPORTING", source.state.myself.id)
@@ -192,7 +192,7 @@ def test_a_key_outside_its_shard_is_noticed(simulate, mode):
 
 
 def test_a_successor_keeps_the_keys_of_an_import_that_has_ended_without_it(simulate):
-    system = simulate(Shape(shards=2, mode="async"))
+    system = simulate(Deployment(shards=2, mode="async"))
     (source, _), (target, successor) = system.shards
     slot = key_slot(b"b")
     Load(system)
@@ -207,7 +207,7 @@ def test_a_successor_keeps_the_keys_of_an_import_that_has_ended_without_it(simul
 
 
 def test_a_script_is_refused_the_key_of_another_node_on_this_machine(simulate):
-    system = simulate(Shape(shards=2))
+    system = simulate(Deployment(shards=2))
     assert "non local key" in str(system.call(system.nodes[0], "EVAL", "return redis.call('GET', 'ac')", 0))
 
 
@@ -234,7 +234,7 @@ def test_two_votes_in_one_epoch_are_noticed(simulate):
 @pytest.mark.parametrize("are_sentinels_paused", [True, False])
 def test_writes_on_a_replaced_primary_may_be_lost_only_if_sentinels_fail(simulate, monkeypatch, are_sentinels_paused):
     monkeypatch.setattr("trivet_sentinel.machine.nodes._must_be_fenced", lambda *_: False)
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     load = loaded(system, "log")
     old, new = system.nodes
     old.kill()

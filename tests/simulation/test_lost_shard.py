@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_deploy.simulation.tools import FAILURES, Tools
 from trivet_wire.slots import key_slot
 
@@ -13,9 +13,9 @@ KEYS = ("b", "c", "a")
 SLOT = key_slot(b"b")
 long = pytest.mark.long
 SHAPES = [
-    pytest.param(Shape(shards=3, mode="async", sentinels=0), id="votes"),
-    pytest.param(Shape(shards=3, mode="async"), id="async", marks=long),
-    pytest.param(Shape(shards=3, mode="sync"), id="sync", marks=pytest.mark.release),
+    pytest.param(Deployment(shards=3, mode="async", sentinels=0), id="votes"),
+    pytest.param(Deployment(shards=3, mode="async"), id="async", marks=long),
+    pytest.param(Deployment(shards=3, mode="sync"), id="sync", marks=pytest.mark.release),
 ]
 
 
@@ -72,7 +72,7 @@ def test_the_other_primaries_take_the_slots_and_ignore_nodes_that_return(simulat
     assert all(system.call(node, "SET", "b", "stale") != b"OK" for node in lost)
 
 
-@pytest.mark.parametrize("shape", [SHAPES[0], pytest.param(Shape(shards=3), id="sync", marks=long)])
+@pytest.mark.parametrize("shape", [SHAPES[0], pytest.param(Deployment(shards=3), id="sync", marks=long)])
 def test_form_names_the_command_that_rebuilds_an_emptied_shard(simulate, shape):
     system, tools = filled(simulate, shape)
     emptied, former_id = system.shards[0], system.nodes[0].state.myself.id
@@ -99,7 +99,7 @@ def test_form_names_the_command_that_rebuilds_an_emptied_shard(simulate, shape):
 
 def test_a_shard_that_is_not_lost_is_refused(simulate):
     system, tools = filled(
-        simulate, Shape(3, sentinels=0, mode="async", settings={"cluster-replica-no-failover": "yes"})
+        simulate, Deployment(3, sentinels=0, mode="async", settings={"cluster-replica-no-failover": "yes"})
     )
     (primary, replica), (entry, _), _ = system.shards
     assert "its primary 127.1.0.1:6379 answers" in error_of(system, tools.give_up_shard(replica, entry))
@@ -137,7 +137,7 @@ def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
 @pytest.mark.variants
 @pytest.mark.parametrize("step", ["BUMPEPOCH", "FORGET", "ADDSLOTSRANGE"])
 def test_an_interrupted_call_is_continued(simulate, step):
-    system, tools = filled(simulate, Shape(shards=3, mode="async", sentinels=0))
+    system, tools = filled(simulate, Deployment(shards=3, mode="async", sentinels=0))
     lost = system.shards[0]
     lose(system, lost)
     scope = tools.runtime.move_on_after(60)

@@ -2,12 +2,12 @@
 
 import pytest
 
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_sentinels_replace_a_primary_that_they_have_never_seen_in_that_role(simulate, replicas):
-    system = simulate(Shape(shards=2, replicas=replicas, mode="async"))
+    system = simulate(Deployment(shards=2, replicas=replicas, mode="async"))
     former, successor, *_ = system.shards[0]
     assert system.call(former, "SET", "b", "1") == b"OK"
     system.world.cut([successor], system.sentinels)
@@ -21,7 +21,7 @@ def test_sentinels_replace_a_primary_that_they_have_never_seen_in_that_role(simu
 
 @pytest.mark.parametrize("returns", [False, True])
 def test_a_successor_that_restarts_takes_the_slot_that_it_has_missed(simulate, returns):
-    system = simulate(Shape(shards=2, mode="async"))
+    system = simulate(Deployment(shards=2, mode="async"))
     (source, _), (target, successor) = system.shards
     system.world.cut([successor], system.nodes)
     target_id = target.state.myself.id
@@ -38,7 +38,7 @@ def test_a_successor_that_restarts_takes_the_slot_that_it_has_missed(simulate, r
 
 def test_a_replica_is_elected_although_only_the_source_knows_the_last_slot_of_its_primary(simulate):
     """For the third primary, the slot still belongs to the source, which has a newer epoch."""
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     (source, _), (target, successor), _ = system.shards
     target_id = target.state.myself.id
     system.call(source, "CLUSTER", "BUMPEPOCH")
@@ -51,7 +51,7 @@ def test_a_replica_is_elected_although_only_the_source_knows_the_last_slot_of_it
 
 
 def test_a_step_of_its_clock_does_not_keep_a_replica_from_standing(simulate):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     primary, replica = system.shards[0]
     primary.lose_power()
     replica.clock.offset_ms += 3_600_000
@@ -60,7 +60,7 @@ def test_a_step_of_its_clock_does_not_keep_a_replica_from_standing(simulate):
 
 def test_a_successor_that_has_adopted_staged_keys_can_start_again(simulate):
     """The command that has promoted it must not be in its append-only file."""
-    system = simulate(Shape(shards=2, mode="async"))
+    system = simulate(Deployment(shards=2, mode="async"))
     (source, _), (target, successor) = system.shards
     assert system.call(source, "SET", "b", "1") == b"OK"
 
@@ -79,7 +79,7 @@ def test_a_successor_that_has_adopted_staged_keys_can_start_again(simulate):
 
 
 def test_a_replica_that_was_stopped_knows_that_its_data_is_old(simulate):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     primary, replica = system.shards[0]
     system.world.run(1000)
     system.world.cut([replica], system.others(replica))

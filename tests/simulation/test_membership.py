@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from tests.simulation.operating import KEY, demand, send
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.slots import key_slot
@@ -24,7 +24,7 @@ def join(system, primary):
 @pytest.mark.parametrize("successor_restarts", [False, True])
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_a_replica_that_was_down_while_the_successor_joined_follows_it(simulate, mode, successor_restarts):
-    system = simulate(Shape(shards=1, mode=mode))
+    system = simulate(Deployment(shards=1, mode=mode))
     primary, absent = system.nodes
     absent.kill()
     system.world.run(4000)
@@ -44,7 +44,7 @@ def test_a_replica_that_was_down_while_the_successor_joined_follows_it(simulate,
 
 
 def test_a_forgotten_node_does_not_introduce_itself_to_a_new_replica(simulate):
-    system = simulate(Shape(shards=1, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=1, sentinels=0, mode="async"))
     primary, forgotten = system.nodes
     demand(system, primary, "CLUSTER", "FORGET", forgotten.state.myself.id)
     new = join(system, primary)
@@ -54,7 +54,7 @@ def test_a_forgotten_node_does_not_introduce_itself_to_a_new_replica(simulate):
 
 
 def test_cluster_shards_lists_one_primary_as_online_during_a_failover(simulate):
-    system = simulate(Shape(shards=2, mode="async"))
+    system = simulate(Deployment(shards=2, mode="async"))
     (primary, replica), others = system.shards
 
     def online_primaries(node):
@@ -76,7 +76,7 @@ def test_cluster_shards_lists_one_primary_as_online_during_a_failover(simulate):
 @pytest.mark.long
 def test_nodes_of_a_large_cluster_list_both_links_to_each_other_at_once(simulate):
     system = simulate(
-        Shape(shards=10, sentinels=0, mode="async", settings={"cluster-node-timeout": 60_000}), is_formed=False
+        Deployment(shards=10, sentinels=0, mode="async", settings={"cluster-node-timeout": 60_000}), is_formed=False
     )
     nodes = system.nodes
     for node in nodes:
@@ -90,7 +90,7 @@ def test_nodes_of_a_large_cluster_list_both_links_to_each_other_at_once(simulate
 
 
 def test_a_removed_node_redirects_until_it_joins_a_cluster(simulate):
-    system = simulate(Shape(shards=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async"))
     primary, removed = system.shards[0]
     moved = f"MOVED {key_slot(KEY.encode())} {primary.address}:{primary.port}"
     waiting = send(system, removed, ("READONLY",), ("XREAD", "BLOCK", 0, "STREAMS", KEY, "$"))

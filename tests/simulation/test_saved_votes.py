@@ -3,7 +3,7 @@
 import errno
 
 from trivet_deploy.simulation.operator import Operator
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 
 def _vote(system, sentinel, candidate, epoch=7):
@@ -13,7 +13,7 @@ def _vote(system, sentinel, candidate, epoch=7):
 
 
 def test_a_vote_for_a_leader_is_told_only_when_it_is_saved(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     sentinel = system.sentinels[0]
     sentinel.storage.write_error = errno.EIO
     assert _vote(system, sentinel, "a" * 40) == [b"*", 0]
@@ -27,7 +27,7 @@ def test_a_vote_for_a_leader_is_told_only_when_it_is_saved(simulate):
 
 
 def test_a_candidate_that_cannot_save_its_own_vote_asks_for_no_others(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     primary, replica = system.nodes
     broken, *others = system.sentinels
     system.expect(lambda: all(len(each.state.groups["group"].peers) == 2 for each in system.sentinels), "hellos")
@@ -42,7 +42,7 @@ def test_a_candidate_that_cannot_save_its_own_vote_asks_for_no_others(simulate):
 
 
 def test_one_sentinel_that_cannot_save_prevents_no_failover(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     system.world.run(3000)
     system.sentinels[0].storage.write_error = errno.EIO
     system.nodes[0].kill()
@@ -50,7 +50,7 @@ def test_one_sentinel_that_cannot_save_prevents_no_failover(simulate):
 
 
 def test_a_sentinel_that_restarts_between_its_first_report_and_its_first_vote_becomes_a_voter(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     sentinel = system.sentinels[0]
     system.world.run(3000)
     sentinel.pause()

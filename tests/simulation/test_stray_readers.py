@@ -2,11 +2,11 @@
 
 import pytest
 
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 
 def test_a_client_that_connects_just_after_the_switch_is_closed(simulate):
-    system = simulate(Shape())
+    system = simulate(Deployment())
     former, successor = system.nodes
     assert system.call(successor, "REPLICAOF", "NO", "ONE") == b"OK"
     system.expect(lambda: all(any("+switch-master" in line for line in one.log()) for one in system.sentinels), "it")

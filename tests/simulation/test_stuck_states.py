@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.simulation.system import GROUP, Shape
+from trivet_deploy.simulation.system import GROUP, Deployment
 
 
 def _at_step(system, step, action):
@@ -21,7 +21,7 @@ def _at_step(system, step, action):
 
 @pytest.mark.parametrize("clock_step_ms", [0, -3_600_000])
 def test_a_replica_is_a_member_again_soon_after_its_disk_works(simulate, clock_step_ms):
-    system = simulate(Shape())
+    system = simulate(Deployment())
     primary, replica = system.nodes
     replica.storage.sync_error = errno.EIO
     system.call(primary, "SET", "k", "v")
@@ -36,7 +36,7 @@ def test_a_replica_is_a_member_again_soon_after_its_disk_works(simulate, clock_s
 
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_sentinels_can_direct_a_primary_whose_failover_has_lost_its_target(simulate, replicas):
-    system = simulate(Shape(mode="async", replicas=replicas))
+    system = simulate(Deployment(mode="async", replicas=replicas))
     primary, target = system.nodes[:2]
     system.world.run(3000)
     _at_step(system, "FAILOVER: the primary is a replica, and has not promoted the target", lambda _: target.kill())
@@ -49,7 +49,7 @@ def test_sentinels_can_direct_a_primary_whose_failover_has_lost_its_target(simul
 
 
 def test_a_leader_takes_part_in_the_next_failover_if_the_promoted_replica_fails_at_once(simulate):
-    system = simulate(Shape(mode="async", replicas=2))
+    system = simulate(Deployment(mode="async", replicas=2))
     system.world.run(3000)
     gone = [system.nodes[0], system.sentinels[0]]
     for machine in gone:
@@ -67,7 +67,7 @@ def test_a_leader_takes_part_in_the_next_failover_if_the_promoted_replica_fails_
 
 @pytest.mark.parametrize("request_", [("FAILOVER", "TIMEOUT", 1000), ("CLIENT", "PAUSE", 1000, "WRITE")])
 def test_a_pause_of_writes_ends_although_the_clock_is_set_back(simulate, request_):
-    system = simulate(Shape(mode="async", sentinels=0))
+    system = simulate(Deployment(mode="async", sentinels=0))
     primary, replica = system.nodes
     replica.pause()
     system.call(primary, "SET", "k", "1")
@@ -78,7 +78,7 @@ def test_a_pause_of_writes_ends_although_the_clock_is_set_back(simulate, request
 
 @pytest.mark.parametrize("shards", [0, 1])
 def test_a_member_is_promoted_although_only_the_failed_primary_knew_that_it_had_joined(simulate, shards):
-    system = simulate(Shape(shards=shards))
+    system = simulate(Deployment(shards=shards))
     primary, replica = system.nodes
     replica.kill()
     system.expect(lambda: system.info(primary)["sync_members"] == "1", "the removal")
@@ -89,7 +89,7 @@ def test_a_member_is_promoted_although_only_the_failed_primary_knew_that_it_had_
 
 
 def test_replicaof_the_target_ends_a_failover_that_has_lost_it(simulate):
-    system = simulate(Shape(mode="async", sentinels=0))
+    system = simulate(Deployment(mode="async", sentinels=0))
     primary, target = system.nodes
     step = "FAILOVER: the primary is a replica, and has not promoted the target"
     _at_step(system, step, lambda _: system.world.cut([primary], [target]))
@@ -103,7 +103,7 @@ def test_replicaof_the_target_ends_a_failover_that_has_lost_it(simulate):
 
 
 def test_sentinels_prefer_the_former_primary_to_a_successor_that_has_restarted_as_its_replica(simulate):
-    system = simulate(Shape(mode="async", appendfsync=""))
+    system = simulate(Deployment(mode="async", appendfsync=""))
     former, successor = system.nodes
     assert system.call(former, "FAILOVER") == b"OK"
     system.expect(lambda: successor.is_primary, "the handover")
@@ -117,7 +117,7 @@ def test_sentinels_prefer_the_former_primary_to_a_successor_that_has_restarted_a
 
 
 def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
-    system = simulate(Shape(shards=1))
+    system = simulate(Deployment(shards=1))
     primary, successor = system.nodes
     successor.pause()
     system.expect(primary.state.nodes[successor.state.myself.id].is_failing, "the suspicion")
@@ -139,7 +139,12 @@ def test_a_new_replica_follows_a_successor_that_nobody_has_introduced(simulate):
 
 
 @pytest.mark.parametrize(
-    "shape", [Shape(shards=1, sentinels=0, mode="async"), Shape(shards=3, sentinels=0, mode="async"), Shape(shards=1)]
+    "shape",
+    [
+        Deployment(shards=1, sentinels=0, mode="async"),
+        Deployment(shards=3, sentinels=0, mode="async"),
+        Deployment(shards=1),
+    ],
 )
 def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_heard(simulate, shape):
     system = simulate(shape)
@@ -163,7 +168,7 @@ def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_hear
 @pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_replica_with_keys_stays_with_a_failed_primary_that_really_has_no_slots(simulate, restarts):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     (source, _), (target, successor), _ = system.shards
     demand(system, source, "SET", KEY, "moved")
     heal = system.world.cut([target], system.nodes)
@@ -195,7 +200,7 @@ def test_a_replica_with_keys_stays_with_a_failed_primary_that_really_has_no_slot
 @pytest.mark.long
 @pytest.mark.parametrize(("shards", "replica_is"), [(1, "old"), (1, "restarted"), (3, "old")])
 def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shards, replica_is):
-    system = simulate(Shape(shards=shards, replicas=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=shards, replicas=2, sentinels=0, mode="async"))
     primary, forgotten, replica = system.shards[0]
     for node in system.others(forgotten):
         demand(system, node, "CLUSTER", "FORGET", forgotten.state.myself.id)
@@ -216,7 +221,7 @@ def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shar
 
 @pytest.mark.parametrize("voter_restarts", [False, True])
 def test_a_primary_is_replaced_if_a_stranger_answers_at_its_address(simulate, voter_restarts):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     (primary, replica), (voter, _), _ = system.shards
     demand(system, primary, "SET", KEY, "kept")
     system.world.run(100)
@@ -236,7 +241,7 @@ def test_a_primary_is_replaced_if_a_stranger_answers_at_its_address(simulate, vo
 
 
 def test_a_replaced_primary_does_not_win_its_slots_back_by_a_collision_with_another_shard(simulate):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     (primary, successor), _, (other, _) = sorted(system.shards, key=lambda shard: shard[0].state.myself.id)
     keys = (f"key{number}" for number in range(100))
     key = next(each for each in keys if system.call(primary, "SET", each, "old") == b"OK")
@@ -262,7 +267,7 @@ def test_a_replaced_primary_does_not_win_its_slots_back_by_a_collision_with_anot
 
 @pytest.mark.long
 def test_a_shard_that_has_lost_power_waits_for_a_lost_member_until_the_operator_accepts_the_loss(simulate):
-    system = simulate(Shape(replicas=2, appendfsync="everysec"))
+    system = simulate(Deployment(replicas=2, appendfsync="everysec"))
     primary, replica, lost = system.nodes
     demand(system, primary, "SET", KEY, "kept")
     system.world.run(2000)

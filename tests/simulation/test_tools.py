@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from trivet_deploy.admin.cluster.view import ClusterProblem
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_deploy.simulation.tools import Tools
 from trivet_wire.slots import key_slot
 
@@ -23,7 +23,7 @@ def started(system, shard):
 
 @pytest.mark.parametrize("is_atomic", [True, False])
 def test_a_slot_moves_there_and_back(simulate, is_atomic):
-    system = simulate(Shape(shards=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async"))
     tools, (first, _), (second, replica) = Tools(system.operator), *system.shards
     sent = set()
     tools.runtime.watchers.append(lambda _, request: sent.update(request[:2]))
@@ -36,7 +36,7 @@ def test_a_slot_moves_there_and_back(simulate, is_atomic):
 
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_a_new_replica_takes_over_and_the_old_primary_leaves(simulate, mode):
-    system = simulate(Shape(shards=2, mode=mode))
+    system = simulate(Deployment(shards=2, mode=mode))
     tools, shard = Tools(system.operator), system.shards[0]
     primary, entry = shard[0], system.shards[1][0]
     system.call(primary, "SET", "b", "1")
@@ -50,7 +50,7 @@ def test_a_new_replica_takes_over_and_the_old_primary_leaves(simulate, mode):
 
 @pytest.mark.parametrize("shards", [0, 2])
 def test_the_mode_switches_both_ways(simulate, shards):
-    system = simulate(Shape(shards=shards, mode="async"))
+    system = simulate(Deployment(shards=shards, mode="async"))
     tools = Tools(system.operator)
     for mode, state in (("sync", "active"), ("async", None)):
         system.operator.complete(tools.switch_mode(system.nodes, mode))
@@ -59,7 +59,7 @@ def test_the_mode_switches_both_ways(simulate, shards):
 
 
 def test_form_makes_a_cluster_of_new_nodes(simulate):
-    system = simulate(Shape(shards=2, sentinels=0, mode="async"), is_formed=False)
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async"), is_formed=False)
     for node in system.nodes:
         node.start()
     system.operator.complete(Tools(system.operator).form(system.shards))
@@ -68,7 +68,7 @@ def test_form_makes_a_cluster_of_new_nodes(simulate):
 
 
 def test_a_silent_node_ends_a_command_with_its_error(simulate):
-    system = simulate(Shape(shards=1, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=1, sentinels=0, mode="async"))
     system.nodes[0].pause()
 
     async def rebalance():
@@ -79,7 +79,7 @@ def test_a_silent_node_ends_a_command_with_its_error(simulate):
 
 
 def test_an_interrupted_command_cancels_its_move(simulate):
-    system = simulate(Shape(shards=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async"))
     tools, (source, _), (target, _) = Tools(system.operator), *system.shards
     tools.runtime.watchers.append(lambda _, request: "MIGRATESLOTS" in request and target.pause())
 
@@ -93,10 +93,10 @@ def test_an_interrupted_command_cancels_its_move(simulate):
 
 
 DAY = """
-from trivet_deploy.simulation.system import Shape, System
+from trivet_deploy.simulation.system import Deployment, System
 from trivet_deploy.simulation.tools import Tools
 
-with System(3, Shape(shards=2, mode="async")) as system:
+with System(3, Deployment(shards=2, mode="async")) as system:
     system.form()
     tools, (a1, a2), (b1, b2) = Tools(system.operator), *system.shards
     new = system.add_node(system.shards[0])

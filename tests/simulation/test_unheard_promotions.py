@@ -5,7 +5,7 @@ import pytest
 from tests.simulation.failover_rules import NODE_TIMEOUT_MS, Witness, voting_cluster
 from tests.simulation.operating import KEY, demand
 from trivet_deploy.simulation.rules import served
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.nodes import NEVER
 
@@ -68,7 +68,7 @@ def test_a_returned_primary_that_holds_writes_for_the_replica_does_not_outdate_i
 
 @pytest.mark.parametrize("are_votes_late", [False, True])
 def test_a_handover_to_another_replica_outdates_the_unheard_one(simulate, are_votes_late):
-    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, replicas=2, sentinels=0, mode="async"))
     primary, unheard, heir = system.shards[0]
     system.world.cut([unheard], system.nodes)
     primary.pause()
@@ -90,7 +90,7 @@ def test_a_handover_to_another_replica_outdates_the_unheard_one(simulate, are_vo
 
 
 def test_a_second_handover_does_not_begin_while_the_target_of_the_first_is_silent(simulate):
-    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, replicas=2, sentinels=0, mode="async"))
     primary, unheard, heir = system.shards[0]
     system.world.cut([unheard], [*system.shards[1], *system.shards[2], heir])
     demand(system, unheard, "CLUSTER", "FAILOVER")
@@ -109,7 +109,7 @@ def test_a_second_handover_does_not_begin_while_the_target_of_the_first_is_silen
 
 
 def test_a_handover_waits_for_the_epoch_that_a_slot_migration_delays(simulate):
-    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, replicas=2, sentinels=0, mode="async"))
     primary, unheard, heir = system.shards[0]
     targets = system.shards[1]
     system.world.cut([unheard], system.nodes)

@@ -1,6 +1,6 @@
 """A whole simulated system: nodes, sentinels and an operator. Callers add the load and the faults.
 
-with System(seed, Shape(shards=2)) as system:
+with System(seed, Deployment(shards=2)) as system:
     system.form()
     system.nodes[0].kill()
     system.expect(lambda: system.nodes[1].is_primary, "a failover")
@@ -28,7 +28,7 @@ GROUP: Final = "group"
 
 
 @attrs.frozen
-class Shape:
+class Deployment:
     """Without `shards`, there is one primary and no cluster mode. `mode` is the `replication-mode` at the start.
 
     `replicas` is for the first shard; the others have one. Without `appendfsync`, nodes have no append-only file.
@@ -60,7 +60,7 @@ class Shape:
 class System:
     """Nodes are named by shard and number: a1 is the first primary, a2 its replica, b1 the second primary."""
 
-    def __init__(self, seed: int, shape: Shape) -> None:
+    def __init__(self, seed: int, shape: Deployment) -> None:
         self.shape = shape
         self.mode = shape.mode
         # Whether each mode has been in use at some time.

@@ -1,7 +1,7 @@
 """Failovers in a cluster without sentinels."""
 
 from tests.simulation.operating import KEY, MESSAGES_MS, between, demand, logged_at, promoted_at
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.reply_parsing import as_dict
 
 
@@ -12,7 +12,7 @@ def times_of_step(system, node, event):
 
 
 def test_one_election_follows_the_node_timeout_and_the_voters_record_their_times(simulate):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     (old, new), *others = system.shards
     silent_ms = system.world.now_ms + DOWN_AFTER_MS
     old.kill()
@@ -30,7 +30,7 @@ def test_one_election_follows_the_node_timeout_and_the_voters_record_their_times
 
 def test_a_takeover_heals_the_cluster_at_once_and_the_old_primary_returns(simulate):
     settings = {"cluster-replica-no-failover": "yes", "cluster-require-full-coverage": "yes"}
-    system = simulate(Shape(shards=3, sentinels=0, mode="async", settings=settings))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async", settings=settings))
     old, new, *_ = nodes = system.nodes
     demand(system, old, "SET", KEY, "before")
     shard_id = system.call(old, "CLUSTER", "MYSHARDID")

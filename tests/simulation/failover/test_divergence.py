@@ -1,7 +1,7 @@
 """No failover promotes a replica that could not apply a write, also after its restart."""
 
 from tests.simulation.operating import KEY, MESSAGES_MS, demand, logged_at, promoted_at, run_until_logged
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, GROUP, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, GROUP, Deployment
 from trivet_wire.reply_parsing import as_dict
 
 
@@ -22,7 +22,7 @@ def has_diverged(system, replica):
 
 
 def test_it_synchronizes_again_by_itself(simulate):
-    system = diverged_system(simulate, Shape(sentinels=0, mode="async"))
+    system = diverged_system(simulate, Deployment(sentinels=0, mode="async"))
     _, replica = system.nodes
     system.expect(lambda: system.call(replica, "GET", KEY) == b"x", "the write")
     system.wait_until_whole()
@@ -32,7 +32,7 @@ def test_it_synchronizes_again_by_itself(simulate):
 
 def test_sentinels_do_not_promote_it_after_a_restart(simulate):
     lines = (f"sentinel outdated-replica-delay {GROUP} 1",)
-    system = diverged_system(simulate, Shape(sentinels=1, mode="async", sentinel_lines=lines))
+    system = diverged_system(simulate, Deployment(sentinels=1, mode="async", sentinel_lines=lines))
     primary, replica, sentinel = system.servers
     primary.kill()
     replica.kill()
@@ -47,7 +47,7 @@ def test_sentinels_do_not_promote_it_after_a_restart(simulate):
 
 def test_a_cluster_does_not_elect_it(simulate):
     settings = {"cluster-replica-validity-factor": 0}
-    system = diverged_system(simulate, Shape(shards=3, sentinels=0, mode="async", settings=settings))
+    system = diverged_system(simulate, Deployment(shards=3, sentinels=0, mode="async", settings=settings))
     (primary, replica), (voter, _), _ = system.shards
     system.expect(lambda: b"nofailover" in system.call(voter, "CLUSTER", "NODES"), "the others to know")
     primary.kill()

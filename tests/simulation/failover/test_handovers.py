@@ -18,10 +18,10 @@ from tests.simulation.operating import (
     send,
 )
 from trivet_deploy.admin.queries.sentinel_view import pairs
-from trivet_deploy.simulation.system import GROUP, Shape
+from trivet_deploy.simulation.system import GROUP, Deployment
 
 # No failure is detected during a test, so only a handover can change the roles.
-GROUP_OF_THREE = Shape(
+GROUP_OF_THREE = Deployment(
     replicas=2,
     mode="async",
     settings={"shutdown-on-sigterm": "failover", "cluster-node-timeout": 120_000, "repl-timeout": 120},
@@ -180,7 +180,7 @@ def test_a_forced_failover_can_be_aborted(lagging):
 
 @pytest.mark.parametrize("delay_ms", range(0, 80, 10))
 def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, delay_ms):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     primary, replica = system.nodes
     system.world.run(11_000)
     demand(system, replica, "CONFIG", "SET", "replication-mode", "sync")

@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, run_until_info
 from trivet_deploy.simulation.host.disk import HOME
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.server.state import CHECK_LOADING
 
 
@@ -41,7 +41,7 @@ class Shard:
         return self.system.call(node, *request)
 
 
-@pytest.fixture(params=[Shape(), Shape(shards=1)], ids=["sentinels", "cluster"])
+@pytest.fixture(params=[Deployment(), Deployment(shards=1)], ids=["sentinels", "cluster"])
 def system(simulate, request):
     return simulate(request.param)
 
@@ -200,7 +200,7 @@ def test_the_mode_switches_both_ways(system, shard):
 
 def test_a_member_that_has_just_connected_takes_over(simulate):
     """Its failed attempts have made it wait longer between connections than the primary waits for a member."""
-    system = simulate(Shape())
+    system = simulate(Deployment())
     primary, replica = system.nodes
     demand(system, primary, "ACL", "SETUSER", "default", "-psync")
     system.call(primary, "CLIENT", "KILL", "TYPE", "replica")

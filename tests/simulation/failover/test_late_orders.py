@@ -5,10 +5,10 @@ from functools import partial
 import pytest
 
 from tests.simulation.operating import KEY, demand, logged_at, promoted_at, run_until_logged
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
 
-CLUSTER = Shape(shards=3, mode="async")
-SHAPES = [CLUSTER, Shape(mode="async"), Shape(mode="sync")]
+CLUSTER = Deployment(shards=3, mode="async")
+SHAPES = [CLUSTER, Deployment(mode="async"), Deployment(mode="sync")]
 SENT = "sentinel failover: the leader has sent the promotion"
 # The network repeats lost data within this time after a cut.
 LATE_MS = 3000
@@ -93,7 +93,7 @@ def test_a_stopped_replica_does_not_run_an_abandoned_promotion_when_it_continues
 @pytest.mark.parametrize("is_old_primary", [False, True])
 def test_a_node_that_was_stopped_during_the_order_to_follow_gets_it_again(simulate, is_old_primary):
     """The reset discards that order too. The usual correction would come only after eight seconds."""
-    system = settled(simulate, Shape(mode="async", replicas=2, sentinels=1 if is_old_primary else 3))
+    system = settled(simulate, Deployment(mode="async", replicas=2, sentinels=1 if is_old_primary else 3))
     primary, successor, other = system.nodes
     demand(system, successor, "CONFIG", "SET", "replica-priority", "1")
     system.world.run(11_000)
@@ -111,7 +111,7 @@ def test_a_node_that_was_stopped_during_the_order_to_follow_gets_it_again(simula
 
 def test_a_promotion_ends_with_its_failover_although_the_replica_is_not_down_yet(simulate):
     lines = ("sentinel failover-timeout group 200",)
-    system = settled(simulate, Shape(mode="async", sentinels=1, sentinel_lines=lines))
+    system = settled(simulate, Deployment(mode="async", sentinels=1, sentinel_lines=lines))
     primary, replica = system.nodes
     system.world.cut(system.sentinels, [primary])
     leader = before_order(system, replica, lambda sentinel: system.world.cut([sentinel], [replica]))

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, logged_at, promoted_at, send
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
 
 # Shorter than `busy-reply-threshold`, after which sentinels kill a script.
 FOUR_SECONDS = """
@@ -18,7 +18,7 @@ return redis.call('INCR', KEYS[1])
 """
 
 
-@pytest.mark.parametrize("shape", [Shape(mode="async"), Shape(shards=3, sentinels=0, mode="async")], ids=str)
+@pytest.mark.parametrize("shape", [Deployment(mode="async"), Deployment(shards=3, sentinels=0, mode="async")], ids=str)
 def test_a_busy_primary_is_not_suspected(simulate, shape):
     system = simulate(shape)
     primary, replica, *_ = system.nodes
@@ -34,7 +34,7 @@ def test_a_busy_primary_is_not_suspected(simulate, shape):
 
 def test_a_script_ends_whole_if_another_shard_fails(simulate):
     settings = {"busy-reply-threshold": 10, "cluster-require-full-coverage": "yes"}
-    system = simulate(Shape(shards=3, replicas=0, sentinels=0, mode="async", settings=settings))
+    system = simulate(Deployment(shards=3, replicas=0, sentinels=0, mode="async", settings=settings))
     owner, other, _ = system.nodes
     owner.script_ms = 0.5
     replies = send(system, owner, ("EVAL", UNTIL_DOWN, 1, KEY))

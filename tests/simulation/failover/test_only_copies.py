@@ -7,13 +7,13 @@ import pytest
 
 from tests.simulation.operating import KEY, Counter, demand, logged_at, pipeline, promoted_at
 from trivet_deploy.simulation.servers import BUS_PORT
-from trivet_deploy.simulation.system import GROUP, Shape
+from trivet_deploy.simulation.system import GROUP, Deployment
 from trivet_wire.connection import encode_request
 from trivet_wire.reply_parsing import as_dict
 
 pytestmark = [pytest.mark.sweep(6), pytest.mark.variants]
 
-ALONE = Shape(mode="async", appendfsync="always")
+ALONE = Deployment(mode="async", appendfsync="always")
 WATCHED = attrs.evolve(ALONE, shards=3)
 VOTING = attrs.evolve(WATCHED, sentinels=0)
 UNWATCHED = attrs.evolve(ALONE, sentinels=0)

@@ -1,12 +1,12 @@
 """A primary of a cluster restarts with an old snapshot. The replica with the newest data takes over."""
 
 from tests.simulation.operating import KEY, configure, demand, pipeline
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 
 def with_snapshots(simulate, replicas=1):
     settings = {"save": "3600 1", "cluster-replica-no-failover": "yes"}
-    return simulate(Shape(2, replicas, sentinels=0, mode="async", appendfsync="", settings=settings))
+    return simulate(Deployment(2, replicas, sentinels=0, mode="async", appendfsync="", settings=settings))
 
 
 def write(system, primary, value):
@@ -87,7 +87,7 @@ def test_a_voter_that_the_candidate_reaches_late_is_asked_too(simulate):
 
 
 def test_synchronous_replication_does_not_begin_before_the_replica_has_answered(simulate):
-    system = simulate(Shape(2, mode="async", appendfsync="no"))
+    system = simulate(Deployment(2, mode="async", appendfsync="no"))
     primary, replica = shard = system.shards[0]
     write(system, primary, "new")
     system.world.run(100)

@@ -4,10 +4,10 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, demand, logged_at, promoted_at, run_until_logged, send
-from trivet_deploy.simulation.system import GROUP, Shape
+from trivet_deploy.simulation.system import GROUP, Deployment
 
 # A node that restarts has only the snapshot of its first synchronization.
-FORGETFUL = Shape(mode="async", appendfsync="", settings={"save": "3600 1"})
+FORGETFUL = Deployment(mode="async", appendfsync="", settings={"save": "3600 1"})
 WITH_PASSWORD = attrs.evolve(
     FORGETFUL,
     settings={**FORGETFUL.settings, "requirepass": "secret", "masterauth": "secret"},
@@ -124,7 +124,7 @@ def test_failover_leaves_one_primary_if_the_target_is_one_already(simulate, faul
 
 def test_a_restarted_target_of_failover_wins_against_a_lagging_replica(simulate):
     """The sentinels have not seen its new replication ID. Only the previous one shows that it is up to date."""
-    system = simulate(Shape(mode="async", replicas=2, appendfsync="always"))
+    system = simulate(Deployment(mode="async", replicas=2, appendfsync="always"))
     system.world.run(100)
     primary, target, lagging = system.nodes
     system.world.cut([primary, target], [lagging])

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.simulation.operating import KEY, Counter, between, demand, pipeline, promoted_at
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
-CLUSTER = Shape(shards=3, sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"})
+CLUSTER = Deployment(shards=3, sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"})
 WRITERS = 5
 
 

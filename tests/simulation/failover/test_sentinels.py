@@ -7,12 +7,12 @@ import pytest
 from tests.simulation.operating import Counter, at, between, configure, demand, logged_at, promoted_at, run_until_logged
 from tests.support.documented_rules import documented_rules
 from trivet_deploy.admin.queries.sentinel_view import pairs
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, GROUP, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, GROUP, Deployment
 from trivet_sentinel.machine.election import FIRST_DELAY_MAX_MS
 from trivet_sentinel.machine.failover import RETURN_DELAY_MS
 from trivet_sentinel.machine.nodes import INFO_PERIOD_RECONFIGURATION_MS
 
-TWO_REPLICAS = Shape(replicas=2, mode="async")
+TWO_REPLICAS = Deployment(replicas=2, mode="async")
 LOGIN = (f"sentinel auth-user {GROUP} guard", f"sentinel auth-pass {GROUP} secret")
 SENTINEL_RULES = documented_rules("`sentinel auth-user`")
 
@@ -65,7 +65,7 @@ def test_the_old_primary_is_demoted_when_it_returns(simulate):
 @pytest.mark.parametrize("keys", [300, 700, 1100])
 def test_an_old_primary_that_loads_for_seconds_is_demoted_before_it_accepts_a_write(simulate, keys):
     """It refuses REPLICAOF while it loads, and holds its clients for only 1.5 s afterwards."""
-    system = settled(simulate, Shape(mode="async", appendfsync=""))
+    system = settled(simulate, Deployment(mode="async", appendfsync=""))
     old, _ = system.nodes
     demand(system, old, "DEBUG", "POPULATE", keys)
     demand(system, old, "SAVE")
@@ -81,7 +81,7 @@ def test_an_old_primary_that_loads_for_seconds_is_demoted_before_it_accepts_a_wr
 
 
 def test_a_demotion_that_was_refused_is_repeated_within_a_second(simulate):
-    system = settled(simulate, Shape(mode="async"))
+    system = settled(simulate, Deployment(mode="async"))
     old, _ = system.nodes
     demand(system, old, "ACL", "SETUSER", "default", "-slaveof")
     old.pause()
@@ -98,7 +98,7 @@ def test_a_demotion_that_was_refused_is_repeated_within_a_second(simulate):
 
 def replaced_primary_and_successor(simulate, lines=()):
     """Return a system whose first node is dead, and whose second one has replaced it and has a newer key."""
-    system = settled(simulate, Shape(mode="async", sentinel_lines=lines))
+    system = settled(simulate, Deployment(mode="async", sentinel_lines=lines))
     old, new = system.nodes
     old.kill()
     system.wait_until_whole(without={old})
@@ -155,7 +155,7 @@ def test_a_primary_that_restarts_and_loads_for_too_long_is_replaced(simulate):
         f"sentinel down-after-milliseconds {GROUP} 60000",
         f"sentinel master-reboot-down-after-period {GROUP} 500",
     )
-    system = settled(simulate, Shape(mode="async", appendfsync="", sentinel_lines=lines))
+    system = settled(simulate, Deployment(mode="async", appendfsync="", sentinel_lines=lines))
     old, new = system.nodes
     demand(system, old, "DEBUG", "POPULATE", 1000)
     demand(system, old, "SAVE")
@@ -172,7 +172,7 @@ def test_a_primary_that_restarts_and_loads_for_too_long_is_replaced(simulate):
 
 
 def test_a_shard_keeps_its_name_through_a_failover(simulate):
-    system = settled(simulate, Shape(shards=3, mode="async"))
+    system = settled(simulate, Deployment(shards=3, mode="async"))
     old, new = system.shards[0]
     before = named(system, system.sentinels[0])
     assert sorted(before.values()) == [primary.address for primary, _ in system.shards]
@@ -195,7 +195,7 @@ def start_with_few_rights(simulate, shape):
 
 
 def test_the_documented_rights_suffice_for_sentinels_and_replicas(simulate):
-    system, sentinel = start_with_few_rights(simulate, Shape(replicas=2, sentinels=1, mode="async"))
+    system, sentinel = start_with_few_rights(simulate, Deployment(replicas=2, sentinels=1, mode="async"))
     add_user(system, "guard", SENTINEL_RULES)
     add_user(system, "follower", documented_rules("`masteruser`"))
     configure(system, system.nodes, "masteruser", "follower", "masterauth", "secret")
@@ -207,7 +207,7 @@ def test_the_documented_rights_suffice_for_sentinels_and_replicas(simulate):
 
 
 def test_the_documented_rights_suffice_for_a_sentinel_of_a_cluster(simulate):
-    system, sentinel = start_with_few_rights(simulate, Shape(shards=2, sentinels=1, mode="async"))
+    system, sentinel = start_with_few_rights(simulate, Deployment(shards=2, sentinels=1, mode="async"))
     run_until_logged(system, sentinel, f"refuses CLUSTER SHARDS for cluster {GROUP}: NOPERM")
     add_user(system, "guard", SENTINEL_RULES + documented_rules("`sentinel auth-user` of `sentinel monitor-cluster`"))
     system.wait_until_whole()
@@ -218,7 +218,7 @@ def test_the_documented_rights_suffice_for_a_sentinel_of_a_cluster(simulate):
 
 def primary_without_disk_and_empty_replica(simulate):
     """Return a system whose primary has a key and answers MISCONF, and whose killed replica has not saved that key."""
-    system = settled(simulate, Shape(mode="async", appendfsync=""))
+    system = settled(simulate, Deployment(mode="async", appendfsync=""))
     primary, replica = system.nodes
     demand(system, primary, "SET", "kept", "1")
     replica.kill()
@@ -251,7 +251,7 @@ def test_a_primary_that_cannot_save_is_not_replaced_by_a_replica_that_cannot_cop
 
 def test_sentinels_agree_again_after_two_failovers_in_one_epoch(simulate):
     """SENTINEL FAILOVER asks for no votes, so the others can use its epoch again."""
-    system = settled(simulate, Shape(mode="async"))
+    system = settled(simulate, Deployment(mode="async"))
     old, new = system.nodes
     lonely, *others = system.sentinels
     system.world.cut([lonely], others)

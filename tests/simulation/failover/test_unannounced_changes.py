@@ -4,10 +4,10 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, demand, logged_at, promoted_at, run_until_logged
-from trivet_deploy.simulation.system import GROUP, Shape, System
+from trivet_deploy.simulation.system import GROUP, Deployment, System
 
 # No failure is detected during a test.
-PATIENT = Shape(mode="async", sentinel_lines=(f"sentinel down-after-milliseconds {GROUP} 120000",))
+PATIENT = Deployment(mode="async", sentinel_lines=(f"sentinel down-after-milliseconds {GROUP} 120000",))
 SNAPSHOTS = attrs.evolve(PATIENT, appendfsync="")
 NO_FILES = attrs.evolve(SNAPSHOTS, settings={"save": ""})
 # By then, the sentinels ask a primary for INFO only every ten seconds.
@@ -152,7 +152,7 @@ def test_a_primary_that_has_restarted_before_an_aborted_failover_stays(simulate,
 
 
 def test_an_earlier_failover_does_not_make_a_replaced_primary_the_successor(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     new, replaced = hand_over(system)
     system.world.run(QUIET_MS)
     system.world.network.latency_us = 30_000
@@ -249,7 +249,7 @@ def test_a_replica_that_is_promoted_after_a_restart_of_the_primary_is_demoted(si
 
 
 def test_a_replica_that_has_just_joined_takes_over(simulate):
-    system = simulate(Shape(mode="async"))
+    system = simulate(Deployment(mode="async"))
     primary, lagging = system.nodes
     system.world.run(QUIET_MS)
     system.world.cut([primary], [lagging])

@@ -5,9 +5,9 @@ import errno
 import pytest
 
 from tests.simulation.operating import KEY, Counter, configure, demand
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
-VOTING = Shape(shards=3, sentinels=0, mode="async")
+VOTING = Deployment(shards=3, sentinels=0, mode="async")
 
 
 def fill_disk(system, node):
@@ -19,7 +19,7 @@ def fill_disk(system, node):
 
 @pytest.mark.parametrize("appendfsync", ["everysec", ""])
 def test_a_primary_with_a_full_disk_hands_over_without_sentinels(simulate, appendfsync):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async", appendfsync=appendfsync))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async", appendfsync=appendfsync))
     primary, replica = system.shards[0]
     demand(system, primary, "SET", KEY, 10)
     fill_disk(system, primary)
@@ -53,7 +53,7 @@ def block_bus(system, node):
 @pytest.mark.parametrize("coverage", ["yes", "no"])
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_sentinels_replace_a_primary_whose_bus_port_is_blocked(simulate, mode, coverage):
-    system = simulate(Shape(shards=3, mode=mode, settings={"cluster-require-full-coverage": coverage}))
+    system = simulate(Deployment(shards=3, mode=mode, settings={"cluster-require-full-coverage": coverage}))
     # The sentinels ask this primary for the shards.
     primary, replica = system.shards[0]
     counter = Counter(system, primary)
@@ -71,7 +71,7 @@ def test_sentinels_replace_a_primary_whose_bus_port_is_blocked(simulate, mode, c
 @pytest.mark.long
 @pytest.mark.parametrize("trouble", ["most shards are down", "the whole shard is blocked"])
 def test_sentinels_keep_a_primary_whose_replica_could_not_serve_either(simulate, trouble):
-    system = simulate(Shape(shards=3, mode="async"))
+    system = simulate(Deployment(shards=3, mode="async"))
     primary, replica = system.shards[0]
     if trouble == "most shards are down":
         for node in system.nodes[2:]:
@@ -83,7 +83,7 @@ def test_sentinels_keep_a_primary_whose_replica_could_not_serve_either(simulate,
 
 
 def test_a_restarted_primary_serves_although_it_cannot_open_bus_connections(simulate):
-    system = simulate(Shape(shards=3, mode="async"))
+    system = simulate(Deployment(shards=3, mode="async"))
     primary = system.nodes[0]
     system.world.network.block(
         [(primary.address, each.address) for each in system.nodes], primary.state.myself.bus_port

@@ -4,7 +4,7 @@ import errno
 
 from tests.simulation.operating import KEY, between, demand, run_until_info, send
 from tests.support.documented_rules import documented_rules
-from trivet_deploy.simulation.system import GROUP, Shape
+from trivet_deploy.simulation.system import GROUP, Deployment
 from trivet_wire.reply_parsing import as_dict
 
 
@@ -36,7 +36,7 @@ def check_failover(system):
 
 
 def test_a_sentinel_without_its_file_votes_after_its_replacement(simulate):
-    system = simulate(Shape())
+    system = simulate(Deployment())
     first, second, third = system.sentinels
     my_id = system.call(third, "SENTINEL", "MYID").decode()
     lose_file(third, f"sentinel myid {my_id}")
@@ -53,7 +53,7 @@ def test_a_sentinel_without_its_file_votes_after_its_replacement(simulate):
 
 
 def test_a_lost_majority_needs_a_reset(simulate):
-    system = simulate(Shape())
+    system = simulate(Deployment())
     first, *others = system.sentinels
     for sentinel in others:
         lose_file(sentinel)
@@ -73,7 +73,7 @@ def test_three_of_five_voters_with_few_rights_decide(simulate):
     rules += documented_rules("`sentinel auth-user`, for `replication-mode sync`")
     lines = (f"sentinel auth-user {GROUP} watcher", f"sentinel auth-pass {GROUP} secret")
     settings = {"user": " ".join(["watcher", "on", ">secret", *rules])}
-    system = simulate(Shape(sentinels=5, settings=settings, sentinel_lines=lines))
+    system = simulate(Deployment(sentinels=5, settings=settings, sentinel_lines=lines))
     run_until_count(system, system.sentinels[-1], "usable-voters", 5)
     for sentinel in system.sentinels[:2]:
         sentinel.kill()
@@ -82,7 +82,7 @@ def test_three_of_five_voters_with_few_rights_decide(simulate):
 
 
 def test_a_sentinel_that_cannot_save_does_not_vote(simulate):
-    system = simulate(Shape())
+    system = simulate(Deployment())
     first, second, third = system.sentinels
     primary, replica = system.nodes
     third.kill()

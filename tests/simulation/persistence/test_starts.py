@@ -6,7 +6,7 @@ import errno
 import pytest
 
 from tests.support.scripted_node import ScriptedWorld, StartFailed
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_wire.connection import encode_request
 
 BASE = "appendonlydir/appendonly.aof.1.base.rdb"
@@ -206,7 +206,9 @@ def test_file_and_stream_keep_their_databases_and_their_offset_after_set_repl(wo
 
 @pytest.mark.parametrize(("command", "reply"), [("SAVE", b"OK"), ("BGSAVE", b"Background saving started")])
 def test_a_snapshot_that_only_records_the_history_gives_way_to_a_requested_one(simulate, command, reply):
-    system = simulate(Shape(sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"}), is_formed=False)
+    system = simulate(
+        Deployment(sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"}), is_formed=False
+    )
     primary = system.nodes[0]
     primary.job_s = (1, 1)
     for node in system.nodes:

@@ -18,7 +18,7 @@ from tests.simulation.operating import (
     run_until_logged,
 )
 from trivet_deploy.simulation.host.disk import SimulatedDisk
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_wire.connection import encode_request
 
 TIMEOUT_MS = 5000
@@ -31,7 +31,7 @@ def nodes(simulate):
     """`nodes(replicas)` returns a system and its nodes. They have save points, but reach none."""
 
     def start(replicas=1):
-        system = simulate(Shape(replicas=replicas, sentinels=0, mode="async", appendfsync="", settings=settings))
+        system = simulate(Deployment(replicas=replicas, sentinels=0, mode="async", appendfsync="", settings=settings))
         return system, *system.nodes
 
     settings = {"save": "3600 1", "rdbchecksum": "no", "repl-timeout": TIMEOUT_MS // 1000}
@@ -208,7 +208,7 @@ def test_a_primary_that_is_killed_before_its_first_save_point_gets_its_data_back
 
 @pytest.mark.parametrize("absence", ["pause", "clock"])
 def test_a_restarted_primary_counts_only_its_running_time_as_the_wait_for_replicas(simulate, absence):
-    system = simulate(Shape(mode="async", sentinels=0, appendfsync=""))
+    system = simulate(Deployment(mode="async", sentinels=0, appendfsync=""))
     primary, replica = system.nodes
     assert system.call(primary, "SET", "k", "v") == b"OK"
     system.expect(lambda: system.call(replica, "GET", "k") == b"v", "the copy")
@@ -226,7 +226,7 @@ def test_a_restarted_primary_counts_only_its_running_time_as_the_wait_for_replic
 
 
 def test_a_primary_takes_newer_data_also_after_several_restarts(simulate):
-    system = simulate(Shape(mode="async", sentinels=0, appendfsync="no"))
+    system = simulate(Deployment(mode="async", sentinels=0, appendfsync="no"))
     primary, replica = system.nodes
     assert system.call(primary, "SET", "k", "v") == b"OK"
     system.expect(lambda: system.call(replica, "GET", "k") == b"v", "the copy")
@@ -244,7 +244,7 @@ def test_a_primary_takes_newer_data_also_after_several_restarts(simulate):
 
 @pytest.mark.parametrize("appendfsync", ["", "everysec"])
 def test_a_restarted_replica_leaves_the_expiry_of_loaded_keys_to_its_primary(simulate, appendfsync):
-    system = simulate(Shape(mode="async", sentinels=0, appendfsync=appendfsync))
+    system = simulate(Deployment(mode="async", sentinels=0, appendfsync=appendfsync))
     primary, replica = system.nodes
     assert system.call(primary, "SET", "k", "v", "PX", 3000) == b"OK"
     system.expect(lambda: system.call(replica, "GET", "k") == b"v", "the copy")

@@ -4,9 +4,9 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at, pipeline
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
-UNSYNCED = Shape(mode="async", sentinels=0, appendfsync="no", settings={"repl-ping-replica-period": 60})
+UNSYNCED = Deployment(mode="async", sentinels=0, appendfsync="no", settings={"repl-ping-replica-period": 60})
 COUNT = f"{{{KEY}}}count"
 
 
@@ -112,7 +112,7 @@ def test_without_a_replica_it_holds_its_clients_and_then_serves_its_own_data(sim
 
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_in_a_cluster_a_replica_whose_last_write_is_torn_takes_over(simulate, replicas):
-    system = simulate(Shape(2, replicas, mode="async", sentinels=0, appendfsync="no", settings=UNSYNCED.settings))
+    system = simulate(Deployment(2, replicas, mode="async", sentinels=0, appendfsync="no", settings=UNSYNCED.settings))
     primary, replica, *lagging = system.shards[0]
     write(system, primary, "oldest")
     primary.storage.sync_all()
@@ -142,7 +142,7 @@ def test_a_replica_whose_last_write_is_torn_does_not_apply_it_again(simulate):
 
 @pytest.mark.parametrize("torn_is_newer", [False, True])
 def test_the_newer_replica_wins_although_the_other_connects_first(simulate, torn_is_newer):
-    system = simulate(Shape(replicas=2, mode="async", sentinels=0, appendfsync="no", settings=UNSYNCED.settings))
+    system = simulate(Deployment(replicas=2, mode="async", sentinels=0, appendfsync="no", settings=UNSYNCED.settings))
     primary, older, newer = system.nodes
     write(system, primary, "oldest")
     write(system, primary, "old")

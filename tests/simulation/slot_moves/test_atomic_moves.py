@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.operating import MESSAGES_MS, TICK_MS, configure, demand, logged_at, pipeline, run_until_logged
 from tests.support.documented_rules import documented_rules
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.cluster.slot_migration import CLAIM_MS
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.slots import key_slot
@@ -62,7 +62,7 @@ class Move:
 
 @pytest.fixture
 def move(simulate):
-    return Move(simulate(Shape(shards=3, sentinels=0, mode="async")))
+    return Move(simulate(Deployment(shards=3, sentinels=0, mode="async")))
 
 
 def test_a_cancelled_move_leaves_the_keys_where_they_were(move):
@@ -121,7 +121,7 @@ def test_the_documented_rights_suffice(move):
 
 
 def test_with_sync_the_successor_of_a_source_asks_the_target_who_has_the_slots(simulate):
-    move = Move(simulate(Shape(shards=2)))
+    move = Move(simulate(Deployment(shards=2)))
     system, successor = move.system, move.system.nodes[1]
     move.advance_to("failover-granted")
     move.source.kill()
@@ -144,7 +144,7 @@ def test_with_sync_the_successor_of_a_source_asks_the_target_who_has_the_slots(s
     ],
 )
 def test_a_move_says_why_it_tries_again(simulate, mode, slow_step, first_reason):
-    move = Move(simulate(Shape(shards=2, mode=mode)))
+    move = Move(simulate(Deployment(shards=2, mode=mode)))
     system, world = move.system, move.system.world
 
     def stall(machine, step):
@@ -169,7 +169,7 @@ def test_a_move_says_why_it_tries_again(simulate, mode, slow_step, first_reason)
 
 @pytest.mark.long
 def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
-    move = Move(simulate(Shape(shards=2)))
+    move = Move(simulate(Deployment(shards=2)))
     system, world = move.system, move.system.world
 
     def stall(machine, step):
@@ -187,7 +187,7 @@ def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
 
 
 def test_a_synchronous_move_ends_although_the_replica_of_the_target_is_far_away(simulate):
-    move = Move(simulate(Shape(shards=2)))
+    move = Move(simulate(Deployment(shards=2)))
     move.system.world.network.delay(move.replica.address, 220)
     demand(move.system, move.source, *move.request)
     move.run_until("success", move.source)

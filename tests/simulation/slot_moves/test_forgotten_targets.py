@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, demand, pipeline
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long
@@ -37,7 +37,7 @@ def forget_target_before_the_source_returns(system):
     ],
 )
 def test_the_successor_tells_the_outcome_of_an_atomic_move(simulate, step, has_moved):
-    system = simulate(Shape(shards=2))
+    system = simulate(Deployment(shards=2))
     (source, _), (target, successor) = system.shards
     demand(system, source, "SET", KEY, "kept")
     system.world.step_watchers.append(lambda machine, reached: reached == step and machine.kill())
@@ -52,7 +52,7 @@ def test_the_successor_tells_the_outcome_of_an_atomic_move(simulate, step, has_m
 
 @pytest.mark.parametrize("mode", ["sync", "async"])
 def test_clients_still_find_the_keys_that_have_moved_one_by_one(simulate, mode):
-    system = simulate(Shape(shards=2, mode=mode))
+    system = simulate(Deployment(shards=2, mode=mode))
     (source, _), (target, successor) = system.shards
     demand(system, source, "SET", KEY, "kept")
     demand(system, target, "CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.state.myself.id)
@@ -67,7 +67,7 @@ def test_clients_still_find_the_keys_that_have_moved_one_by_one(simulate, mode):
 
 def test_a_member_that_takes_over_from_the_source_continues_the_move(simulate):
     """Its ledger still names the target."""
-    system = simulate(Shape(shards=2))
+    system = simulate(Deployment(shards=2))
     (source, replica), (target, successor) = system.shards
     target_id = target.state.myself.id
     demand(system, target, "CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.state.myself.id)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.operating import KEY, TICK_MS, configure, demand, logged_at, pipeline
 from trivet_deploy.simulation.servers import NODE_PORT
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
 pytestmark = pytest.mark.long
@@ -17,7 +17,7 @@ REOPENED = "has missed the end of a move"
 
 @pytest.fixture
 def system(simulate):
-    system = simulate(Shape(shards=3, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
     demand(system, system.shards[0][0], "SET", KEY, "moved", "EX", 1000)
     system.world.run(50)
     return system
@@ -144,7 +144,7 @@ def test_no_deleted_key_returns_if_the_slot_moves_on_to_a_third_shard(system, fa
 
 
 def test_the_target_takes_no_spared_slot_from_a_successor_that_it_cannot_ask(simulate):
-    system = simulate(Shape(shards=3, replicas=2, sentinels=0, mode="async"))
+    system = simulate(Deployment(shards=3, replicas=2, sentinels=0, mode="async"))
     (source, owner, heir), _, targets = system.shards
     demand(system, source, "SET", KEY, "moved")
     system.world.run(50)

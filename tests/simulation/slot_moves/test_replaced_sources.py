@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long
@@ -12,7 +12,7 @@ SLOT = key_slot(KEY.encode())
 
 
 def replace_source(simulate, replicas):
-    system = simulate(Shape(shards=2, replicas=replicas))
+    system = simulate(Deployment(shards=2, replicas=replicas))
     (source, *others), (target, _) = system.shards
     demand(system, target, "CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.state.myself.id)
     demand(system, source, "CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.state.myself.id)
@@ -52,7 +52,7 @@ def test_a_replica_that_knows_no_owner_of_the_slot_stays_with_the_successor(simu
 @pytest.mark.parametrize("is_on_at_promotion", [False, True])
 def test_a_successor_that_has_missed_a_move_begins_the_mode_after_it_has_heard_the_target(simulate, is_on_at_promotion):
     """Otherwise both shards would have the slot in their ledgers, and keep it against each other for ever."""
-    system = simulate(Shape(shards=2, mode="async"))
+    system = simulate(Deployment(shards=2, mode="async"))
     (source, successor), (target, _) = system.shards
     heal = system.world.cut([successor], system.nodes)
     demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
@@ -71,7 +71,7 @@ def test_a_successor_that_has_missed_a_move_begins_the_mode_after_it_has_heard_t
 
 
 def test_a_source_that_restarts_with_the_mode_follows_the_claim_that_it_has_missed(simulate):
-    system = simulate(Shape(shards=2, mode="async"))
+    system = simulate(Deployment(shards=2, mode="async"))
     (source, _), (target, _) = system.shards
     step = "slot move: the source has learned of the claim, and still has the slots"
     system.world.step_watchers.append(lambda machine, reached: reached == step and machine.kill())
@@ -90,7 +90,7 @@ def test_a_source_that_restarts_with_the_mode_follows_the_claim_that_it_has_miss
 
 
 def test_a_former_primary_that_takes_over_again_deletes_the_keys_of_a_slot_that_has_left(simulate):
-    system = simulate(Shape(shards=2, mode="async"))
+    system = simulate(Deployment(shards=2, mode="async"))
     (source, successor), (target, _) = system.shards
     demand(system, source, "SET", KEY, "old")
     system.world.run(100)
@@ -112,7 +112,7 @@ def test_a_former_primary_that_takes_over_again_deletes_the_keys_of_a_slot_that_
 
 
 def test_a_replica_that_has_missed_a_move_and_a_failover_deletes_the_keys_when_it_takes_over(simulate):
-    system = simulate(Shape(shards=2, replicas=2, mode="async"))
+    system = simulate(Deployment(shards=2, replicas=2, mode="async"))
     (source, successor, replica), targets = system.shards
     demand(system, source, "SET", KEY, "old")
     system.world.run(100)

@@ -1,12 +1,12 @@
 """A primary whose replica may have newer data begins no move of a slot."""
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_wire.slots import key_slot
 
 
 def test_a_restarted_primary_does_not_give_away_a_slot_whose_keys_only_its_replica_has(simulate):
-    system = simulate(Shape(shards=2, sentinels=0, mode="async", appendfsync=""))
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async", appendfsync=""))
     (source, replica), (target, _) = system.shards
     migrating = ("CLUSTER", "SETSLOT", key_slot(KEY.encode()), "MIGRATING", target.state.myself.id)
     demand(system, source, "SET", KEY, "kept")

@@ -6,7 +6,7 @@ from trivet_deploy.histories.operations import Kind, Operation
 from trivet_deploy.simulation.host.machine import BrokenRule
 from trivet_deploy.simulation.load import Load
 from trivet_deploy.simulation.servers import SimulatedNode, SimulatedServer
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, HEALED_LIMIT_MS, Shape, System
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, HEALED_LIMIT_MS, Deployment, System
 from trivet_node.server.synchronous.machine.in_sync_set import State
 from trivet_wire.slots import key_slot
 
@@ -17,9 +17,9 @@ REACTION_MS = 2 * DOWN_AFTER_MS
 SLOT = int(key_slot(b"b"))
 
 
-def cluster(shards: int, mode: str = "sync") -> Shape:
+def cluster(shards: int, mode: str = "sync") -> Deployment:
     """Return a cluster without the two settings that would keep the promise in place of some rules."""
-    return Shape(shards, mode=mode, settings={"cluster-replica-no-failover": "no", "cluster-isolation-timeout": 0})
+    return Deployment(shards, mode=mode, settings={"cluster-replica-no-failover": "no", "cluster-isolation-timeout": 0})
 
 
 def leads(node: SimulatedNode) -> bool:

@@ -2,11 +2,11 @@
 
 from tests.simulation.sync.stage import REPLY_MS, Stage
 from trivet_deploy.simulation.operator import Operator
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 
 
 def test_a_primary_knows_the_node_that_has_just_replaced_its_replica(simulate) -> None:
-    stage = Stage(simulate(Shape(shards=1)))
+    stage = Stage(simulate(Deployment(shards=1)))
     system, primary, replica = stage.system, stage.primary, stage.replica
     replica.storage.wipe()
     stage.restart(replica)
@@ -19,7 +19,7 @@ def test_a_primary_knows_the_node_that_has_just_replaced_its_replica(simulate) -
 
 
 def test_a_replica_joins_if_a_later_record_overtakes_the_handshake(simulate) -> None:
-    stage = Stage(simulate(Shape(replicas=2)))
+    stage = Stage(simulate(Deployment(replicas=2)))
     primary, replica, other = stage.system.nodes
     replica.kill()
     stage.write(primary)

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, Stage, leads
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.shell.in_sync import state_file_name
 from trivet_wire.host.disk import temporary_path
 
 
 @pytest.fixture
 def stage(simulate) -> Stage:
-    return Stage(simulate(Shape()))
+    return Stage(simulate(Deployment()))
 
 
 def test_the_only_member_stays_one_after_a_start_that_cannot_write_its_state_file(stage: Stage) -> None:

@@ -9,7 +9,7 @@ import pytest
 from tests.simulation.mends import returning
 from tests.simulation.sync import scenarios
 from tests.simulation.sync.stage import Stage, cluster
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.server import output
 from trivet_node.server.persistence import aof
 from trivet_node.server.slot_migration import slot_ledger
@@ -37,7 +37,7 @@ class Rule:
     name: str
     omission: Callable[..., Any]
     damage: str = LOST
-    shape: Shape = attrs.Factory(Shape)
+    shape: Deployment = attrs.Factory(Deployment)
 
 
 def others(machine: InSyncSet, record: Record) -> list[Member]:
@@ -112,7 +112,7 @@ def own_offset(_real, _acknowledgements, offset):
 RULES = {
     "wait for members": Rule(scenarios.write_that_the_replica_lacks, Acknowledgements, "stored_offset", own_offset),
     "store, then acknowledge": Rule(
-        scenarios.power_failure_of_the_replica, aof, "_sync", returning(None), shape=Shape(appendfsync="always")
+        scenarios.power_failure_of_the_replica, aof, "_sync", returning(None), shape=Deployment(appendfsync="always")
     ),
     "remove late": Rule(
         scenarios.removal_that_is_never_decided,
@@ -205,7 +205,7 @@ def test_the_promise_holds_with_the_rule(simulate, name: str) -> None:
 
 @pytest.mark.parametrize("shards", [0, 1])
 def test_the_checks_find_the_losses_of_asynchronous_replication(simulate, shards: int) -> None:
-    stage = Stage(simulate(Shape(shards, mode="async")))
+    stage = Stage(simulate(Deployment(shards, mode="async")))
     scenarios.write_that_the_replica_lacks(stage)
     with pytest.raises(AssertionError, match=LOST):
         stage.check()

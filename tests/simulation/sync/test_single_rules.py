@@ -6,7 +6,7 @@ test_omitted_rules.py has the other rules.
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, cluster, leads
-from trivet_deploy.simulation.system import Shape
+from trivet_deploy.simulation.system import Deployment
 from trivet_node.cluster import election
 from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_wire.connection import encode_request
@@ -61,7 +61,7 @@ def test_a_restarted_primary_keeps_its_epoch_until_the_record_confirms_it(simula
 
 
 def test_an_old_server_follows_but_is_no_member(simulate) -> None:
-    stage = Stage(simulate(Shape()))
+    stage = Stage(simulate(Deployment()))
     primary, operator = stage.primary, stage.system.operator
     history = primary.server.replication.history
 
@@ -84,7 +84,7 @@ def test_an_old_server_follows_but_is_no_member(simulate) -> None:
 
 @pytest.fixture
 def with_a_mere_follower(simulate) -> Stage:
-    stage = Stage(simulate(Shape()))
+    stage = Stage(simulate(Deployment()))
     repair = stage.remove_replica()
     stage.call(stage.replica, "CONFIG", "SET", "replication-mode", "async")
     repair()
@@ -113,7 +113,7 @@ def test_min_replicas_to_write_counts_only_members(with_a_mere_follower: Stage) 
 
 
 def test_a_held_write_gets_no_reply_with_fewer_copies_than_min_replicas_to_write(simulate) -> None:
-    system = simulate(Shape(settings={"min-replicas-to-write": 1}))
+    system = simulate(Deployment(settings={"min-replicas-to-write": 1}))
     primary, replica = system.nodes
     system.world.cut([primary], [replica])
     assert "closed" in str(system.call(primary, "SET", "key", "value"))
@@ -122,7 +122,7 @@ def test_a_held_write_gets_no_reply_with_fewer_copies_than_min_replicas_to_write
 
 @pytest.mark.parametrize("shards", [0, 1])
 def test_a_planned_handover_logs_no_loss(simulate, shards: int) -> None:
-    stage = Stage(simulate(Shape(shards, replicas=2, settings={"shutdown-on-sigterm": "failover"})))
+    stage = Stage(simulate(Deployment(shards, replicas=2, settings={"shutdown-on-sigterm": "failover"})))
     stage.primary.terminate()
     stage.expect(lambda: stage.has_logged("A replica has taken over"), "the handover")
     stage.run(REACTION_MS)

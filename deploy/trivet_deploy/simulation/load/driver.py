@@ -22,7 +22,7 @@ from trivet_deploy.simulation.load.losses import Losses
 from trivet_deploy.simulation.load.sessions import SentinelReader, watch_missing_key
 from trivet_deploy.simulation.load.workloads import DELETE, TORN, TTL_MS, WORKLOADS, Workload
 from trivet_deploy.simulation.servers import SimulatedNode
-from trivet_deploy.simulation.system import HEALED_LIMIT_MS, Shape, System
+from trivet_deploy.simulation.system import HEALED_LIMIT_MS, Deployment, System
 from trivet_wire.connection import ErrorReply
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.slots import key_slot
@@ -41,7 +41,7 @@ _WATCHER: Final = "long watch"
 _READER: Final = "sentinel reader"
 
 
-def choose_workloads(random: Random, shape: Shape) -> list[str]:
+def choose_workloads(random: Random, shape: Deployment) -> list[str]:
     """Few workloads in a run let each of them meet the faults often. (Swarm testing)"""
     names = [name for name, each in WORKLOADS.items() if name != "log" and (each.fits_cluster or not shape.shards)]
     chosen = ["log", *random.sample(names, random.randint(2, 5))]

@@ -16,7 +16,7 @@ import attrs
 from trivet_deploy.simulation.load.driver import choose_workloads
 from trivet_deploy.simulation.seeds import actions, day, faults
 from trivet_deploy.simulation.seeds.strike import Strike
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, Shape
+from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.host.steps import declared_steps
 
 FAULTS_MS: Final = 5000
@@ -53,14 +53,14 @@ _WEIGHTS: Final[dict[Effect, tuple[int, int]]] = {
 # These last from the beginning of a run.
 _CONDITIONS: Final = (faults.slow_scripts, faults.different_clocks)
 
-_ONE_SYNC: Final = Shape()
-_ONE_ASYNC: Final = Shape(mode="async")
-_SHARDS_SYNC: Final = Shape(shards=2)
-_SHARDS_ASYNC: Final = Shape(shards=2, mode="async")
-_VOTING: Final = Shape(shards=3, sentinels=0, mode="async")
+_ONE_SYNC: Final = Deployment()
+_ONE_ASYNC: Final = Deployment(mode="async")
+_SHARDS_SYNC: Final = Deployment(shards=2)
+_SHARDS_ASYNC: Final = Deployment(shards=2, mode="async")
+_VOTING: Final = Deployment(shards=3, sentinels=0, mode="async")
 # Small systems need less time for the same faults in one shard.
-_SYNC: Final = (*[_ONE_SYNC] * 6, Shape(shards=1), _SHARDS_SYNC, _SHARDS_SYNC, Shape(shards=3))
-_MOVING: Final = (*[_SHARDS_SYNC] * 4, Shape(shards=3), _SHARDS_ASYNC, _VOTING, _VOTING)
+_SYNC: Final = (*[_ONE_SYNC] * 6, Deployment(shards=1), _SHARDS_SYNC, _SHARDS_SYNC, Deployment(shards=3))
+_MOVING: Final = (*[_SHARDS_SYNC] * 4, Deployment(shards=3), _SHARDS_ASYNC, _VOTING, _VOTING)
 _ALL: Final = (_ONE_SYNC, _ONE_SYNC, _ONE_ASYNC, _SHARDS_SYNC, _SHARDS_ASYNC, _VOTING)
 _FAILURES: Final = (faults.kill, faults.isolate, faults.pause)
 
@@ -71,7 +71,7 @@ class Theme:
 
     weight: int
     protocols: tuple[str, ...]
-    shapes: Sequence[Shape]
+    shapes: Sequence[Deployment]
     causes: Sequence[Effect]
 
     def steps(self) -> list[str]:
@@ -97,8 +97,8 @@ _OVERLAPPING: Final = (0, 8)
 _AT_ONCE: Final = (20, 700)
 _SOON: Final = (500, 2500)
 _LATER: Final = (5000, 7000)
-_ALONE: Final = Shape(sentinels=0, mode="async")
-_THREE_ASYNC: Final = Shape(shards=3, mode="async")
+_ALONE: Final = Deployment(sentinels=0, mode="async")
+_THREE_ASYNC: Final = Deployment(shards=3, mode="async")
 _CLUSTERS: Final = (_SHARDS_ASYNC, _SHARDS_ASYNC, _THREE_ASYNC, _VOTING, _SHARDS_SYNC)
 _ANY: Final = (*_CLUSTERS, _ONE_ASYNC, _ONE_ASYNC, _ONE_SYNC, _ALONE)
 _MISHAPS: Final = (
@@ -118,7 +118,7 @@ class Day:
     """Each of its `events` is a time after the previous one, and a choice of faults. `replicas` is a choice, too."""
 
     weight: int
-    shapes: Sequence[Shape]
+    shapes: Sequence[Deployment]
     events: Sequence[tuple[tuple[int, int], Sequence[Effect]]]
     replicas: Sequence[int] = (1, 1, 2)
 
@@ -129,19 +129,19 @@ DAYS: Final = (
     Day(1, _ANY, [(_AT_ONCE, [day.slow_copies]), (_SOON, [day.empty_replica]), (_SOON, [day.outage])]),
     Day(3, _ANY, [(_AT_ONCE, [day.absent_replica, actions.handover]), (_SOON, [day.restart_of_everything])]),
     Day(3, _ANY, [(_SOON, [day.empty_disk])]),
-    Day(2, (*_CLUSTERS, _THREE_ASYNC, Shape(shards=3)), [(_SOON, [day.blocked_bus_port])]),
+    Day(2, (*_CLUSTERS, _THREE_ASYNC, Deployment(shards=3)), [(_SOON, [day.blocked_bus_port])]),
     Day(1, (*_ANY, *[_VOTING] * 4), [(_SOON, [day.full_disk])]),
     Day(2, _ANY, [(_SOON, [day.taken_address])], (1, 2)),
     Day(1, (*_CLUSTERS, *[_SHARDS_SYNC] * 3), [(_AT_ONCE, [day.distant_replica]), *[(_SOON, [actions.slot_move])] * 2]),
     Day(
         2,
-        (*_CLUSTERS, _ONE_SYNC, *[Shape(mode="async", has_priorities=True)] * 6),
+        (*_CLUSTERS, _ONE_SYNC, *[Deployment(mode="async", has_priorities=True)] * 6),
         [(_SOON, [actions.handover]), (_OVERLAPPING, _HANDOVERS), (_AT_ONCE, _HANDOVERS)],
         (2,),
     ),
     Day(
         1,
-        (Shape(shards=1), Shape(shards=1, mode="async"), _ONE_ASYNC),
+        (Deployment(shards=1), Deployment(shards=1, mode="async"), _ONE_ASYNC),
         [(_AT_ONCE, [day.absent_replica]), (_AT_ONCE, [actions.new_replica]), (_LATER, [day.outage])],
     ),
     Day(1, (_ONE_ASYNC, _ALONE, _SHARDS_ASYNC), [(_SOON, [day.replica_power_failure])] * 2),
@@ -178,7 +178,7 @@ class Plan:
     """A piece of the network takes up to `latency_us`, and is divided with the probability `split_chance`."""
 
     seed: int
-    shape: Shape
+    shape: Deployment
     workloads: Sequence[str]
     faults: tuple[Fault, ...]
     latency_us: int
