@@ -133,7 +133,7 @@ class ManualFailover:
 class ClusterState:
     """State of one node's cluster machine. `now_ms` is monotonic milliseconds."""
 
-    def __init__(self, options: ClusterOptions, random: Random, myself: ClusterNode) -> None:
+    def __init__(self, options: ClusterOptions, random: Random, myself: ClusterNode) -> None:  # noqa: PLR0915
         self.options: ClusterOptions = options
         self.random: Random = random
         self.now_ms: int = 0

@@ -59,7 +59,7 @@ class SnapshotState:
         # The pairs (seconds, changes) of the setting `save`.
         self.points: tuple[tuple[int, int], ...] = points
         self.in_progress: bool = False
-        # The running snapshot only records the replication history. Redis would not have begun it.
+        # The latest background save only records the replication history. Redis would not have begun it.
         self.is_for_history: bool = False
         # BGSAVE SCHEDULE: start a background save as soon as possible.
         self.scheduled: bool = False

@@ -204,8 +204,7 @@ def test_file_and_stream_keep_their_databases_and_their_offset_after_set_repl(wo
         assert sorted(each.first.run_all("SELECT 2\nKEYS *")[1]) == second
 
 
-@pytest.mark.parametrize(("command", "reply"), [("SAVE", b"OK"), ("BGSAVE", b"Background saving started")])
-def test_a_snapshot_that_only_records_the_history_gives_way_to_a_requested_one(simulate, command, reply):
+def test_a_snapshot_that_only_records_the_history_gives_way_to_save(simulate):
     system = simulate(
         Deployment(sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"}), is_formed=False
     )
@@ -214,6 +213,6 @@ def test_a_snapshot_that_only_records_the_history_gives_way_to_a_requested_one(s
     for node in system.nodes:
         node.start()
     system.expect(lambda: primary.is_ready and primary.server.snapshots.in_progress, "the snapshot")
-    assert system.call(primary, command) == reply
+    assert system.call(primary, "SAVE") == b"OK"
     system.expect(lambda: not primary.server.snapshots.in_progress, "its end")
     assert not primary.server.snapshots.lacks_history

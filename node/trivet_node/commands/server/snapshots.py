@@ -28,8 +28,10 @@ _REWRITING: Final = (
 
 
 def save(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """SAVE."""
-    if snapshots.is_busy_saving(server):
+    """SAVE. It replaces a snapshot that no client expects."""
+    if server.snapshots.is_for_history:
+        snapshots.stop_background_save(server)
+    elif server.snapshots.in_progress:
         raise CommandError(_SAVING)
     if snapshots.save(server):
         client.reply.ok()
@@ -41,7 +43,7 @@ def bgsave(server: Server, client: Client, arguments: list[bytes]) -> None:
     """BGSAVE [SCHEDULE]."""
     if len(arguments) > 2 or (len(arguments) == 2 and option(arguments[1]) != b"SCHEDULE"):
         raise CommandError(errors.SYNTAX)
-    if snapshots.is_busy_saving(server):
+    if server.snapshots.in_progress:
         raise CommandError(_SAVING)
     if server.call_depth > 1 or (server.aof.is_rewriting and len(arguments) == 2):
         # The changes of the present transaction or script are not in the replication stream yet.

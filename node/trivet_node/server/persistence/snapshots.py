@@ -42,13 +42,6 @@ def stop_background_save(server: Server) -> None:
         server.drivers.snapshots.stop_background_save()
 
 
-def is_busy_saving(server: Server) -> bool:
-    """Return whether SAVE and BGSAVE must be refused. A snapshot that no client expects is stopped instead."""
-    if server.snapshots.is_for_history:
-        stop_background_save(server)
-    return server.snapshots.in_progress
-
-
 def start_background_save(server: Server) -> bool:
     """BGSAVE: start a snapshot in the background. Return whether it started."""
     now_ms = int(server.keyspace.now_ms)
