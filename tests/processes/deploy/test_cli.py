@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from importlib import metadata
 from importlib.util import find_spec
 
 import pytest
@@ -17,7 +18,8 @@ def run(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_version_says_how_the_hot_modules_are_installed() -> None:
-    assert re.match(r"trivet \d+\.\d+\.\d+ \((compiled|interpreted)\)\n", run("--version").stdout)
+    version = re.escape(metadata.version("trivet"))
+    assert re.match(rf"trivet {version} \((compiled|interpreted)\)\n", run("--version").stdout)
 
 
 def test_help_lists_every_command() -> None:
