@@ -106,3 +106,30 @@ def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
 
     system.operator.complete(form())
     assert promotions == []
+
+
+@long
+@pytest.mark.parametrize("sentinels", [3, 0])
+@pytest.mark.parametrize("remedy", ["form", "the named command"])
+def test_a_replaced_primary_has_an_old_copy_if_its_successor_has_returned_empty(simulate, sentinels, remedy):
+    system, tools, promotions = start(simulate, Deployment(shards=3, mode="async", sentinels=sentinels))
+    former, successor = system.shards[0]
+    former.kill()
+    system.wait_until_whole(without=frozenset([former]))
+    successor_id = successor.state.myself.id
+    empty(successor)
+    # At its second start, the node is the replica of a node without an address. So INFO calls it a master, as in Redis.
+    for _ in range(2):
+        former.kill()
+        former.start()
+        system.world.run(10_000)
+        fields = system.info(former)
+        assert (fields["copy_state"], fields["waits_for"]) == ("stale", successor_id)
+    assert fields["role"] == "master"
+    if remedy != "form":
+        assert system.call(former, *fields["wait_command"].split()) == b"OK"
+        system.expect(lambda: system.call(former, "GET", "b") == b"1", "the service")
+    system.operator.complete(tools.form(system.shards, system.sentinels))
+    assert promotions == ([former.address] if remedy == "form" else [])
+    system.wait_until_whole()
+    assert [system.call(node, "DBSIZE") for node in (former, successor)] == [1, 1]

@@ -70,14 +70,17 @@ def _can_be_elected(state: ClusterState) -> bool:
         return False
     if state.candidacy.forced:
         return True
-    if primary.flags & FAIL == 0 or state.options.replica_no_failover or state.standing.is_unsettled:
+    if primary.flags & FAIL == 0 or state.standing.is_unsettled:
+        return False
+    # Sentinels say what their shards wait for, but they cannot watch a primary that has no address.
+    if state.options.replica_no_failover and primary.host:
         return False
     copy = judge_copy(state)
     stale_delay_ms = 0 if state.options.replica_validity_factor == 0 else None
     delay_ms = promotion_delay_ms(copy, NO_FILES not in primary.metadata, stale_delay_ms=stale_delay_ms)
     failed_ms = state.now_ms - max(primary.failed_since_ms, state.started_ms)
     if delay_ms is not None:
-        return failed_ms >= delay_ms
+        return failed_ms >= delay_ms and not state.options.replica_no_failover
     if not state.follows_record and failed_ms >= state.options.node_timeout_ms and _is_best_replica(state, primary):
         address = f"{primary.host}:{primary.port}" if primary.host else primary.id
         reason = f"the primary has failed and this replica {describe_copy(copy)}"

@@ -62,7 +62,6 @@ from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Serve
 from trivet_node.server.synchronous.machine.held_replies import Publication
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.places import HOST_ID, ZONE, published_name
-from trivet_wire.promotion import Copy
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.replies import encode_command
 from trivet_wire.slots import key_slot
@@ -360,8 +359,7 @@ def _report_replication(server: Server, state: ClusterState) -> None:
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()
     if has_failed_disk(server) or (state.follows_record and not server.synchronous.in_sync.is_member()):
         state.accepts_handover = False
-    # A replica that has started without an address of its primary has no link.
-    state.standing.copy = Copy.STALE if primary_link is None else promotion.copy_of(server)
+    state.standing.copy = promotion.copy_of(server)
     state.standing.is_unsettled = server.checks & CHECK_LOADING != 0 or len(server.deferred_effects) != 0
     announces_files = NO_FILES not in state.options.metadata
     if state.options.replica_no_failover != _stays_replica(server) or announces_files != promotion.keeps_files(server):

@@ -22,7 +22,9 @@ def keeps_files(server: Server) -> bool:
 def copy_of(server: Server) -> Copy:
     """Judge this replica's data, apart from their age: only the caller knows when the primary has failed."""
     replication, link = server.replication, server.role.link
-    assert link is not None
+    if link is None:
+        # A replica in a cluster has no link while its primary has no address.
+        return Copy.STALE
     if server.role.has_foreign_data() or replication.is_empty_since_start():
         return Copy.NONE
     if not link.has_had_stream():

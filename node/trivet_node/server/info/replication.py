@@ -48,7 +48,7 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
 def _promotion_fields(server: Server) -> list[tuple[str, str]]:
     replication = server.replication
     fields = [("keeps_files", "1" if promotion.keeps_files(server) else "0")]
-    if server.role.is_replica:
+    if server.role.is_replica or (server.cluster is not None and server.cluster.state.myself.is_replica()):
         fields.append(("copy_state", promotion.copy_of(server).name.lower()))
     if server.cluster is not None:
         fields += [("shard_id", promotion.shard_of(server)), ("node_id", server.cluster.state.myself.id)]
