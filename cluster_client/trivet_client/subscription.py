@@ -11,7 +11,7 @@ from trivet_client.arguments import encode_argument
 from trivet_client.clock import monotonic
 from trivet_client.commands.base import Key, V
 from trivet_client.core.machine import Until
-from trivet_client.core.subscriber import CHANNEL, PATTERN, SHARD_CHANNEL, Subscriber, Topic
+from trivet_client.core.subscriber import CHANNEL, PATTERN, SHARD_CHANNEL, Addition, Subscriber, Topic
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.events import Gap
 from trivet_client.messages import Message
@@ -78,7 +78,7 @@ class Subscription(Generic[V]):
             shell.apply_soon(subscriber.cancel)
 
     async def subscribe(self, *channels: Key, patterns: Iterable[Key] = (), shard_channels: Iterable[Key] = ()) -> None:
-        """Add channels or patterns, and wait for the confirmations."""
+        """Add channels or patterns, and wait for the confirmations. Raises ClusterUnavailable or ServerError."""
         await self._add(_topics(channels, patterns, shard_channels))
 
     async def unsubscribe(
@@ -107,22 +107,27 @@ class Subscription(Generic[V]):
             _raise_error(subscriber)
             if subscriber.is_done or (has_waited and monotonic() >= deadline):
                 return None
-            await self._wait(lambda: subscriber.inbox, deadline - monotonic())
+            await self._wait(lambda: subscriber.inbox or subscriber.error, deadline - monotonic())
             has_waited = True
 
     async def _add(self, topics: list[Topic]) -> None:
         shell, subscriber = self._running()
-        shell.apply_soon(subscriber.add, topics)
-        if not shell.is_entered():
-            await self._wait(lambda: subscriber.is_complete, math.inf)
-        _raise_error(subscriber)
+        if shell.is_entered():
+            shell.apply_soon(subscriber.add, topics)
+            return
+        addition = Addition(topics)
+        try:
+            shell.apply_soon(subscriber.add, topics, addition)
+            await self._wait(lambda: subscriber.is_complete or addition.error, math.inf)
+        finally:
+            shell.apply_soon(subscriber.abandon, addition)
+        if addition.error is not None:
+            raise addition.error
 
     async def _wait(self, condition: Callable[[], object], timeout_s: float) -> None:
         shell, subscriber = self._running()
         shell.apply(subscriber.resume)
-        await shell.run(
-            Until(subscriber.signal, lambda: condition() or subscriber.error or subscriber.is_done, timeout_s)
-        )
+        await shell.run(Until(subscriber.signal, lambda: condition() or subscriber.is_done, timeout_s))
 
     def _running(self) -> tuple[RunningShell, Subscriber]:
         if self._started is None:

@@ -8,7 +8,7 @@ import pytest
 from tests.support.client_checks import PATIENCE_S, eventually, first_message, kill_clients
 from tests.support.moving_slot import MovingSlot
 from tests.support.scripted_server import UNKNOWN, scripted
-from trivet_client import ClusterUnavailable, Gap, Message
+from trivet_client import AuthenticationError, ClusterUnavailable, Gap, Message
 from trivet_client.core import subscriber
 from trivet_client.core.subscriber import Topic
 
@@ -148,3 +148,36 @@ async def test_one_more_channel_takes_the_same_steps_at_any_size(shell, server):
         few = steps_for_one_more()
         await messages.subscribe(*(f"channel:{number}" for number in range(2000)))
         assert steps_for_one_more() < 2 * few
+
+
+async def test_a_refusal_goes_to_the_caller_of_subscribe_and_not_to_the_reader(shell, server):
+    assert server.call("ACL", "SETUSER", "reader", "on", "nopass", "+@all", "resetchannels", "&open*") == b"OK"
+    received = []
+
+    async def read(messages):
+        received.extend([(await anext(messages)).data for _ in range(2)])
+
+    async def subscribe_in_vain(messages):
+        with pytest.raises(AuthenticationError, match="NOPERM"):
+            await messages.subscribe("closed", "secret")
+
+    client = shell.Client(*server.address, username="reader", password="any")
+    async with client, client.subscribe("open") as messages:
+        with anyio.fail_after(PATIENCE_S):
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(read, messages)
+                await client.publish("open", 1)
+                async with anyio.create_task_group() as callers:
+                    callers.start_soon(messages.subscribe, "open too")
+                    callers.start_soon(subscribe_in_vain, messages)
+                await client.publish("open too", 2)
+    assert received == [b"1", b"2"]
+
+
+async def test_the_reader_learns_that_a_permission_was_withdrawn(shell, server):
+    assert server.call("ACL", "SETUSER", "former", "on", "nopass", "+@all", "&open") == b"OK"
+    client = shell.Client(*server.address, username="former", password="any")
+    async with client, client.subscribe("open") as messages:
+        assert server.call("ACL", "SETUSER", "former", "resetchannels") == b"OK"
+        with pytest.raises(AuthenticationError, match="NOPERM"):
+            await messages.get_message(PATIENCE_S)

@@ -44,6 +44,14 @@ class Topic(NamedTuple):
     name: bytes
 
 
+class Addition:
+    """One call of subscribe(), whose caller waits for the confirmations. It must raise `error`."""
+
+    def __init__(self, topics: Iterable[Topic]) -> None:
+        self.topics = frozenset(topics)
+        self.error: ClientError | None = None
+
+
 class _Feed:
     """The link to one node."""
 
@@ -62,8 +70,9 @@ class Subscriber(Job):
     def __init__(self, timeout_s: float) -> None:
         self.signal = Signal()
         self.is_complete = True
-        # The error that the owner must raise next.
+        # The error that the reader must raise next. It gets those for which no addition waits.
         self.error: ClientError | None = None
+        self._additions: list[Addition] = []
         self.inbox: deque[list[bytes] | Gap] = deque()
         self._inbox_bytes = 0
         self._timeout_s = timeout_s
@@ -79,11 +88,18 @@ class Subscriber(Job):
         self._place_at = math.inf
         self._deadline = math.inf
 
-    def add(self, topics: Iterable[Topic]) -> None:
+    def add(self, topics: Iterable[Topic], addition: Addition | None = None) -> None:
+        if addition is not None:
+            self._additions.append(addition)
         added = dict.fromkeys(topics)
         self._topics |= added
         if not self.is_done:
             self._settle(self._places(added))
+
+    def abandon(self, addition: Addition) -> None:
+        """Its caller waits no longer. If that caller has got a refusal, further refusals of its topics are dropped."""
+        if addition.error is None and addition in self._additions:
+            self._additions.remove(addition)
 
     def remove(self, topics: Iterable[Topic]) -> None:
         for topic in topics:
@@ -224,7 +240,7 @@ class Subscriber(Job):
             self._lose(feed, [topic], f"{feed.link.address} answered {str(reply)!r}")
             self._retry()
         else:
-            self._fail(server_error(reply))
+            self._report(server_error(reply), [each for each in self._additions if topic in each.topics])
             self.remove([topic])
         self._check_completion()
 
@@ -286,6 +302,7 @@ class Subscriber(Job):
             self._deadline = min(self._deadline, self._new_deadline())
             return
         self._attempts, self._deadline, self._has_begun = 0, math.inf, True
+        self._additions.clear()
         if isinstance(self.error, ClusterUnavailable):
             self.error = None
         if self._has_gap:
@@ -302,7 +319,15 @@ class Subscriber(Job):
         return gap
 
     def _fail(self, error: ClientError) -> None:
-        self.error = error
+        """Report an error that concerns all topics."""
+        self._report(error, [each for each in self._additions if each.error is None])
+        self._additions.clear()
+
+    def _report(self, error: ClientError, additions: list[Addition]) -> None:
+        if not additions:
+            self.error = error
+        for addition in additions:
+            addition.error = addition.error or copy.copy(error)
         self.signal.notify()
 
 

@@ -1,0 +1,100 @@
+"""The cache backends for Django. tests/manual/test_frameworks.py runs one in a web server, through a failover."""
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from django.core.cache.backends.redis import RedisCache
+from django.core.exceptions import ImproperlyConfigured
+
+from trivet_client import ServerError
+from trivet_client import django as backends
+from trivet_client.django import Cache, ClusterCache
+
+VALUES = {"text": "grün", "digits": "12", "number": -12, "truth": True, "none": None, "list": [1.5, b"\xff"]}
+
+
+def url_of(*addresses):
+    return "redis://" + ",".join(f"{host}:{port}" for host, port in addresses)
+
+
+@pytest.fixture(autouse=True)
+def closed_clients():
+    yield
+    while backends._clients:
+        backends._clients.pop()[1].close()
+
+
+@pytest.fixture
+def cache(cluster):
+    return ClusterCache(url_of(*cluster.startup_nodes), {})
+
+
+def test_values_of_any_slots_keep_their_types(cache):
+    assert cache.set_many(VALUES) == []
+    assert repr(cache.get_many([*VALUES, "missing"])) == repr(VALUES)
+    assert (cache.get("none", 1), cache.get("missing", 1), "none" in cache) == (None, 1, True)
+    assert (cache.add("text", 1), cache.add("new", 1), cache.get("new", version=2)) == (False, True, None)
+    assert (cache.delete("new"), cache.delete("new")) == (True, False)
+    cache.delete_many(["text", "digits", "number"])
+    assert list(cache.get_many(VALUES)) == ["truth", "none", "list"]
+    assert cache.clear() and cache.get_many(VALUES) == {}
+    assert (cache.set_many({}), cache.get_many([]), cache.delete_many([])) == ([], {}, None)
+
+
+def test_timeouts(cache):
+    cache.set_many({"a": 1, "b": 2})
+    cache.set("c", 3, 100.9)
+    assert 200 < cache.client.ttl(":1:a") <= 300
+    assert 0 < cache.client.pttl(":1:c") <= 100_900
+    assert [cache.touch("a", None), cache.touch("a", None), cache.touch("missing", None)] == [True, True, False]
+    assert cache.client.ttl(":1:a") == -1
+    assert (cache.add("a", 5, 0), cache.add("d", 5, 0), cache.touch("b", -1)) == (False, True, True)
+    cache.set("c", 3, 0)
+    assert cache.get_many("abcd") == {"a": 1}
+
+
+def test_a_counter_is_exact_and_keeps_its_timeout(cache):
+    with pytest.raises(ValueError, match="not found"):
+        cache.incr("visits")
+    cache.set_many({"visits": 2**62, "text": "a"}, 1000)
+    assert (cache.incr("visits", 3), cache.decr("visits")) == (2**62 + 3, 2**62 + 2)
+    with pytest.raises(ServerError, match="not an integer"):
+        cache.incr("text")
+
+    async def count():
+        await asyncio.gather(*(cache.aincr("visits") for _ in range(10)))
+        await cache.aset_many({"a": 1})
+        await cache.adelete_many(["text"])
+        return await cache.aget_many(["visits", "a", "text"])
+
+    assert asyncio.run(count()) == {"visits": 2**62 + 12, "a": 1}
+    assert cache.client.ttl(":1:visits") > 300
+
+
+def test_it_shares_its_data_with_the_backend_of_django(server):
+    ours, theirs = (kind(url_of(server.address), {"KEY_PREFIX": "shop"}) for kind in (Cache, RedisCache))
+    for writer, reader in ((ours, theirs), (theirs, ours)):
+        writer.clear()
+        writer.set_many(VALUES)
+        assert repr(reader.get_many(VALUES)) == repr(VALUES)
+        assert reader.incr("number") == -11
+
+
+def test_options_reach_the_client_which_all_threads_share(server):
+    params = {"OPTIONS": {"serializer": json, "database": 1}}
+    with ThreadPoolExecutor(4) as threads:
+        caches = list(threads.map(lambda _: Cache(url_of(server.address), params), range(8)))
+    assert len({id(cache.client) for cache in caches}) == 1
+    caches[0].set("a", [1])
+    assert caches[1].client.get(":1:a") == b"[1]"
+    assert Cache(url_of(server.address), {}).get("a") is None
+
+
+@pytest.mark.parametrize(
+    ("location", "options"), [(["redis://a", "redis://b"], {}), ("a:7000", {}), ("redis://a", {"pool_class": "x"})]
+)
+def test_wrong_settings(location, options):
+    with pytest.raises(ImproperlyConfigured, match="LOCATION"):
+        ClusterCache(location, {"OPTIONS": options})
