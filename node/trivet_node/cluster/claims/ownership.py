@@ -206,6 +206,8 @@ def become_primary(state: ClusterState, epoch: int) -> None:
     state.record(primary, timeline.PROMOTED, state.myself, f"epoch {epoch}")
     state.predecessor_id = state.myself.primary_id
     state.promoted_ms = state.now_ms
+    # Its own history begins here. A node with a greater offset has other writes, not newer ones.
+    state.loaded_history_id = ""
     state.make_primary(state.myself)
     state.end_failovers()
     if primary is not None:
