@@ -246,7 +246,7 @@ def _update_slots(state: ClusterState, link: Link, sender: ClusterNode, record: 
     if sender.is_replica() or not record.slots:
         sender.is_replaced = False
         if sender.id == state.predecessor_id:
-            state.predecessor_id = ""
+            state.predecessor_id = successors.earlier_predecessor(state)
             state.todo |= SAVE
     if record.flags & PRIMARY != 0:
         accept_claim(state, sender, record.config_epoch, record.slots)

@@ -63,6 +63,13 @@ def awaits_successor(state: ClusterState) -> bool:
     return same_shard(successor, state.myself) and successor.config_epoch > state.myself.config_epoch
 
 
+def earlier_predecessor(state: ClusterState) -> str:
+    """Return the ID of a primary that has slots left since an earlier failover of this shard; empty if none has."""
+    myself = state.myself
+    older = [node for node in state.voters() if node.is_replaced and node.config_epoch < myself.config_epoch]
+    return next((node.id for node in older if same_shard(node, myself)), "")
+
+
 def new_primary(state: ClusterState) -> ClusterNode | None:
     """Return the node that this replica must follow instead of its primary; None if it stays.
 
