@@ -66,6 +66,20 @@ def test_more_systems_keep_their_promises(seed):
     check(run_plan(plan_of(seed)))
 
 
+EARLIER_FAILURES = {
+    "a primary keeps a slot through two failovers of its shard": 41000900,
+    "a replica stops between its saved claim and its new role": 41002099,
+    "a partition is planned for a server and one other machine": 41002356,
+    "a replaced primary has a greater offset than its successor": 41002373,
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("case", EARLIER_FAILURES)
+def test_a_rare_case(case):
+    check(run_plan(plan_of(EARLIER_FAILURES[case])))
+
+
 def test_the_quick_seeds_have_each_topology_in_each_mode():
     assert set(map(kind_of, SEEDS)) == set(KINDS)
 

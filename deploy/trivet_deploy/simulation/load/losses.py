@@ -368,6 +368,9 @@ class Losses:
         if life is None or node not in self._system.nodes:
             return
         self._ended_ms[life.server] = life.seen_ms
+        if node.is_primary and life.server.role.is_replica and self._system.shape.shards:
+            # It has saved its promotion in nodes.conf, and has stopped before it changed its role.
+            self._note_promotion(node, PROMOTED)
         saved_ms = self._saved_ms(node, life)
         lost = (before - self._values(node)) & self._select(lambda write: write.acknowledged_s * MS_PER_S >= saved_ms)
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))

@@ -74,6 +74,8 @@ def isolate(strike: Strike) -> bool:
 def partition(strike: Strike) -> bool:
     random, system, victim = strike.random, strike.system, strike.victim
     others = system.others(victim)
+    if len(others) < 2:
+        return False
     some = random.sample(others, random.randint(1, len(others) - 1))
     strangers = [node for node in system.nodes if node not in system.shard_of(strike.node)]
     choices: list[list[list[Machine]]] = [[[victim], [*far]] for far in (some, system.sentinels, strangers) if far]
