@@ -54,9 +54,12 @@ def replicaof(server: Server, client: Client, arguments: list[bytes]) -> None:
     """REPLICAOF host port | NO ONE."""
     if server.config.cluster_enabled:
         raise CommandError(b"ERR REPLICAOF not allowed in cluster mode.")
-    if failover.is_under_way(server) and not failover.may_give_way(server):
+    is_promotion = arguments[1].lower() == b"no" and arguments[2].lower() == b"one"
+    # Sentinels have replaced this primary. It would lose all writes that it accepted after its failover had failed.
+    is_replaced = client.is_sentinel() and server.role.is_primary and not is_promotion
+    if failover.is_under_way(server) and not is_replaced and not failover.may_give_way(server):
         raise CommandError(b"ERR REPLICAOF not allowed while failing over.")
-    if arguments[1].lower() == b"no" and arguments[2].lower() == b"one":
+    if is_promotion:
         _become_primary(server, client)
     elif client.flags & REPLICA != 0:
         raise CommandError(b"ERR Command is not valid when client is a replica.")
