@@ -71,6 +71,10 @@ EARLIER_FAILURES = {
     "a replica stops between its saved claim and its new role": 41002099,
     "a partition is planned for a server and one other machine": 41002356,
     "a replaced primary has a greater offset than its successor": 41002373,
+    "an empty primary has one replica without data and one that is away": 41002461,
+    "a primary with older data hands over before it has served": 41002651,
+    "a replaced primary gets FAILOVER": 41002832,
+    "the successor hands over while the replaced primary is cut off": 41002839,
 }
 
 

@@ -202,11 +202,11 @@ class Losses:
                 del self._unheard_ms[node]
             elif node.is_ready and not node.is_primary and not node.server.role.is_recovering():
                 self._excuse_unheard(node)
-        for node in [each for each in self._forgotten if served(each)]:
+        for node in [each for each in self._forgotten if served(each) or _has_handed_over(each)]:
             lost = self._forgotten.pop(node) - self._values(node)
             self._grant(Reason.OLDER_PRIMARY, node, lost - self._values(*self._settled_nodes()))
         for node in [each for each in self._replaced if each.is_primary and self._conditions.has_copy(each)]:
-            if all(each is node or (each.is_ready and not each.is_primary) for each in self._system.shard_of(node)):
+            if all(each is node or _follows(each, node) for each in self._system.shard_of(node)):
                 del self._replaced[node]
         for node, start_ms in list(self._empty_ms.items()) if not self._system.shape.has_files else ():
             # A cache does not keep a replica waiting that returns too late.
@@ -374,9 +374,11 @@ class Losses:
         saved_ms = self._saved_ms(node, life)
         lost = (before - self._values(node)) & self._select(lambda write: write.acknowledged_s * MS_PER_S >= saved_ms)
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
-        if self._values(node) or self._system.shape.shards:
+        is_empty = not self._values(node) and not self._system.shape.shards
+        # A snapshot from before the first write has no keys, but is older data all the same.
+        if not is_empty or node.server.replication.history.is_loaded:
             self._forgotten[node] |= lost
-        elif node.is_primary and (lost or not life.has_files):
+        if is_empty and node.is_primary and (lost or not life.has_files):
             self._conditions.note_lost_files(node)
             self._note_empty(node)
         if node.is_primary and saved_ms != math.inf:
@@ -398,6 +400,15 @@ class Losses:
         if life.boot_id == node.boot_id:
             return math.inf
         return life.seen_ms - _UNSYNCED_MS if mode == "everysec" else -math.inf
+
+
+def _has_handed_over(node: SimulatedNode) -> bool:
+    return node.is_ready and not node.is_primary and node.server.role.cause is Cause.FAILOVER
+
+
+def _follows(replica: SimulatedNode, primary: SimulatedNode) -> bool:
+    link = replica.server.role.link if replica.is_ready else None
+    return link is not None and link.host == primary.address and link.client is not None
 
 
 def _start_ms(write: Operation) -> float:
