@@ -1,8 +1,8 @@
 """What must hold at every moment of a simulated system, whatever fails.
 
 - A primary votes once in an epoch.
-- No two nodes claim a slot in one epoch, unless one of them has taken over without votes in that epoch, or the slot is
-  moving to or from their shards.
+- No two nodes claim a slot in one epoch, unless one of them has got that epoch without votes, by a takeover or by an
+  atomic import, or the slot is moving to or from their shards.
 - No two nodes of a cluster serve a slot for long if they reach each other, or if one of them reaches no node.
 - The sentinels elect one leader for a group in an epoch. It promotes one node, which they all name for that epoch.
 """
@@ -26,6 +26,7 @@ _REPEAT_MS: Final = 2000
 # The claims on a slot may take so long to agree after its move.
 _AFTER_MOVE_MS: Final = 5000
 _VOTE: Final = re.compile(r"Voted for (\w+) in epoch (\d+)")
+_IMPORT: Final = re.compile(r"The config epoch is now (\d+)\. Cause: import")
 
 
 def watch_rules(system: System) -> None:
@@ -53,8 +54,8 @@ class _Rules:
         self._searched: dict[SimulatedNode, tuple[object, int]] = {}
         self._served_twice_since_ms: dict[tuple[SimulatedNode, SimulatedNode], float] = {}
         self._moves = Moves(system)
-        # Who has taken over in which epoch without votes, and for each epoch the slots whose two claims are excused.
-        self._takeovers: set[tuple[SimulatedNode, int]] = set()
+        # Who has got which epoch without votes, and for each epoch the slots whose two claims are excused.
+        self._without_votes: set[tuple[SimulatedNode, int]] = set()
         self._shared: dict[int, int] = {}
         self._sentinel_ids: dict[SimulatedSentinel, str] = {}
         # The groups and epochs of forced failovers, and the last epoch in which a sentinel may vote again.
@@ -88,13 +89,15 @@ class _Rules:
         for line in timeline[searched:] if host is node.host else ():
             if line.source == node.name and (vote := _VOTE.fullmatch(line.text)):
                 self._choose("votes", myself.id, int(vote[2]), vote[1])
+            elif line.source == node.name and (claim := _IMPORT.fullmatch(line.text)):
+                self._without_votes.add((node, int(claim[1])))
         self._searched[node] = node.host, len(timeline)
         claims = self._claims.setdefault(myself.config_epoch, {})
         if self._system.was_sync or not myself.is_voter() or claims.get(node) == myself.slots:
             return
         claims[node], epoch = myself.slots, myself.config_epoch
         if node.state.takeover_epoch == epoch:
-            self._takeovers.add((node, epoch))
+            self._without_votes.add((node, epoch))
         for other, slots in claims.items():
             shared = slots & myself.slots & ~self._shared.get(epoch, 0) if other is not node else 0
             if shared and (excuse := self._excuse_claims(node, other, epoch, shared)):
@@ -105,7 +108,7 @@ class _Rules:
 
     def _excuse_claims(self, node: SimulatedNode, other: SimulatedNode, epoch: int, shared: int) -> Excuse | None:
         now_ms, names = self._world.now_ms, frozenset([node.name, other.name])
-        slots = shared if self._takeovers & {(node, epoch), (other, epoch)} else 0
+        slots = shared if self._without_votes & {(node, epoch), (other, epoch)} else 0
         for move in self._moves.all:
             if names <= move.nodes and now_ms <= move.end_ms + _AFTER_MOVE_MS:
                 slots |= 1 << move.slot

@@ -1,0 +1,37 @@
+"""The target of an atomic move fails, and its replica has missed the claim."""
+
+import pytest
+
+from tests.simulation.operating import KEY, demand
+from trivet_deploy.simulation.rules import watch_rules
+from trivet_deploy.simulation.system import Deployment
+from trivet_wire.slots import key_slot
+
+pytestmark = pytest.mark.long
+
+SLOT = key_slot(KEY.encode())
+
+
+def test_the_replica_keeps_the_shard_if_it_is_elected_in_the_epoch_of_the_claim(simulate):
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    watch_rules(system)
+    source = next(shard[0] for shard in system.shards if shard[0].claims(SLOT))
+    target, replica = next(shard for shard in system.shards if source not in shard)
+    step = "slot move: the target has the keys on disk, and is about to save its claim"
+
+    def cut_off(_, reached):
+        if reached == step:
+            system.world.cut([target], system.others(target))
+            source.pause()
+
+    system.world.step_watchers.append(cut_off)
+    demand(system, source, "SET", KEY, "kept")
+    system.ask(source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: target.claims(SLOT), "the claim")
+    system.world.run(3000)
+    source.resume()
+    system.expect(lambda: replica.is_primary, "the election")
+    assert replica.state.myself.config_epoch == target.state.myself.config_epoch
+    system.heal()
+    system.wait_until_whole()
+    assert replica.is_primary
