@@ -279,7 +279,9 @@ def test_a_replica_has_its_data_on_disk_when_it_is_synchronized(
 
 
 def test_a_replica_keeps_data_that_its_primary_has_lost(tmp_path: Path) -> None:
-    with start_trivet_node(tmp_path) as primary, start_trivet_node(tmp_path, *OPTIONS) as replica:
+    # By default, a primary that restarts empty takes its data back from the replica.
+    forgetful = ("--replica-recovery-wait", "0")
+    with start_trivet_node(tmp_path, *forgetful) as primary, start_trivet_node(tmp_path, *OPTIONS) as replica:
         for number in range(4):
             primary.call("SET", f"key:{number}", "x" * 100)
             replica.call("REPLICAOF", "127.0.0.1", str(primary.port))
