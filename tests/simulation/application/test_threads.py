@@ -16,6 +16,7 @@ import redis
 import trio
 
 from trivet_deploy import LocalServer
+from trivet_deploy.testing.in_process.simulated import real
 from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
 MODULE_LOCK = threading.Lock()
@@ -116,8 +117,9 @@ def test_the_others_go_on_while_the_first_thread_blocks_unseen():
     def beside():
         server.environment.sleep(0.05)
 
-    lock, entered = threading.Lock(), threading.Event()
     with LocalServer(server="simulated") as server:
+        # The start of a simulation can find an older lock in a closure, and give it a stand-in.
+        lock, entered = real.new_lock(), threading.Event()
         wait_for_beside = server.environment.run_beside(beside)
         threading.Thread(target=work).start()
         entered.wait()
