@@ -28,6 +28,8 @@ class Moves:
     def __init__(self, system: System) -> None:
         self.all: list[Move] = []
         self._system = system
+        # By slot and `is_atomic`. One migration has thousands of slots.
+        self._latest: dict[tuple[int, bool], Move] = {}
         if system.shape.shards > 1:
             system.world.step_watchers.append(self._note_step)
             self._sample()
@@ -45,20 +47,22 @@ class Moves:
         if not node.is_primary:
             return
         for slot, other in (*node.state.table.migrating.items(), *node.state.table.importing.items()):
-            self._note(slot, node, other.id, is_atomic=False)
+            self._note(slot, self._names(node, other.id), is_atomic=False)
         for export in node.server.slot_exports:
-            slots = export.migration.slots
+            slots, nodes = export.migration.slots, self._names(node, export.migration.target_id)
             while slots:
                 slot = slots.bit_length() - 1
                 slots ^= 1 << slot
-                self._note(slot, node, export.migration.target_id, is_atomic=True)
+                self._note(slot, nodes, is_atomic=True)
 
-    def _note(self, slot: int, node: SimulatedNode, other_id: str, *, is_atomic: bool) -> None:
-        system, now_ms = self._system, self._system.world.now_ms
-        ends = [node, *filter(None, [system.node_with_id(other_id)])]
-        nodes = frozenset(each.name for end in ends for each in system.shard_of(end))
-        for move in self.all:
-            if (move.slot, move.is_atomic) == (slot, is_atomic) and now_ms - move.end_ms < _PAUSE_MS:
-                move.nodes, move.end_ms = move.nodes | nodes, now_ms
-                return
-        self.all.append(Move(slot, is_atomic, nodes, now_ms, now_ms))
+    def _names(self, node: SimulatedNode, other_id: str) -> frozenset[str]:
+        ends = [node, *filter(None, [self._system.node_with_id(other_id)])]
+        return frozenset(each.name for end in ends for each in self._system.shard_of(end))
+
+    def _note(self, slot: int, nodes: frozenset[str], *, is_atomic: bool) -> None:
+        move, now_ms = self._latest.get((slot, is_atomic)), self._system.world.now_ms
+        if move is not None and now_ms - move.end_ms < _PAUSE_MS:
+            move.nodes, move.end_ms = move.nodes | nodes, now_ms
+        else:
+            move = self._latest[slot, is_atomic] = Move(slot, is_atomic, nodes, now_ms, now_ms)
+            self.all.append(move)
