@@ -147,3 +147,14 @@ def test_a_move_of_another_slot_excuses_no_second_claim(simulate):
     with pytest.raises(BrokenRule, match=r"^two claims:"):
         node.rested()
         system.world.run(1)
+
+
+@pytest.mark.long
+def test_a_snapshot_from_before_the_first_write_is_older_data(simulate):
+    system = simulate(Deployment(sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"}))
+    load, (primary, replica) = loaded(system), system.nodes
+    primary.kill()
+    system.world.cut([primary], [replica])
+    primary.start()
+    system.world.run(3000)
+    assert Reason.OLDER_PRIMARY in check(load)

@@ -381,6 +381,9 @@ class Losses:
         if is_empty and node.is_primary and (lost or not life.has_files):
             self._conditions.note_lost_files(node)
             self._note_empty(node)
+            if life.has_files and node.server.replication.history.is_loaded:
+                # Its files are from before the first write: they are older data like any other.
+                self._forgotten[node] |= lost
         if node.is_primary and saved_ms != math.inf:
             self._interrupt_moves(node, max(saved_ms, life.seen_ms - _AFTERMATH_MS))
 
