@@ -9,7 +9,7 @@ detect the failure within milliseconds of each other.
 
 from typing import Final
 
-from trivet_sentinel.machine import election, isolation, links, record, shards, successors
+from trivet_sentinel.machine import copies, election, isolation, links, record, shards, successors
 from trivet_sentinel.machine.state import Group, Instance, Node, Peer, Sentinel
 
 ASK_PERIOD_URGENT_MS: Final = 100
@@ -62,11 +62,24 @@ def _abandoned_its_role(sentinel: Sentinel, group: Group, primary: Node) -> bool
     """
     if group.cluster or primary.role != "slave":
         return False
+    if _has_returned_as_empty_replica(sentinel, group, primary):
+        return True
     deadline = primary.role_since_ms + group.settings.down_after_ms + ABANDONED_ROLE_MS
     if sentinel.now_ms < deadline:
         sentinel.wake_at(deadline)
         return False
     return True
+
+
+def _has_returned_as_empty_replica(sentinel: Sentinel, group: Group, primary: Node) -> bool:
+    """Such a node may soon copy the old data of a former primary, and pass them on to the replicas with the only copy.
+
+    A primary that takes its data back from one of its replicas is not meant.
+    """
+    if not primary.has_just_restarted(sentinel.now_ms) or primary.is_loading or primary.has_started_empty:
+        return False
+    is_recovering = any(node.role == "slave" and sentinel.follows(primary, node) for node in group.replicas.values())
+    return copies.lacks_first_copy(primary) and not is_recovering
 
 
 def _reboots_too_long(sentinel: Sentinel, group: Group, primary: Node) -> bool:

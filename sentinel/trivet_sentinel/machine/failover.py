@@ -353,7 +353,7 @@ def send_replicaof(sentinel: Sentinel, group: Group, node: Node, primary: Node |
         announced = sentinel.announced_address(primary.address)
         target = (announced.host, str(announced.port))
     order = orders.describe(sentinel, group, node) if primary is None else []
-    requests = (*order, ("MULTI",), ("SLAVEOF", *target), _SAVE_ROLE, *orders.CLOSE_CLIENTS, ("EXEC",))
+    change = (("SLAVEOF", *target), _SAVE_ROLE, *orders.CLOSE_CLIENTS, ("EXEC",))
 
     def missed() -> None:
         if primary is not None:
@@ -362,8 +362,18 @@ def send_replicaof(sentinel: Sentinel, group: Group, node: Node, primary: Node |
     def answered(reply: Reply) -> None:
         if isinstance(reply, Exception):
             missed()
+        elif primary is not None and node.was_demoted and _is_refused_by_failover(reply) and is_wanted():
+            # When its FAILOVER times out, this replaced primary would accept writes again.
+            requests = (("MULTI",), ("FAILOVER", "ABORT"), *change)
+            if not orders.send(sentinel, node.link, requests, is_wanted, answered, on_loss=missed):
+                missed()
 
-    return orders.send(sentinel, node.link, requests, is_wanted, answered, on_loss=missed)
+    return orders.send(sentinel, node.link, (*order, ("MULTI",), *change), is_wanted, answered, on_loss=missed)
+
+
+def _is_refused_by_failover(reply: Reply) -> bool:
+    """Return whether the first command of a transaction has failed because the node runs FAILOVER."""
+    return isinstance(reply, list) and any("while failing over" in str(each) for each in reply[:1])
 
 
 def handle_promotion(sentinel: Sentinel, group: Group, replica: Node) -> None:

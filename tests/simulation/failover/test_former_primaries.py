@@ -1,0 +1,38 @@
+"""Outside a cluster, a replaced primary neither keeps its role nor spreads its old data."""
+
+import pytest
+
+from tests.simulation.operating import KEY, demand, pipeline
+from trivet_deploy.simulation.system import Deployment
+
+pytestmark = pytest.mark.long
+
+
+def test_it_is_demoted_while_its_own_failover_waits(simulate):
+    system = simulate(Deployment(mode="async"))
+    system.world.run(500)
+    old, new = system.shards[0]
+    system.world.cut([old], [new, *system.sentinels])
+    demand(system, old, "SET", KEY, "unsent")
+    demand(system, old, "FAILOVER")
+    system.expect(lambda: new.is_primary, "a failover")
+    system.heal()
+    system.expect(lambda: old.server.role.is_replica, "the demotion", 5000)
+
+
+def test_its_data_do_not_spread_through_a_successor_that_has_lost_its_disk(simulate):
+    system = simulate(Deployment(replicas=2, mode="async"))
+    system.world.run(500)
+    old, *replicas = system.shards[0]
+    old.kill()
+    system.expect(lambda: any(node.is_primary for node in replicas), "a failover")
+    other, new = sorted(replicas, key=lambda node: node.is_primary)
+    system.world.run(2000)
+    assert pipeline(system, new, ("SET", KEY, "value"), ("WAIT", 1, 0)) == [b"OK", 1]
+    new.kill()
+    new.storage.wipe()
+    new.start()
+    system.world.run(500)
+    old.start()
+    system.wait_until_whole()
+    assert [system.call(node, "GET", KEY) for node in (old, new, other)] == [b"value"] * 3
