@@ -70,6 +70,7 @@ EARLIER_FAILURES = {
     "a primary keeps a slot through two failovers of its shard": 41000900,
     "a replica stops between its saved claim and its new role": 41002099,
     "a partition is planned for a server and one other machine": 41002356,
+    "a replica misses a whole atomic import and is elected": 41002147,
     "a replaced primary has a greater offset than its successor": 41002373,
     "an empty primary has one replica without data and one that is away": 41002461,
     "a primary with older data hands over before it has served": 41002651,

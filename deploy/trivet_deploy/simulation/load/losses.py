@@ -281,7 +281,8 @@ class Losses:
         def acknowledged_before(time_ms: float) -> set[str]:
             return self._select(lambda write: write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS)
 
-        lacking = self._lacking(node) - acknowledged_before(self._conditions.in_step_ms(node))
+        in_step_ms = self._conditions.in_step_ms(node)
+        lacking = self._lacking(node) - (acknowledged_before(in_step_ms) - self._imported_after(node, in_step_ms))
         # A cache does not wait for its primary.
         if self._system.shape.has_files:
             lacking &= self._missed_by_followers(node)
@@ -294,6 +295,13 @@ class Losses:
         unknown = self._unknown_to_leader(node, settled)
         known = self._values(*(each for each in settled if each not in unknown))
         self._grant(Reason.UNKNOWN_REPLICA, node, (lacking & passed_over) - known)
+
+    def _imported_after(self, node: SimulatedNode, time_ms: float) -> set[str]:
+        """Return the values that an atomic move has brought to a node's shard well after a time."""
+        names = {each.name for each in self._system.shard_of(node)}
+        moves = [move for move in self._moves.all if move.is_atomic and node.name in move.nodes]
+        slots = {move.slot for move in moves if move.end_ms > time_ms + _REPLICATION_LAG_MS}
+        return self._select(lambda write: write.slot in slots and write.worker not in names)
 
     def _missed_by_followers(self, node: SimulatedNode) -> set[str]:
         """Return the values that a replica of a node's shard has missed while it followed the shard and ran."""
