@@ -155,6 +155,8 @@ def take_over_shard(state: ClusterState, epoch: int | None) -> None:
     greatest = greatest_epoch(state)
     if epoch is not None and epoch <= greatest:
         raise CommandError(b"ERR stale epoch, current is %d" % greatest)
+    if epoch is not None:
+        state.unheard_since_ms = state.now_ms
     epoch = greatest + 1 if epoch is None else epoch
     state.log("warning", f"CLUSTER FAILOVER TAKEOVER: becoming the primary in epoch {epoch}")
     state.takeover_epoch = epoch

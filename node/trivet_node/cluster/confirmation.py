@@ -22,6 +22,9 @@ That epoch waits until a manual failover has ended. So a replica may not begin o
 A primary that restarts may have loaded older data than a replica has, for example after a power failure. It still asks
 for confirmation. But then it hands its slots over to that replica (manual_failover.py) instead of serving them.
 
+A replica that sentinels promote has no votes, and may be cut off from the other nodes. They could then outdate its
+claim, or own a slot whose move it has missed. So it runs no writes until a majority of the voters has answered a PING.
+
 A node that lacks CLAIM-REQ (versions.py) gets two PINGs. If it knows a newer claim, it sends UPDATE between its PONGs.
 So the second PONG counts as CLAIM-ACK; that of a voter only if its gossip shows this node, and not as failed.
 """
@@ -55,10 +58,23 @@ def tick(state: ClusterState) -> None:
     """Ask again if it is time. End the wait if the claim is confirmed or this node has no slots any more."""
     if is_under_way(state):
         _check_answers(state)
+    if state.unheard_since_ms != NEVER:
+        _check_hearers(state)
     if state.renews_claim and state.unconfirmed_since_ms == NEVER and not _lets_another_claim(state):
         state.renews_claim = False
         if state.myself.is_voter() and may_take_epoch(state, EpochCause.RENEWAL):
             take_epoch(state, EpochCause.RENEWAL, greatest_epoch(state) + _RENEWAL_STEP)
+
+
+def _check_hearers(state: ClusterState) -> None:
+    voters = state.voters()
+    silent = [node for node in voters if node is not state.myself and node.answered_ping_ms < state.unheard_since_ms]
+    if not state.myself.is_voter() or len(voters) - len(silent) >= state.quorum():
+        state.unheard_since_ms = NEVER
+        return
+    for node in silent:
+        if node.link_is_up and node.ping_sent_ms == NEVER:
+            sending.ping(state, node)
 
 
 def _lets_another_claim(state: ClusterState) -> bool:

@@ -59,6 +59,7 @@ _FORBIDDEN: Final[dict[EpochCause, int]] = {
     # Another primary has the same epoch, and other slots.
     EpochCause.COLLISION: _REPLICA | _HANDING_OVER | _UNCONFIRMED,
     # Another primary has the same epoch, and the same slots. No node confirms the claim before that is settled.
+    # Or it claims slots whose move it has missed: claims/missed_moves.py checks that this node was not replaced.
     EpochCause.DISPUTE: _REPLICA | _HANDING_OVER,
     # Another node claims slots of the ledger. The leases of the members prove that this node is the primary.
     EpochCause.DEFENCE: _REPLICA,

@@ -79,6 +79,9 @@ class ClusterNode:
         self.slots: int = 0
         # Slots that have moved here key by key from its shard, and that it may still claim (claims/).
         self.former_slots: int = 0
+        # Slots that have moved here atomically: from this node, which still claims them, and from its primary.
+        self.exported_slots: int = 0
+        self.missed_slots: int = 0
         # Whether a replica may migrate to this primary if it has none, and since when it has none; NEVER if it has one.
         self.expects_replicas: bool = False
         self.orphaned_since_ms: int = NEVER

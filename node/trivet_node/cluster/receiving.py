@@ -6,10 +6,10 @@
 from typing import Final
 
 from trivet_node.cluster import confirmation, election, introductions, manual_failover, messages, sending, versions
-from trivet_node.cluster.claims import collisions, dead_claims, reopened_imports, successors
+from trivet_node.cluster.claims import collisions, dead_claims, missed_moves, reopened_imports, successors
 from trivet_node.cluster.claims.ownership import accept_claim, anticipate_claim, give_up, newer_owners
 from trivet_node.cluster.effects import DeliverToShardSubscribers, DeliverToSubscribers, Disconnect, Log, Received
-from trivet_node.cluster.epochs import observe_epoch
+from trivet_node.cluster.epochs import NO_DOUBT, observe_epoch
 from trivet_node.cluster.failure import clear_failure, has_just_returned, mark_failed, record_report
 from trivet_node.cluster.membership import (
     add_gossiped_node,
@@ -180,6 +180,7 @@ def _handle_heartbeat(
     _update_role(state, sender, record)
     update_details(state, sender, record)
     _update_slots(state, link, sender, record)
+    missed_moves.follow_heartbeat(state, sender, record)
     if lost := reopened_imports.follow_heartbeat(state, sender, record):
         give_up(state, sender, lost)
     if state.myself.primary_id == sender.id:
@@ -249,6 +250,7 @@ def _update_slots(state: ClusterState, link: Link, sender: ClusterNode, record: 
             state.predecessor_id = successors.earlier_predecessor(state)
             state.todo |= SAVE
     if record.flags & PRIMARY != 0:
+        missed_moves.defend(state, sender, record, record.doubt != NO_DOUBT)
         accept_claim(state, sender, record.config_epoch, record.slots)
     primary = state.shard_primary(sender)
     owners = dead_claims.unknown_to(state, sender, record)
@@ -333,4 +335,5 @@ def _handle_update(state: ClusterState, record: NodeRecord) -> None:
         state.make_primary(node)
     node.config_epoch = record.config_epoch
     state.todo |= SAVE
+    missed_moves.defend(state, node, record, False)
     accept_claim(state, node, record.config_epoch, record.slots)

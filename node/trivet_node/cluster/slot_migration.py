@@ -9,11 +9,12 @@ from typing import Final, final
 
 from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.cluster import confirmation, slot_ledger
+from trivet_node.cluster.claims import missed_moves
 from trivet_node.cluster.claims.ownership import accept_claim, give_up
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, observe_epoch, take_epoch
 from trivet_node.cluster.nodes import FAIL, ID_LENGTH, NEVER, ClusterNode, new_id
 from trivet_node.cluster.slots import slot_flags, slots_of_ranges
-from trivet_node.cluster.state import SAVE, ClusterState
+from trivet_node.cluster.state import ANNOUNCE, SAVE, ClusterState
 from trivet_node.command import CommandError
 from trivet_node.keyspace.keyspace import Keyspace
 
@@ -123,6 +124,7 @@ def claim_slots(state: ClusterState, migration: Migration, epoch: int) -> None:
     """Make this node the owner of the slots since `epoch`."""
     state.table.assign(migration.slots, state.myself)
     slot_ledger.add_import(state, migration.name)
+    missed_moves.note_import(state, migration.slots, migration.source_id)
     take_epoch(state, EpochCause.IMPORT, epoch)
 
 
@@ -137,6 +139,8 @@ def accept_target(state: ClusterState, migration: Migration, epoch: int) -> None
         give_up(state, state.shard_primary(target) or target, migration.slots & state.myself.slots)
     else:
         _accept(state, target, migration, epoch)
+        # The target waits for this node's heartbeat (claims/missed_moves.py).
+        state.todo |= ANNOUNCE
 
 
 def follow_claim(state: ClusterState, migration: Migration, epoch: int) -> None:

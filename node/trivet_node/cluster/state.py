@@ -165,6 +165,8 @@ class ClusterState:
         self.claim_request_at_ms: int = NEVER
         # The epoch in which CLUSTER FAILOVER TAKEOVER has promoted this node without votes.
         self.takeover_epoch: int = 0
+        # When sentinels have promoted this node, until most voters have heard of that; otherwise NEVER.
+        self.unheard_since_ms: int = NEVER
         # The primary that this node has replaced, until that one claims no slots any more (claims/).
         self.predecessor_id: str = ""
         # The last replica of this node that has become a primary.
@@ -281,7 +283,8 @@ class ClusterState:
 
     def must_hold_writes(self) -> bool:
         """Return whether writes must wait: this node's claim on its slots is unconfirmed, or a replica takes over."""
-        return self.manual_failover.replica_id != "" or (self.healthy and self.unconfirmed_since_ms != NEVER)
+        is_in_doubt = self.unconfirmed_since_ms != NEVER or self.unheard_since_ms != NEVER
+        return self.manual_failover.replica_id != "" or (self.healthy and is_in_doubt)
 
     def must_keep_replicas(self) -> bool:
         """Return whether replicas must keep their data: one of them may have replaced this primary, or should."""

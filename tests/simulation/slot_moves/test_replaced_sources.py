@@ -132,3 +132,24 @@ def test_a_replica_that_has_missed_a_move_and_a_failover_deletes_the_keys_when_i
     system.expect(lambda: replica.state.table.assigned >> SLOT & 1, "the claim of the target")
     demand(system, replica, "CLUSTER", "FAILOVER", "TAKEOVER")
     assert system.call(replica, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+@pytest.mark.parametrize("shards", [2, 3])
+def test_the_target_keeps_its_writes_against_a_successor_that_has_missed_the_move(simulate, shards):
+    system = simulate(Deployment(shards=shards, mode="async"))
+    source, successor = next(shard for shard in system.shards if shard[0].claims(SLOT))
+    target = next(shard[0] for shard in system.shards if source not in shard)
+    demand(system, source, "SET", KEY, "old")
+    system.world.run(100)
+    heal = system.world.cut([successor], system.nodes)
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: not source.claims(SLOT), "the move")
+    demand(system, target, "SET", KEY, "new")
+    system.world.run(MESSAGES_MS)
+    source.kill()
+    system.expect(lambda: successor.is_primary, "the promotion")
+    assert successor.claims(SLOT)
+    heal()
+    system.wait_until_whole(without={source})
+    assert system.call(target, "GET", KEY) == b"new"
+    assert system.call(successor, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0

@@ -20,6 +20,7 @@ author has failed. These are all special cases:
     10  A replaced and silent primary has slots left.        they count as unclaimed      dead_claims: disown_replaced
     11  A target has failed before it replicated its claim.  its successor takes them     abandoned_slots: abandoned
     12  A source takes back a slot whose move had ended.     the target keeps the keys    reopened_imports: spare
+    13  A source's successor has missed an atomic move.      the target takes a new epoch missed_moves: defend
 
 With synchronous replication, the shard's ledger outranks epochs (cluster/slot_ledger.py). The conditions for taking an
 epoch are in cluster/epochs.py.
