@@ -76,6 +76,10 @@ EARLIER_FAILURES = {
     "a primary with older data hands over before it has served": 41002651,
     "a replaced primary gets FAILOVER": 41002832,
     "the successor hands over while the replaced primary is cut off": 41002839,
+    "sentinels promote a replica that is cut off and has missed a slot move": 41002000,
+    "the former primary of such a replica returns and moves a slot": 42000607,
+    "both sides of a dispute take the same new epoch": 42002246,
+    "a replica still has its connection to a primary that has restarted empty": 42002421,
 }
 
 

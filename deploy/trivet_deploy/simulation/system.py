@@ -270,6 +270,9 @@ class System:
             link = node.server.replication.primary_link
             if link is not None and (link.client is None or link.host not in primaries):
                 return f"{node.name} follows no primary"
+            primary = node if link is None else primaries[link.host]
+            if node.server.replication.history.id != primary.server.replication.history.id:
+                return f"{node.name} has not noticed that its primary has restarted"
         return _defect_of_cluster(nodes, list(primaries.values())) if self.shape.shards else ""
 
 
