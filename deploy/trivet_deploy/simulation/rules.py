@@ -26,7 +26,7 @@ _REPEAT_MS: Final = 2000
 # The claims on a slot may take so long to agree after its move.
 _AFTER_MOVE_MS: Final = 5000
 _VOTE: Final = re.compile(r"Voted for (\w+) in epoch (\d+)")
-_IMPORT: Final = re.compile(r"The config epoch is now (\d+)\. Cause: (?:import|dispute)")
+_UNVOTED_EPOCH: Final = re.compile(r"The config epoch is now (\d+)\. Cause: (?:import|dispute)")
 
 
 def watch_rules(system: System) -> None:
@@ -89,7 +89,7 @@ class _Rules:
         for line in timeline[searched:] if host is node.host else ():
             if line.source == node.name and (vote := _VOTE.fullmatch(line.text)):
                 self._choose("votes", myself.id, int(vote[2]), vote[1])
-            elif line.source == node.name and (claim := _IMPORT.fullmatch(line.text)):
+            elif line.source == node.name and (claim := _UNVOTED_EPOCH.fullmatch(line.text)):
                 self._without_votes.add((node, int(claim[1])))
         self._searched[node] = node.host, len(timeline)
         claims = self._claims.setdefault(myself.config_epoch, {})

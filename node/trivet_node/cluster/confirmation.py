@@ -32,7 +32,7 @@ So the second PONG counts as CLAIM-ACK; that of a voter only if its gossip shows
 from typing import Final
 
 from trivet_node.cluster import messages, sending, versions
-from trivet_node.cluster.claims import successors
+from trivet_node.cluster.claims import missed_moves, successors
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, take_epoch
 from trivet_node.cluster.failure import mark_returned
 from trivet_node.cluster.messages import NodeRecord
@@ -60,6 +60,7 @@ def tick(state: ClusterState) -> None:
         _check_answers(state)
     if state.unheard_since_ms != NEVER:
         _check_hearers(state)
+    missed_moves.ask_replicas(state)
     if state.renews_claim and state.unconfirmed_since_ms == NEVER and not _lets_another_claim(state):
         state.renews_claim = False
         if state.myself.is_voter() and may_take_epoch(state, EpochCause.RENEWAL):
@@ -68,13 +69,24 @@ def tick(state: ClusterState) -> None:
 
 def _check_hearers(state: ClusterState) -> None:
     voters = state.voters()
-    silent = [node for node in voters if node is not state.myself and node.answered_ping_ms < state.unheard_since_ms]
+    others = [node for node in voters if node is not state.myself]
+    silent = [node for node in others if max(node.answered_ping_ms, node.claim_confirmed_ms) < state.unheard_since_ms]
     if not state.myself.is_voter() or len(voters) - len(silent) >= state.quorum():
         state.unheard_since_ms = NEVER
         return
     for node in silent:
         if node.link_is_up and node.ping_sent_ms == NEVER:
             sending.ping(state, node)
+    if state.unconfirmed_since_ms == NEVER and state.now_ms >= state.claim_request_at_ms:
+        state.claim_request_at_ms = state.now_ms + _REPEAT_MS
+        _ask_over_incoming_links(state)
+
+
+def _ask_over_incoming_links(state: ClusterState) -> None:
+    """A firewall may stop only the connections that this node opens."""
+    for link in state.links.values():
+        if link.node is not None and not link.node.link_is_up and messages.CLAIM_REQUEST in link.kinds:
+            sending.send_message(state, link.number, messages.CLAIM_REQUEST, [str(state.now_ms).encode()])
 
 
 def _lets_another_claim(state: ClusterState) -> bool:
@@ -96,10 +108,7 @@ def _check_answers(state: ClusterState) -> None:
         for node in state.other_nodes():
             if node.link_is_up and node.claim_confirmed_ms < valid_from_ms:
                 send_request(state, node)
-        # A firewall may stop only the connections that this node opens.
-        for link in state.links.values():
-            if link.node is not None and not link.node.link_is_up and messages.CLAIM_REQUEST in link.kinds:
-                sending.send_message(state, link.number, messages.CLAIM_REQUEST, [str(state.now_ms).encode()])
+        _ask_over_incoming_links(state)
 
 
 def successor(state: ClusterState) -> ClusterNode | None:
@@ -141,7 +150,7 @@ def awaits_other_replica(state: ClusterState, replica: ClusterNode) -> bool:
 
 def due_ms(state: ClusterState) -> int:
     """Return when to call tick(), or NEVER."""
-    return state.claim_request_at_ms if is_under_way(state) else NEVER
+    return state.claim_request_at_ms if is_under_way(state) else missed_moves.due_ms(state)
 
 
 def is_under_way(state: ClusterState) -> bool:

@@ -363,7 +363,8 @@ def send_replicaof(sentinel: Sentinel, group: Group, node: Node, primary: Node |
         if isinstance(reply, Exception):
             missed()
         elif primary is not None and node.was_demoted and _is_refused_by_failover(reply) and is_wanted():
-            # When its FAILOVER times out, this replaced primary would accept writes again.
+            # When its FAILOVER times out, this replaced primary would accept writes again. Redis and earlier
+            # releases refuse so; a current node only after it has stepped down.
             requests = (("MULTI",), ("FAILOVER", "ABORT"), *change)
             if not orders.send(sentinel, node.link, requests, is_wanted, answered, on_loss=missed):
                 missed()

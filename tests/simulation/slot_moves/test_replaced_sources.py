@@ -3,6 +3,8 @@
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at
+from trivet_deploy.simulation.rules import served
+from trivet_deploy.simulation.servers import BUS_PORT
 from trivet_deploy.simulation.system import Deployment
 from trivet_wire.slots import key_slot
 
@@ -153,3 +155,33 @@ def test_the_target_keeps_its_writes_against_a_successor_that_has_missed_the_mov
     system.wait_until_whole(without={source})
     assert system.call(target, "GET", KEY) == b"new"
     assert system.call(successor, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def test_a_target_that_was_replaced_does_not_outdate_its_successor(simulate):
+    system = simulate(Deployment(shards=3, mode="async"))
+    source, successor = next(shard for shard in system.shards if shard[0].claims(SLOT))
+    target, heir = next(shard for shard in system.shards if source not in shard)
+    system.world.run(500)
+    heal = system.world.cut([successor], system.nodes)
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
+    system.expect(lambda: not source.claims(SLOT), "the move")
+    system.world.run(MESSAGES_MS)
+    source.kill()
+    system.expect(lambda: successor.is_primary, "the promotion in the source's shard")
+    target.pause()
+    heal()
+    system.expect(lambda: heir.is_primary, "the promotion in the target's shard")
+    target.resume()
+    system.wait_until_whole(without={source})
+    assert heir.is_primary and not target.is_primary
+
+
+def test_a_promoted_node_that_cannot_open_connections_to_other_shards_serves(simulate):
+    system = simulate(Deployment(shards=3, mode="async"))
+    primary, replica = next(shard for shard in system.shards if shard[0].claims(SLOT))
+    system.world.run(500)
+    others = [node for node in system.nodes if node not in (primary, replica)]
+    system.world.network.block([(replica.address, node.address) for node in others], BUS_PORT)
+    system.world.run(10_000)
+    primary.kill()
+    system.expect(lambda: served(replica) >> SLOT & 1, "the service of the replica")

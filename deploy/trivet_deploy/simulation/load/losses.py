@@ -19,7 +19,7 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     restart of a primary, in a move by keys
 
 So nothing excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
-nothing excuses a handover. conditions.py says what a fault is, and when a node is settled.
+nothing excuses what a handover loses. conditions.py says what a fault is, and when a node is settled.
 """
 
 import itertools
@@ -389,9 +389,6 @@ class Losses:
         if is_empty and node.is_primary and (lost or not life.has_files):
             self._conditions.note_lost_files(node)
             self._note_empty(node)
-            if life.has_files and node.server.replication.history.is_loaded:
-                # Its files are from before the first write: they are older data like any other.
-                self._forgotten[node] |= lost
         if node.is_primary and saved_ms != math.inf:
             self._interrupt_moves(node, max(saved_ms, life.seen_ms - _AFTERMATH_MS))
 

@@ -5,12 +5,18 @@ does so only if the source had given the slot up: until then, the source's shard
 docs/specification.md). A target that restarts or is replaced forgets all this. With a ledger, that one decides.
 """
 
-from trivet_node.cluster import slot_ledger
+from typing import Final
+
+from trivet_node.cluster import sending, slot_ledger
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, take_epoch
 from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import NEVER, PRIMARY, ClusterNode, same_shard
 from trivet_node.cluster.slots import format_slots, slots_by_node
 from trivet_node.cluster.state import ClusterState
+
+# Sentinels need longer than this to replace a primary. So a replica that has just answered has not taken over.
+_FRESH_MS: Final = 500
+_ASK_MS: Final = 200
 
 
 def note_import(state: ClusterState, slots: int, source_id: str) -> None:
@@ -50,8 +56,27 @@ def defend(state: ClusterState, claimant: ClusterNode, record: NodeRecord, is_do
         state.log("warning", f"Node {claimant.id} has missed the move of slots {format_slots(slots)}: keeping them")
 
 
+def ask_replicas(state: ClusterState) -> None:
+    """Keep the answers of this shard fresh while this node is unconfirmed, and may have to defend a slot."""
+    for node in _replicas_to_ask(state):
+        if state.now_ms >= node.answered_ping_ms + _ASK_MS:
+            sending.ping(state, node)
+
+
+def due_ms(state: ClusterState) -> int:
+    """Return when to call ask_replicas(), or NEVER."""
+    times_ms = [max(state.now_ms, node.answered_ping_ms + _ASK_MS) for node in _replicas_to_ask(state)]
+    return min(times_ms) if times_ms else NEVER
+
+
+def _replicas_to_ask(state: ClusterState) -> list[ClusterNode]:
+    if state.unconfirmed_since_ms == NEVER or not any(node.missed_slots != 0 for node in state.other_nodes()):
+        return []
+    return [node for node in state.replicas_of(state.myself) if node.link_is_up and node.ping_sent_ms == NEVER]
+
+
 def _leads_shard(state: ClusterState) -> bool:
     """Return whether the rest of this shard has just answered as replicas. Otherwise one may have taken over."""
-    since_ms = state.now_ms - state.options.node_timeout_ms
+    since_ms = state.now_ms - _FRESH_MS
     shard = [node for node in state.other_nodes() if same_shard(node, state.myself)]
     return all(node.primary_id == state.myself.id and node.answered_ping_ms >= since_ms for node in shard)

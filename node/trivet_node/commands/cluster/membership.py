@@ -87,7 +87,7 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.ok()
         return
     if option == b"takeover":
-        administration.take_over_shard(state, epoch)
+        administration.take_over_shard(state, epoch, client.is_sentinel())
     elif option == b"force":
         administration.force_election(state)
     else:
