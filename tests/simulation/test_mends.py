@@ -2,6 +2,7 @@
 
 import itertools
 
+import attrs
 import pytest
 from click.testing import CliRunner
 
@@ -65,7 +66,8 @@ def test_a_failure_is_reported_with_its_seed_its_fewest_faults_and_a_timeline(mo
     heading, *needed = result.output.partition(f"Seed {plan.seed} needs ")[2].partition("Timeline")[0].splitlines()
     assert heading == f"{len(needed)} of its {len(plan.faults)} faults"
     assert {line.strip() for line in needed} < set(map(str, plan.faults))
-    assert any("failover" in line for line in needed)
+    fewest = tuple(fault for fault in plan.faults if str(fault) in map(str.strip, needed))
+    assert run_plan(attrs.evolve(plan, faults=fewest)).failure.startswith("reader on a replica")
     assert "FAILURE      reader on a replica" in result.output
     assert result.output.endswith(f"To see it again: trivet simulate --seed {plan.seed} --timeline\n")
 
