@@ -68,3 +68,38 @@ def test_a_transaction_that_watch_has_aborted_keeps_its_reply(is_pipelined, repl
     marker = conversation.from_client(b"EXEC\r\n").removeprefix(b"EXEC\r\n")
     assert conversation.from_server(reply + unknown(marker)) == (b"" if is_lost else reply)
     assert conversation.is_lost == is_lost
+
+
+OPEN, ACK = encode_command([b"RECEIPTS", b"OPEN"]), encode_command([b"RECEIPTS", b"ACK", b"1"])
+
+
+def in_session(*rules: Rule, request: bytes = OPEN, reply: bytes = b"$2\r\nid\r\n") -> tuple[Conversation, bytes]:
+    """Return a conversation after the request that begins a session, and the reply that the client has got."""
+    conversation = conversation_with(*rules)
+    marker = conversation.from_client(request).removesuffix(request)
+    return conversation, conversation.from_server(unknown(marker) + reply)
+
+
+@pytest.mark.parametrize("size", [1, 7, 1000])
+def test_a_lost_reply_adds_no_request_to_a_session(size):
+    conversation, reply = in_session(Rule("lose", [], commands=["get"]))
+    assert reply == b"$2\r\nid\r\n"
+    assert in_pieces(conversation.from_client, PING + ACK + GET, size) == PING + ACK + GET
+    assert (in_pieces(conversation.from_server, b"+PONG\r\n>1\r\n+a\r\n", size), conversation.is_lost) == (b"", False)
+    assert (in_pieces(conversation.from_server, b"$1\r\nv\r\n", size), conversation.is_lost) == (b"", True)
+
+
+def test_a_refusal_is_the_receipt_of_its_request():
+    conversation, _ = in_session(Rule("refuse", [], commands=["get"], error="BUSY now"))
+    marker = conversation.from_client(GET).split()[2]
+    error = b"-ERR unknown command '%s', with args beginning with: 'BUSY now' \r\n" % marker
+    assert conversation.from_server(error) == b"-BUSY now\r\n"
+    resume = encode_command([b"RECEIPTS", b"RESUME", b"id", b"0", b"2"])
+    _, answer = in_session(request=resume, reply=b"*2\r\n:2\r\n" + encode_command([error, b":1\r\n"]))
+    assert answer == b"*2\r\n:2\r\n" + encode_command([b"-BUSY now\r\n", b":1\r\n"])
+
+
+def test_markers_reach_a_server_that_has_refused_a_session():
+    conversation, reply = in_session(Rule("lose", [], commands=["get"]), reply=b"-NOSYNC no\r\n")
+    assert reply == b"-NOSYNC no\r\n"
+    assert conversation.from_client(GET) != GET

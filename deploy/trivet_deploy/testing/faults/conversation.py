@@ -6,6 +6,8 @@ by a marker, a command that no server knows. The server's error names it.
 - A marker replaces a refused request, and the refusal replaces the marker's error. In a transaction, the server then
   aborts EXEC, as after any refusal.
 - A marker follows a request whose reply may be lost, or the EXEC that runs it. Replies are held until its error comes.
+
+In a session, a further request would shift the numbers. `Numbering` keeps such markers from the server.
 """
 
 import re
@@ -13,11 +15,12 @@ import secrets
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 
+from trivet_deploy.testing.faults.numbering import MARKER_PREFIX, Numbering, is_acknowledgement
 from trivet_deploy.testing.faults.rules import Rule
 from trivet_wire import errors
 from trivet_wire.replies import encode_command
 
-_MARKER = b"trivet-marker-" + secrets.token_hex(8).encode()
+_MARKER = MARKER_PREFIX + secrets.token_hex(8).encode()
 _MARKER_REQUEST = encode_command([_MARKER])
 _COUNT = re.compile(rb"\*(\d{1,9})\r\n")
 _LENGTH = re.compile(rb"[$=!](\d{1,9})\r\n")
@@ -110,6 +113,7 @@ class Conversation:
         self._has_pairs = True
         self._loses = loses
         self._requests = Requests()
+        self._numbering = Numbering()
         # The requests since MULTI, or None.
         self._queued: list[list[bytes]] | None = None
         # For each marker without a reply: the refusal, or a function that returns whether the reply before it is lost.
@@ -132,6 +136,7 @@ class Conversation:
     def from_server(self, data: bytes) -> bytes:
         """Return what the client receives."""
         self.lone_request, self._has_server_sent_last = None, True
+        data = self._numbering.from_server(data)
         is_read_only = any(rule.kind == "read-only" for rule in self.rules)
         if not (self._markers or is_read_only or self._unparsed or self._bulk_left):
             self._last_lines = (b"", b"")
@@ -154,6 +159,8 @@ class Conversation:
         return bytes(passed)
 
     def _forward(self, request: list[bytes], raw: bytes) -> bytes:
+        if is_acknowledgement(request):
+            return raw
         self.has_begun = True
         self.database = database_after(request, self.database)
         self.lone_request, self._has_server_sent_last = request if self._has_server_sent_last else None, False
@@ -161,7 +168,8 @@ class Conversation:
         for rule in self.rules:
             if rule.kind == "refuse" and _is_refused(rule, request):
                 self._markers.append(f"-{rule.error}\r\n".encode())
-                return _MARKER_REQUEST
+                return self._numbering.refusal(_MARKER, rule.error)
+        raw = self._numbering.from_client(request, raw, has_reply=not ends_pairs(request))
         running = self._running(request)
         matches = [(rule, each) for rule in self.rules if rule.kind == "lose" for each in running if rule.matches(each)]
         if not matches:
@@ -170,7 +178,7 @@ class Conversation:
         self._markers.append(
             lambda: self._last_lines not in aborted and any(self._loses(rule, each) for rule, each in matches)
         )
-        return raw + _MARKER_REQUEST
+        return raw + self._numbering.from_client([_MARKER], _MARKER_REQUEST)
 
     def _running(self, request: list[bytes]) -> list[list[bytes]]:
         """Follow the state of the connection. Return the requests that run now, if a marker can follow them."""

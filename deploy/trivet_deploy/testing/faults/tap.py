@@ -15,13 +15,15 @@ import attrs
 
 from trivet_deploy.testing.faults.conversation import Conversation, Requests, database_after, ends_pairs
 from trivet_deploy.testing.faults.exchanges import REPLY_MAX_BYTES, Exchange, Observer, Verdict
+from trivet_deploy.testing.faults.numbering import MARKER_PREFIX, is_acknowledgement
+from trivet_deploy.testing.faults.replies import Replies
 from trivet_wire.replies import encode_command
 
-_MARKER: Final = b"trivet-tap-" + secrets.token_hex(8).encode()
+_MARKER: Final = MARKER_PREFIX + b"tap-" + secrets.token_hex(8).encode()
 # What clients send by themselves, to log in and to find nodes. It passes unseen, and so do the passwords in it.
 _UNSEEN: Final = frozenset(
-    b"acl asking auth client cluster command config echo hello info ping quit readonly readwrite role script select "
-    b"sentinel".split()
+    b"acl asking auth client cluster command config echo hello info ping quit readonly readwrite receipts role script "
+    b"select sentinel".split()
 )
 _BLOCKING: Final = frozenset(
     b"blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin wait waitaof xread xreadgroup".split()
@@ -54,7 +56,7 @@ class Tap:
         self._has_pairs = True
         self._database = 0
         self._requests = Requests()
-        self._replies = _Replies()
+        self._replies = Replies()
         # The requests since MULTI, or None.
         self._queued: list[list[bytes]] | None = None
         self._to_server: deque[_Piece] = deque()
@@ -134,7 +136,7 @@ class Tap:
     def _expect(self, request: list[bytes]) -> Exchange | None:
         """Note that a request will have a reply. Return its exchange, if it is a command of the application."""
         self._has_pairs = self._has_pairs and not self._requests.is_passing and not (request and ends_pairs(request))
-        if not self._has_pairs or not request:
+        if not self._has_pairs or not request or is_acknowledgement(request):
             return None
         name, requests = request[0].lower(), None
         if name in (b"exec", b"discard", b"reset"):
@@ -181,50 +183,3 @@ class Tap:
     def _release(self, piece: _Piece, verdict: Verdict) -> None:
         piece.verdict = verdict
         self._released()
-
-
-class _Replies:
-    """Splits a stream of RESP2 or RESP3 into replies."""
-
-    def __init__(self) -> None:
-        self.buffer = bytearray()
-        # How far the first reply has been read, and how many of its values are missing.
-        self._position = 0
-        self._missing = 1
-
-    def take(self) -> bytes:
-        """Return the first reply, or nothing if it is incomplete."""
-        buffer = self.buffer
-        while self._missing:
-            if not (end := buffer.find(b"\n", self._position) + 1):
-                return b""
-            kind = buffer[self._position]
-            number = int(buffer[self._position + 1 : end]) if kind in b"$=!*~>%|" else -1
-            if number >= 0 and kind in b"$=!":
-                end += number + 2
-                if end > len(buffer):
-                    return b""
-            elif number >= 0:
-                # An attribute is a map that comes before its value.
-                self._missing += number * (2 if kind in b"%|" else 1) + (kind in b"|")
-            self._position = end
-            self._missing -= 1
-        return self._cut(self._position)
-
-    def take_all(self) -> bytes:
-        return self._cut(len(self.buffer))
-
-    def take_until(self, marker: bytes) -> tuple[bytes, bool]:
-        """Return the whole lines before the one with the marker, and whether that one is still to come. Drop it."""
-        lines_end = self.buffer.rfind(b"\n") + 1
-        if (found := self.buffer.find(marker, 0, lines_end)) < 0:
-            return self._cut(lines_end), True
-        earlier = self._cut(self.buffer.rfind(b"\n", 0, found) + 1)
-        self._cut(self.buffer.find(b"\n") + 1)
-        return earlier, False
-
-    def _cut(self, size: int) -> bytes:
-        data = bytes(self.buffer[:size])
-        del self.buffer[:size]
-        self._position, self._missing = 0, 1
-        return data
