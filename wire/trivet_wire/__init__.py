@@ -18,6 +18,7 @@ quoting          quotes bytes, and splits lines into words
 config_text      the text of configuration files and of command line options
 addresses        host and port, parsed and written
 resolving        one kind of error for malformed addresses
+memory_sizes     amounts of memory as text
 units            units of time
 version          the version of Redis that Trivet is compatible with
 connection       the client side of a connection under trio

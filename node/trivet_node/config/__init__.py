@@ -4,7 +4,6 @@
     options.py          one option of redis.conf: names, kind, default
     kinds.py            simple kinds of values: numbers, texts, choices
     composite_kinds.py  kinds of values with several parts
-    memory_sizes.py     amounts of memory, such as 64mb
     loading.py          reads configuration files and command line options
     rewriting.py        writes settings back into a configuration file
 

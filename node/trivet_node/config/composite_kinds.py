@@ -6,8 +6,8 @@ from typing import Final
 import attrs
 
 from trivet_node.config.kinds import INT_MAX, INTEGER, LONG_MAX, Kind, SettingError
-from trivet_node.config.memory_sizes import memory_text, parse_memory
 from trivet_wire.config_text import config_line
+from trivet_wire.memory_sizes import memory_text, parse_memory
 
 _NATURAL: Final = re.compile(r"[0-9]{1,18}")
 _UNBOUNDED: Final = re.compile(r"\+?0*([0-9]+)")

@@ -8,8 +8,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar
 
-from trivet_node.config.memory_sizes import memory_text, parse_memory
 from trivet_wire.config_text import config_line
+from trivet_wire.memory_sizes import memory_text, parse_memory
 
 T = TypeVar("T")
 

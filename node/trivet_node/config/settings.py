@@ -36,9 +36,9 @@ from trivet_node.config.kinds import (
     Text,
     YesNo,
 )
-from trivet_node.config.memory_sizes import ULONG_MAX
 from trivet_node.config.options import Setting, setting, settings_of
 from trivet_wire.addresses import fits_in_address
+from trivet_wire.memory_sizes import ULONG_MAX
 from trivet_wire.version import REDIS_VERSION
 
 _HOST_NAME_MAX: Final = 255

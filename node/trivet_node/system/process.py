@@ -28,6 +28,7 @@ from trivet_node.system.os_tuning import CHILD, PRIMARY, REPLICA, OomScore, keep
 from trivet_wire.host.host import Host
 from trivet_wire.process import linux, log
 from trivet_wire.process.imports import module_command
+from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.process.supervision import notify_systemd
 from trivet_wire.process.title import show_title
 from trivet_wire.units import MS_PER_S, US_PER_S
@@ -51,17 +52,7 @@ def allow_open_files(config: Config) -> list[str]:
     If the limit stays too low, reduce `config.maxclients` and return warnings.
     """
     wanted = config.maxclients + _RESERVED_FILES
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft == resource.RLIM_INFINITY or soft >= wanted:
-        return []
-    possible = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-    while possible > soft:
-        try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (possible, hard))
-            break
-        except (OSError, ValueError):
-            # macOS reports no hard limit, but has one.
-            possible = max(soft, possible // 2)
+    possible = raise_open_files_limit(wanted)
     if possible == wanted:
         return []
     asked, config.maxclients = config.maxclients, max(1, possible - _RESERVED_FILES)

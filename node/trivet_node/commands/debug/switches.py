@@ -8,10 +8,10 @@ from typing import Final
 from trivet_node.clients.client import Client
 from trivet_node.command import CommandError
 from trivet_node.commands.arguments import integer, leading_integer, option
-from trivet_node.config.memory_sizes import parse_memory
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.config_text import to_text
+from trivet_wire.memory_sizes import parse_memory
 
 _PACKED_THRESHOLD_MAX: Final = (1 << 32) - (1 << 20)
 

@@ -6,10 +6,10 @@ import pytest
 
 from trivet_node.config.composite_kinds import OutputLimit
 from trivet_node.config.loading import ConfigError, load_config
-from trivet_node.config.memory_sizes import memory_text, parse_memory
 from trivet_node.config.rewriting import rewrite
 from trivet_node.config.settings import SETTINGS, Config
 from trivet_wire.config_text import quoted, words_of
+from trivet_wire.memory_sizes import memory_text, parse_memory
 
 
 def load(text: str, *arguments: str, others: dict[str, str] | None = None) -> Config:
