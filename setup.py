@@ -44,6 +44,11 @@ GROUPS = {
         "node/trivet_node/scripting/*.py",
     ],
     "trivet_values": ["node/trivet_node/values/*.py"],
+    "trivet_relay": [
+        "sentinel/trivet_proxy/machine/[!_]*.py",
+        "sentinel/trivet_proxy/shell/peer.py",
+        "sentinel/trivet_proxy/shell/reactor.py",
+    ],
 }
 # These modules stay interpreted: compiling them takes long, and does not speed up the requests of applications.
 INTERPRETED = [
@@ -76,6 +81,7 @@ INTERPRETED = [
     "node/trivet_node/server/synchronous/machine/voting.py",
     "node/trivet_node/server/synchronous/shard_claim.py",
     "node/trivet_node/server/synchronous/state_file.py",
+    "sentinel/trivet_proxy/machine/primary.py",
     "wire/trivet_wire/cluster_shards.py",
     "wire/trivet_wire/config_text.py",
 ]

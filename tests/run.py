@@ -42,7 +42,7 @@ OTHER_ENVIRONMENT = ROOT / ".venv-other-python"
 WHEELS = ROOT / "build/wheels"
 COMPILE = ROOT / "deploy/compiled.sh"
 IN_CI = os.environ.get("CI") == "true"
-PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_client", "trivet_deploy")
+PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "trivet_client", "trivet_deploy")
 INSTALLATION = "dependencies of the compiled tests"
 IN_BACKGROUND = " (in the background)"
 FUZZ = (BIN / "python", "-m", "tests.fuzz", "--seconds")

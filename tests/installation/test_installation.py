@@ -38,7 +38,7 @@ LOWEST_TESTS = (
 TEST_PACKAGES = ("pytest-trio", "pytest-timeout", "anyio<4.11", "uvloop", "opentelemetry-sdk")
 IMPORT_ALL = """
 import importlib, pkgutil, sys
-for name in ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_client", "trivet_deploy"):
+for name in ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "trivet_client", "trivet_deploy"):
     package = importlib.import_module(name)
     assert package.__file__.startswith(sys.prefix), package
     for module in pkgutil.walk_packages(package.__path__, name + "."):

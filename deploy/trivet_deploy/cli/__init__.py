@@ -1,6 +1,6 @@
 """The `trivet` command. `group` lists its subcommands and their modules.
 
-`trivet node` and `trivet sentinel` pass all further arguments to the server. They do not import the packages of the
+`trivet node`, `sentinel` and `proxy` pass all further arguments to the server. They do not import the packages of the
 other commands (click, rich, docker), which would cost the server start-up time and memory.
 """
 
@@ -22,6 +22,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         from trivet_sentinel.system.process import main as sentinel  # noqa: PLC0415
 
         return sentinel(arguments[1:])
+    if arguments[:1] == ["proxy"]:
+        from trivet_proxy.system.process import main as proxy  # noqa: PLC0415
+
+        return proxy(arguments[1:])
     from trivet_wire.process.title import hide_password  # noqa: PLC0415
 
     # The next import takes time, and ps shows the password until then.

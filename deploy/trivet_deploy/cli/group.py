@@ -42,6 +42,7 @@ _COMMANDS = {
 _SERVERS = {
     "node": "Run a node: trivet node [FILE] [--OPTION VALUE ...], with the options of redis-server.",
     "sentinel": "Run a sentinel: trivet sentinel FILE [--OPTION VALUE ...], with the options of redis-sentinel.",
+    "proxy": "Run a proxy that follows the primary of sentinels: trivet proxy [FILE] [--OPTION VALUE ...].",
 }
 _SLOW_CHECKSUMS = (
     "crcmod has no C extension, so the checksums of snapshots, DUMP and RESTORE are many times slower. "

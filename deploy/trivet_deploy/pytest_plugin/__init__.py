@@ -30,7 +30,7 @@ FIRST_ENVIRONMENT = dict(os.environ)
 # The name under which pytest keeps the servers of a session.
 _SERVERS = "trivet-servers"
 _FLAGS_WITH_VALUE = [f"--trivet-{name.replace('_', '-')}" for name in ("server", "seed", "seeds", "report", *OPTIONS)]
-_PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_client", "trivet_deploy")
+_PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "trivet_client", "trivet_deploy")
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:

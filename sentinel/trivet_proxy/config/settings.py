@@ -1,0 +1,116 @@
+"""The settings of a proxy, and how their values are read. Those that a node has, too, mean the same here."""
+
+from collections.abc import Callable
+from typing import Any, Final
+
+import attrs
+
+from trivet_wire.addresses import Address, parse_address
+from trivet_wire.host.tls import TlsSettings
+from trivet_wire.memory_sizes import parse_memory
+
+_PORT_MAX: Final = 65535
+_NUMBER_MAX: Final = 2**62
+
+
+class ConfigError(Exception):
+    """The configuration is wrong. str() contains the place, the setting and the reason."""
+
+
+@attrs.define
+class Config:
+    """Each field is the setting with that name. `hold_timeout` is in milliseconds, and `tcp_keepalive` in seconds."""
+
+    port: int = 6379
+    bind: list[str] = attrs.field(factory=lambda: ["127.0.0.1", "-::1"])
+    protected_mode: bool = True
+    sentinels: list[Address] = attrs.field(factory=list)
+    primary_name: str = "mymaster"
+    sentinel_user: str = ""
+    sentinel_pass: str = ""
+    hold_timeout: int = 30_000
+    maxclients: int = 10_000
+    client_query_buffer_limit: int = 2**30
+    reply_buffer_limit: int = 2**30
+    subscriber_buffer_limit: int = 32 * 2**20
+    tcp_backlog: int = 511
+    tcp_keepalive: int = 300
+    tls_port: int = 0
+    tls_replication: bool = False
+    tls: TlsSettings = attrs.field(factory=TlsSettings)
+    logfile: str = ""
+    loglevel: str = "notice"
+    pidfile: str = ""
+    daemonize: bool = False
+    supervised: str = "no"
+
+
+def _number(lowest: int, highest: int = _NUMBER_MAX) -> Callable[[str], int]:
+    def parse(text: str) -> int:
+        if not (text.isascii() and text.isdigit() and lowest <= int(text) <= highest):
+            raise ValueError(f"argument must be a number between {lowest} and {highest}")
+        return int(text)
+
+    return parse
+
+
+def _one_of(*choices: str) -> Callable[[str], str]:
+    def parse(text: str) -> str:
+        if text.lower() not in choices:
+            raise ValueError(f"argument must be one of the following: {', '.join(choices)}")
+        return text.lower()
+
+    return parse
+
+
+def _yes_or_no(text: str) -> bool:
+    return _one_of("yes", "no")(text) == "yes"
+
+
+def _size(text: str) -> int:
+    size = parse_memory(text)
+    if size is None or not 2**20 <= size <= _NUMBER_MAX:
+        raise ValueError("argument must be a memory value of at least 1mb")
+    return size
+
+
+def _addresses(words: list[str]) -> list[Address]:
+    addresses = [parse_address(word) for word in words]
+    if not all(0 < address.port <= _PORT_MAX for address in addresses):
+        raise ValueError("Invalid port number.")
+    return list(dict.fromkeys(addresses))
+
+
+# The settings with one value.
+SETTINGS: Final[dict[str, Callable[[str], object]]] = {
+    **dict.fromkeys(["port", "tls-port"], _number(0, _PORT_MAX)),
+    **dict.fromkeys(["primary-name", "sentinel-user", "sentinel-pass", "logfile", "pidfile"], str),
+    **dict.fromkeys(["protected-mode", "tls-replication", "daemonize"], _yes_or_no),
+    **dict.fromkeys(["hold-timeout", "maxclients"], _number(1)),
+    **dict.fromkeys(["tcp-backlog", "tcp-keepalive"], _number(0, 2**31 - 1)),
+    **dict.fromkeys(["client-query-buffer-limit", "reply-buffer-limit", "subscriber-buffer-limit"], _size),
+    "loglevel": _one_of("debug", "verbose", "notice", "warning"),
+    "supervised": _one_of("no", "upstart", "systemd", "auto"),
+}
+# The settings with a list, which may also be written as one value with spaces.
+LISTS: Final[dict[str, Callable[[list[str]], object]]] = {"bind": list, "sentinels": _addresses}
+# Each sets the field of TlsSettings with its name.
+TLS_SETTINGS: Final[dict[str, Callable[[str], object]]] = {
+    **{f"tls-{field.name.replace('_', '-')}": str for field in attrs.fields(TlsSettings)},
+    "tls-auth-clients": _one_of("no", "yes", "optional"),
+    "tls-prefer-server-ciphers": _yes_or_no,
+}
+
+
+def apply_setting(config: Config, name: str, values: list[str]) -> None:
+    """Raises ValueError with the reason."""
+    field = name.replace("-", "_")
+    if name in LISTS and values:
+        setattr(config, field, LISTS[name](" ".join(values).split()))
+    elif name in SETTINGS and len(values) == 1:
+        setattr(config, field, SETTINGS[name](values[0]))
+    elif name in TLS_SETTINGS and len(values) == 1:
+        change: dict[str, Any] = {field.removeprefix("tls_"): TLS_SETTINGS[name](values[0])}
+        config.tls = attrs.evolve(config.tls, **change)
+    else:
+        raise ValueError("Bad directive or wrong number of arguments")

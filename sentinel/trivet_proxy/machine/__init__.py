@@ -1,0 +1,15 @@
+"""The decisions of a proxy, without I/O.
+
+relay.py         one client and its connection to the primary: what is sent when, and what a break does
+proxy.py         what all relays share: the primary's address, limits and counters
+primary.py       which primary the reports of the sentinels name
+session.py       the numbers of requests, and receipts
+outcomes.py      which requests may be sent again
+answers.py       the replies of the proxy itself
+client_state.py  what a new connection must restore: user, database, subscriptions
+transaction.py   an open transaction, and WATCH
+scripts.py       the scripts to load on a new primary
+requests.py      cuts a client's bytes into batches of requests
+replies.py       cuts the primary's bytes into whole replies
+commands.py      the kinds of requests
+"""

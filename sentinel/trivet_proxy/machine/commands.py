@@ -1,0 +1,125 @@
+"""The kinds of requests. The proxy looks into only those that change a connection, or that it must not repeat."""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+# These kinds are pipelined.
+PLAIN: Final = 0
+MULTI: Final = 1
+EXEC: Final = 2
+DISCARD: Final = 3
+WATCH: Final = 4
+UNWATCH: Final = 5
+# All further kinds are alone on the connection: they wait for the earlier replies, and later requests wait for theirs.
+# SETTING changes at most the connection, so it can be repeated. ADMIN has no receipt, so it is never repeated.
+SETTING: Final = 6
+SCRIPT: Final = 7
+CACHING: Final = 8
+ADMIN: Final = 9
+LOGIN: Final = 10
+SUBSCRIPTION: Final = 11
+MONITOR: Final = 12
+# The proxy answers these itself.
+REPLY_MODE: Final = 13
+PROXY: Final = 14
+REFUSED: Final = 15
+RESET: Final = 16
+QUIT: Final = 17
+HTTP: Final = 18
+MALFORMED: Final = 19
+# The proxy's own requests. Their replies never reach the client.
+OWN_PROBE: Final = 20
+OWN_RESTORE: Final = 21
+OWN_OPEN: Final = 22
+OWN_RESUME: Final = 23
+OWN_CLOSE: Final = 24
+OWN_ROLE: Final = 25
+OWN_SCRIPTS: Final = 26
+OWN_REPLAY: Final = 27
+
+
+def _names(text: str) -> list[bytes]:
+    return text.encode().split()
+
+
+def _kinds(rows: list[tuple[int, str]]) -> dict[bytes, int]:
+    return {name: kind for kind, names in rows for name in _names(names)}
+
+
+# A subcommand (`container|name`) takes precedence over its container.
+_KINDS: Final = _kinds(
+    [
+        (MULTI, "multi"),
+        (EXEC, "exec"),
+        (DISCARD, "discard"),
+        (WATCH, "watch"),
+        (UNWATCH, "unwatch"),
+        (SETTING, "select hello client readonly readwrite config|get function|stats slowlog|get slowlog|len"),
+        (SETTING, "acl|whoami acl|cat acl|list acl|users acl|getuser acl|dryrun acl|genpass"),
+        (SCRIPT, "script|load script|exists"),
+        (CACHING, "client|caching"),
+        (ADMIN, "acl bgrewriteaof bgsave cluster config debug failover hotkeys latency module replicaof save script"),
+        (ADMIN, "shutdown slaveof slowlog client|kill client|pause client|unpause client|unblock function|kill"),
+        (PLAIN, "function"),
+        (LOGIN, "auth"),
+        (SUBSCRIPTION, "subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe"),
+        (MONITOR, "monitor"),
+        (REPLY_MODE, "client|reply"),
+        (PROXY, "proxy"),
+        (REFUSED, "receipts sync psync replconf"),
+        (RESET, "reset"),
+        (QUIT, "quit"),
+        (HTTP, "post host:"),
+    ]
+)
+_CONTAINERS: Final = frozenset([name.partition(b"|")[0] for name in _KINDS if b"|" in name])
+
+# Without receipts, only these plain commands are repeated. A command that is not known here counts as a write.
+READS: Final = frozenset(
+    _names(
+        "bitcount bitfield_ro bitpos command dbsize digest dump echo eval_ro evalsha_ro exists expiretime fcall_ro "
+        "geodist geohash geopos georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime "
+        "hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals info keys lastsave lcs "
+        "lindex llen lolwut lpos lrange mget object pexpiretime pfcount ping pttl pubsub randomkey role scan scard "
+        "sdiff sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen substr sunion time "
+        "touch ttl type xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount "
+        "zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore "
+        "zrevrank zscan zscore zunion"
+    )
+)
+BLOCKING: Final = frozenset(
+    _names("blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin wait waitaof xread xreadgroup")
+)
+
+
+def fingerprint(length: i64, first: i64, last: i64) -> i64:
+    """Return the index of a name in MAY_BE_SPECIAL, from its length and its first and last letter in either case."""
+    return (length & 15) << 10 | (first & 31) << 5 | (last & 31)
+
+
+def _fingerprints() -> bytes:
+    table = bytearray(1 << 14)
+    for name in _KINDS:
+        if b"|" not in name:
+            table[fingerprint(len(name), name[0], name[-1])] = 1
+    return bytes(table)
+
+
+# A name whose entry is 0 is PLAIN. So most requests need no object for their name.
+MAY_BE_SPECIAL: Final = _fingerprints()
+
+
+def is_special(name: bytes) -> bool:
+    """Return whether kind_of() must look at a request with this name."""
+    return name.lower() in _KINDS
+
+
+def kind_of(arguments: list[bytes]) -> int:
+    name = arguments[0].lower()
+    kind = _KINDS.get(name, PLAIN)
+    if name in _CONTAINERS and len(arguments) > 1:
+        return _KINDS.get(name + b"|" + arguments[1].lower(), kind)
+    if name == b"hello" and b"auth" in [word.lower() for word in arguments[2:]]:
+        return LOGIN
+    return kind

@@ -1,0 +1,66 @@
+"""What all relays of a proxy share: the time, the limits, the primary's address, scripts and counters."""
+
+from typing import final
+
+from mypy_extensions import i64
+
+from trivet_proxy.machine.scripts import Scripts
+from trivet_wire.addresses import Address
+from trivet_wire.config_text import to_bytes
+from trivet_wire.units import MS_PER_S
+
+
+@final
+class Proxy:
+    """The driver sets `now_ms`, a monotonic time, before it calls a relay. It logs and removes the `warnings`."""
+
+    def __init__(self, version: str, primary_name: str, now_ms: int) -> None:
+        self.version: str = version
+        self.primary_name: str = primary_name
+        self.primary: Address | None = None
+        self.now_ms: int = now_ms
+        self._started_ms: int = now_ms
+        self.hold_timeout_ms: int = 30_000
+        self.requests_max_bytes: i64 = 2**30
+        self.reply_max_bytes: i64 = 2**30
+        self.scripts: Scripts = Scripts()
+        # The IDs of the relays that need Relay.tick(), of those that wait for a primary, and of the subscribers among
+        # these.
+        self.timed: dict[int, None] = {}
+        self.held: set[int] = set()
+        self.resubscribing: set[int] = set()
+        self.warnings: list[str] = []
+        self.clients: int = 0
+        self.connections_received: int = 0
+        self.failovers: int = 0
+        self.resumed_sessions: int = 0
+        self.receipts_used: int = 0
+        self.repeated_requests: int = 0
+        self.unknown_outcomes: int = 0
+        self.hold_timeouts: int = 0
+
+    def follow(self, primary: Address) -> None:
+        """Use another primary. The driver then calls Relay.primary_changed() for each client."""
+        if self.primary is not None:
+            self.failovers += 1
+        self.primary = primary
+        self.scripts.generation += 1
+
+    def info(self) -> bytes:
+        """Return the text of PROXY INFO."""
+        fields: dict[str, object] = {
+            "proxy_version": self.version,
+            "primary_name": self.primary_name,
+            "primary_address": self.primary or "",
+            "connected_clients": self.clients,
+            "held_clients": len(self.held),
+            "total_connections_received": self.connections_received,
+            "total_failovers": self.failovers,
+            "total_resumed_sessions": self.resumed_sessions,
+            "total_receipts_used": self.receipts_used,
+            "total_repeated_requests": self.repeated_requests,
+            "total_unknown_outcomes": self.unknown_outcomes,
+            "total_hold_timeouts": self.hold_timeouts,
+            "uptime_in_seconds": (self.now_ms - self._started_ms) // MS_PER_S,
+        }
+        return to_bytes("# Proxy\r\n" + "".join([f"{name}:{value}\r\n" for name, value in fields.items()]))

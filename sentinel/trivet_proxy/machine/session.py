@@ -1,0 +1,74 @@
+"""The session of one client: the numbers of its requests, and the receipts after a break. (Specification: Receipts.)"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from trivet_proxy.machine.commands import OWN_CLOSE, OWN_OPEN, OWN_RESUME
+from trivet_proxy.machine.replies import ReplyScanner, text_of
+from trivet_proxy.machine.requests import Batch, batch_of
+
+_ACK: Final = b"*3\r\n$8\r\nRECEIPTS\r\n$3\r\nACK\r\n$%d\r\n%b\r\n"
+
+
+@final
+class Session:
+    """`id` is empty without a session. `is_attached`: the current connection has it, and so numbers its requests."""
+
+    def __init__(self) -> None:
+        self.id: bytes = b""
+        self.is_attached: bool = False
+        # The server of the current connection gives this user no session.
+        self.is_declined: bool = False
+        self.received: i64 = 0
+        self.acknowledged: i64 = 0
+        # The number of the last request before the break.
+        self._sent: i64 = 0
+
+    def open(self) -> Batch:
+        return batch_of(OWN_OPEN, [b"RECEIPTS", b"OPEN", b"ORDERED"])
+
+    def opened(self, reply: bytes) -> None:
+        self.id = text_of(reply) or b""
+        self._sent = 0
+        self.attach()
+
+    def close(self) -> Batch:
+        self.forget()
+        return batch_of(OWN_CLOSE, [b"RECEIPTS", b"CLOSE"])
+
+    def forget(self) -> None:
+        self.id = b""
+        self.is_attached = self.is_declined = False
+
+    def acknowledge(self) -> bytes:
+        """Return the request that lets the node drop the receipts of all replies so far."""
+        self.acknowledged = self.received
+        number = str(self.received).encode()
+        return _ACK % (len(number), number)
+
+    def detach(self, unanswered: i64) -> None:
+        """Note that the connection has broken, with so many requests in flight."""
+        if self.is_attached:
+            self._sent = self.received + unanswered
+        self.is_attached = self.is_declined = False
+
+    def resume(self) -> Batch:
+        numbers = [str(self.received).encode(), str(self._sent).encode()]
+        return batch_of(OWN_RESUME, [b"RECEIPTS", b"RESUME", self.id, *numbers, b"ORDERED"])
+
+    def receipts(self, reply: bytes) -> list[bytes | None]:
+        """Return the replies of the unanswered requests that have run, from the reply to RESUME. None: it is lost."""
+        scanner = ReplyScanner()
+        last, kept = scanner.elements(reply)
+        count = min(int(text_of(last) or b"0"), self._sent) - self.received
+        if count <= 0:
+            return []
+        receipts = [text_of(element) for element in scanner.elements(kept)[-count:]]
+        lost: list[bytes | None] = [None] * (count - len(receipts))
+        return lost + receipts
+
+    def attach(self) -> None:
+        """Continue on the current connection. No number is used twice, so repeated requests get new ones."""
+        self.received = self.acknowledged = self._sent
+        self.is_attached = True

@@ -1,0 +1,141 @@
+"""The tasks of a proxy: one runs the reactor, one its timers, one watches each sentinel, and some make links."""
+
+import contextlib
+import socket
+import ssl
+from collections.abc import Awaitable, Callable, Sequence
+from importlib.metadata import version
+from typing import Final
+
+from trivet_proxy.config.settings import Config
+from trivet_proxy.machine.primary import PrimaryChoice
+from trivet_proxy.machine.proxy import Proxy
+from trivet_proxy.shell.reactor import Reactor
+from trivet_proxy.shell.sentinels import SentinelWatcher
+from trivet_proxy.shell.startup import listen_without_tls, read_proxy
+from trivet_wire.host.host import Host
+from trivet_wire.host.tasks import CancelScope, Nursery
+
+VERSION: Final = version("trivet")
+_TICK_S: Final = 0.02
+_CONNECT_TIMEOUT_S: Final = 2.0
+# Thousands of links at once would overflow the primary's queue of new connections.
+_CONNECTORS_MAX: Final = 64
+
+
+async def run_proxy(
+    host: Host, arguments: Sequence[str], on_start: Callable[["ProxyDriver"], None] | None = None
+) -> None:
+    """Run a proxy without TLS, until ProxyDriver.stop().
+
+    `arguments` are those of `trivet proxy`. `on_start` gets the driver before its first step. Raises ConfigError or
+    ListenError.
+    """
+    config = read_proxy(host, arguments)
+    sockets = listen_without_tls(host, config)
+    driver = ProxyDriver(host, config)
+    if on_start is not None:
+        on_start(driver)
+    await driver.run(sockets)
+
+
+class ProxyDriver:
+    """One proxy. Its connections to nodes and sentinels use TLS unless `tls` is None."""
+
+    def __init__(self, host: Host, config: Config, tls: ssl.SSLContext | None = None) -> None:
+        self._host = host
+        self._config = config
+        self._tls = tls
+        self.proxy = Proxy(VERSION, config.primary_name, host.monotonic_ms())
+        self.proxy.hold_timeout_ms = config.hold_timeout
+        self.proxy.requests_max_bytes = config.client_query_buffer_limit
+        self.proxy.reply_max_bytes = config.reply_buffer_limit
+        self._choice = PrimaryChoice(len(config.sentinels))
+        self._reactor = Reactor(host, self.proxy, config, self._wake)
+        self._needs_ticks = host.event()
+        self._connectors = 0
+        self._connecting: list[CancelScope] = []
+        self._is_unreachable = False
+        self._nursery: Nursery
+
+    async def run(self, sockets: list[socket.socket], *tasks: Callable[[], Awaitable[None]]) -> None:
+        """Serve clients of the listening `sockets` and run `tasks`, until stop()."""
+        host = self._host
+        for listener in sockets:
+            self._reactor.listen(listener)
+        try:
+            async with host.open_nursery() as nursery:
+                self._nursery = nursery
+                for address in self._config.sentinels:
+                    watcher = SentinelWatcher(
+                        host, self._config, self._tls, address, choice=self._choice, on_report=self._follow
+                    )
+                    nursery.start_soon(watcher.run)
+                for task in (self._serve_forever, self._tick_forever, *tasks):
+                    nursery.start_soon(task)
+                host.log("notice", "Ready to accept connections")
+        finally:
+            self._reactor.close_all()
+
+    def stop(self) -> None:
+        """Close all connections, and let run() return."""
+        self._host.log("warning", "Proxy is now ready to exit, bye bye...")
+        self._nursery.cancel_scope.cancel()
+
+    async def _serve_forever(self) -> None:
+        while True:
+            await self._host.wait_readable(self._reactor.poller)
+            self._reactor.run()
+
+    async def _tick_forever(self) -> None:
+        while True:
+            await self._needs_ticks.wait()
+            await self._host.sleep(_TICK_S)
+            self._needs_ticks = self._host.event()
+            self._reactor.tick()
+
+    def _follow(self) -> None:
+        primary, former = self._choice.address, self.proxy.primary
+        if primary is None or primary == former:
+            return
+        before = "" if former is None else f", no longer {former}"
+        self._host.log("notice", f"The primary of {self._config.primary_name} is {primary}{before}")
+        self._is_unreachable = False
+        for scope in self._connecting:
+            scope.cancel()
+        self._reactor.follow(primary)
+
+    def _wake(self) -> None:
+        self._needs_ticks.set()
+        for _ in range(min(len(self._reactor.wanted), _CONNECTORS_MAX - self._connectors)):
+            self._connectors += 1
+            self._reactor.lingers = False
+            self._nursery.start_soon(self._make_links)
+
+    async def _make_links(self) -> None:
+        reactor = self._reactor
+        while reactor.wanted:
+            pair, attempt = reactor.wanted.popleft()
+            if attempt == pair.attempt:
+                reactor.add_link(pair, attempt, await self._connect())
+        self._connectors -= 1
+        reactor.lingers = self._connectors == 0
+
+    async def _connect(self) -> socket.socket | None:
+        """Return a connection to the primary, or None if that fails or the sentinels name another meanwhile."""
+        primary = self.proxy.primary
+        assert primary is not None, "relays want links only while there is a primary"
+        sock, problem = None, "no answer in time"
+        scope = self._host.cancel_scope(_CONNECT_TIMEOUT_S)
+        self._connecting.append(scope)
+        with scope, contextlib.ExitStack() as stack:
+            stack.callback(self._connecting.remove, scope)
+            try:
+                sock = await self._host.connect(primary.host, primary.port, self._tls)
+            except OSError as error:
+                problem = str(error)
+        if primary == self.proxy.primary:
+            if sock is None and not self._is_unreachable:
+                self._host.log("warning", f"Cannot connect to the primary {primary}, holding requests: {problem}")
+            self._is_unreachable = sock is None
+        return sock

@@ -1,0 +1,266 @@
+"""The event loop of all client sockets and links.
+
+As in a node, one poller watches all sockets, and there is no task for a client. A burst reads each socket that is
+ready, and then writes. So a client that leaves in the burst in which its link becomes ready sends nothing.
+
+Back-pressure: the reactor stops reading one side of a relay while the other has a window of unsent output. Subscribers
+are the exception. The node would close the link of a slow one, and the proxy would hide that messages are lost.
+"""
+
+import contextlib
+import socket
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Final, final
+
+from mypy_extensions import i64
+
+from trivet_proxy.config.settings import Config
+from trivet_proxy.machine.answers import error
+from trivet_proxy.machine.proxy import Proxy
+from trivet_proxy.machine.relay import CONNECTING, WANTED, Relay
+from trivet_proxy.shell.peer import Peer
+from trivet_wire import errors
+from trivet_wire.addresses import Address, is_loopback
+from trivet_wire.host.host import Host
+from trivet_wire.host.sockets import BROKEN, READABLE, set_keepalive, set_reset_on_close
+
+# How long a burst waits for the next bytes, and how long bursts run before the other tasks do.
+_LINGER_S: Final = 0.001
+_RUN_S: Final = 0.01
+_WINDOW_BYTES: Final = 1024 * 1024
+_ACCEPTS_PER_BURST: Final = 50
+_READ_EVENTS: Final = READABLE | BROKEN
+
+
+@final
+class Pair:
+    """A relay and its sockets. `attempt` changes whenever the relay gives up a link, or the wish for one."""
+
+    def __init__(self, relay: Relay, client: Peer) -> None:
+        self.relay: Relay = relay
+        self.client: Peer = client
+        self.link: Peer | None = None
+        self.attempt: int = 0
+
+
+@final
+class Reactor:
+    """A task waits for `poller` and then calls run(). The reactor calls `wake` when other tasks have work.
+
+    That work is to make a link for each (pair, attempt) in `wanted`, and to call tick() while Proxy.timed is not empty.
+    """
+
+    def __init__(self, host: Host, proxy: Proxy, config: Config, wake: Callable[[], None]) -> None:
+        self.poller: Any = host.open_poller()
+        self.wanted: deque[tuple[Pair, int]] = deque()
+        # False while other tasks make links.
+        self.lingers: bool = True
+        self._host: Host = host
+        self._proxy: Proxy = proxy
+        self._config: Config = config
+        self._wake: Callable[[], None] = wake
+        self._subscriber_max_bytes: i64 = config.subscriber_buffer_limit
+        self._listeners: dict[int, socket.socket] = {}
+        self._by_fd: dict[int, Pair] = {}
+        self._by_id: dict[int, Pair] = {}
+
+    def listen(self, sock: socket.socket) -> None:
+        sock.setblocking(False)
+        self._listeners[sock.fileno()] = sock
+        self.poller.register(sock.fileno(), READABLE)
+
+    def close_all(self) -> None:
+        for listener in self._listeners.values():
+            listener.close()
+        for pair in list(self._by_id.values()):
+            self._abandon(pair)
+        self.poller.close()
+
+    def run(self) -> None:
+        """Run bursts until no more bytes come, for at most about _RUN_S."""
+        clock = self._host.monotonic_s
+        end = clock() + _RUN_S
+        wait_s = 0.0
+        self._set_time()
+        while self._burst(wait_s) and self.lingers and not self.wanted and clock() < end:
+            wait_s = _LINGER_S
+        self._report()
+
+    def tick(self) -> None:
+        self._set_time()
+        for relay_id in list(self._proxy.timed):
+            pair = self._by_id[relay_id]
+            pair.relay.tick()
+            self._flush(pair)
+        self._report()
+
+    def follow(self, primary: Address) -> None:
+        """Leave the current primary for another."""
+        self._set_time()
+        self._proxy.follow(primary)
+        for pair in list(self._by_id.values()):
+            if pair.link is not None:
+                # The kernel must not deliver old requests when a partition heals.
+                set_reset_on_close(pair.link.sock, True)
+            pair.relay.primary_changed()
+            self._flush(pair)
+        self._report()
+
+    def add_link(self, pair: Pair, attempt: int, sock: socket.socket | None) -> None:
+        """Take the result of an entry of `wanted`. `sock` is None if the primary could not be reached."""
+        if attempt != pair.attempt:
+            if sock is not None:
+                sock.close()
+            return
+        self._set_time()
+        if sock is None:
+            pair.relay.broken()
+        else:
+            with contextlib.suppress(OSError):
+                set_keepalive(sock, self._config.tcp_keepalive)
+            pair.link = Peer(sock, self.poller)
+            self._by_fd[sock.fileno()] = pair
+            pair.relay.connected()
+        self._flush(pair)
+        self._report()
+
+    def _set_time(self) -> None:
+        self._proxy.now_ms = self._host.monotonic_ms()
+
+    def _report(self) -> None:
+        proxy = self._proxy
+        for line in proxy.warnings:
+            self._host.log("warning", line)
+        proxy.warnings.clear()
+        if self.wanted or proxy.timed:
+            self._wake()
+
+    def _burst(self, wait_s: float) -> bool:
+        """Serve the sockets that become ready within `wait_s`. Return whether there were any."""
+        events: list[tuple[int, int]] = self.poller.poll(wait_s)
+        touched: list[Pair] = []
+        for fd, mask in events:
+            pair = self._by_fd.get(fd)
+            if pair is None:
+                self._accept(fd)
+                continue
+            if mask & _READ_EVENTS != 0:
+                try:
+                    self._read(pair, fd)
+                except Exception:
+                    self._host.log_exception(f"Closing the connection of client {pair.relay.name} after an error")
+                    pair.relay.close()
+            touched.append(pair)
+        for pair in touched:
+            self._flush(pair)
+        return len(events) != 0
+
+    def _read(self, pair: Pair, fd: int) -> None:
+        relay = pair.relay
+        link = pair.link
+        if fd == pair.client.fd:
+            data = pair.client.receive() if relay.reads_client() else None
+            if data:
+                relay.from_client(data)
+            elif data is not None:
+                relay.client_left()
+        elif link is not None and not relay.drops_link:
+            data = link.receive()
+            if data:
+                relay.from_primary(data)
+            elif data is not None:
+                relay.broken()
+
+    def _flush(self, pair: Pair) -> None:
+        """Carry out what the relay asks for, in the order that Relay describes."""
+        relay, client, link = pair.relay, pair.client, pair.link
+        if client.fd < 0:
+            return
+        has_requests = link is not None and (len(relay.to_primary) != 0 or link.unsent_bytes != 0)
+        if link is not None and has_requests and not link.send(relay.to_primary) and not relay.drops_link:
+            relay.broken()
+        if (relay.to_client or client.unsent_bytes != 0) and not client.send(relay.to_client):
+            self._abandon(pair)
+            return
+        if relay.drops_link:
+            self._drop_link(pair)
+        if relay.link == WANTED:
+            relay.link = CONNECTING
+            if relay.state.is_subscribed:
+                self.wanted.appendleft((pair, pair.attempt))
+            else:
+                self.wanted.append((pair, pair.attempt))
+        if relay.is_closed and client.unsent_bytes == 0:
+            self._abandon(pair)
+        else:
+            self._watch(pair)
+
+    def _watch(self, pair: Pair) -> None:
+        relay, client, link = pair.relay, pair.client, pair.link
+        reads_client = relay.reads_client() and (link is None or link.unsent_bytes < _WINDOW_BYTES)
+        reads_link = True
+        if client.unsent_bytes >= _WINDOW_BYTES:
+            reads_link = relay.state.is_subscribed or relay.state.is_monitor
+            limit = self._subscriber_max_bytes if reads_link else self._proxy.reply_max_bytes + 2 * _WINDOW_BYTES
+            if client.unsent_bytes > limit:
+                self._host.log("warning", f"Closing the connection of client {relay.name}: it reads too slowly.")
+                self._abandon(pair)
+                return
+            # Many clients write a whole pipeline before they read, so only a stranger's own output stops it.
+            reads_client = reads_client and relay.is_admitted
+        client.watch(READABLE if reads_client else 0)
+        if link is not None:
+            link.watch(READABLE if reads_link else 0)
+
+    def _drop_link(self, pair: Pair) -> None:
+        pair.relay.drops_link = False
+        pair.attempt += 1
+        if pair.link is not None:
+            del self._by_fd[pair.link.fd]
+            pair.link.sock.close()
+            pair.link = None
+
+    def _abandon(self, pair: Pair) -> None:
+        """Close both sockets now."""
+        relay, client = pair.relay, pair.client
+        relay.close()
+        if pair.link is not None:
+            pair.link.send(relay.to_primary)
+        self._drop_link(pair)
+        del self._by_fd[client.fd]
+        del self._by_id[relay.id]
+        client.sock.close()
+        client.fd = -1
+
+    def _accept(self, fd: int) -> None:
+        listener = self._listeners.get(fd)
+        if listener is None:
+            return
+        for _ in range(_ACCEPTS_PER_BURST):
+            try:
+                sock, address = listener.accept()
+            except BlockingIOError:
+                return
+            except OSError as failure:
+                self._host.log("warning", f"Accepting client connection: {failure.strerror}")
+                return
+            try:
+                self._add_client(sock, Address(address[0], address[1]))
+            except OSError:
+                sock.close()
+
+    def _add_client(self, sock: socket.socket, address: Address) -> None:
+        """Raises OSError."""
+        config = self._config
+        sock.setblocking(False)
+        if len(self._by_id) >= config.maxclients:
+            sock.send(error(errors.TOO_MANY_CLIENTS))
+            sock.close()
+            return
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        set_keepalive(sock, config.tcp_keepalive)
+        relay = Relay(self._proxy, str(address), config.protected_mode and not is_loopback(address.host))
+        pair = Pair(relay, Peer(sock, self.poller))
+        self._by_fd[pair.client.fd] = self._by_id[relay.id] = pair
+        pair.client.watch(READABLE)

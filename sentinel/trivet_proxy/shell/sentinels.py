@@ -1,0 +1,113 @@
+"""Asks each sentinel for the primary: regularly, and at once when the sentinel announces a promotion."""
+
+import ssl
+from collections.abc import Callable
+from typing import Final
+
+from trivet_proxy.config.settings import Config
+from trivet_proxy.machine.primary import PrimaryChoice
+from trivet_wire.addresses import Address
+from trivet_wire.config_text import to_bytes
+from trivet_wire.connection import Connection
+from trivet_wire.failures import unwrap_group
+from trivet_wire.host.host import Host
+from trivet_wire.host.streams import Stream
+from trivet_wire.host.tasks import TooSlowError
+from trivet_wire.reply_parsing import as_dict
+from trivet_wire.reply_reader import ErrorReply, checked
+
+_POLL_S: Final = 0.5
+_RETRY_S: Final = 0.2
+_TIMEOUT_S: Final = 2.0
+_EVENTS: Final = ("+switch-master", "+promoted-slave")
+_FAILURES: Final = (OSError, TooSlowError, ErrorReply)
+
+
+class SentinelWatcher:
+    """Reports what one sentinel says to `choice`, and calls `on_report` after each attempt."""
+
+    def __init__(
+        self,
+        host: Host,
+        config: Config,
+        tls: ssl.SSLContext | None,
+        address: Address,
+        *,
+        choice: PrimaryChoice,
+        on_report: Callable[[], None],
+    ) -> None:
+        self._host = host
+        self._config = config
+        self._tls = tls
+        self._address = address
+        self._choice = choice
+        self._on_report = on_report
+        self._has_news = host.event()
+        self._problem = ""
+
+    async def run(self) -> None:
+        while True:
+            try:
+                with unwrap_group(*_FAILURES):
+                    await self._watch()
+            except _FAILURES as error:
+                self._note_problem(str(error) or "no answer in time")
+            self._choice.tried(self._address, self._host.monotonic_ms())
+            self._on_report()
+            await self._host.sleep(_RETRY_S)
+
+    def _note_problem(self, problem: str) -> None:
+        if not self._problem:
+            name = self._config.primary_name
+            self._host.log("warning", f"Sentinel {self._address} does not name the primary of {name}: {problem}")
+        self._problem = problem
+
+    async def _watch(self) -> None:
+        async with await self._connect() as asking, await self._connect() as listening:
+            questions, events = await self._log_in(asking), await self._log_in(listening)
+            async with self._host.open_nursery() as nursery:
+                nursery.start_soon(self._listen, events)
+                while True:
+                    self._has_news = self._host.event()
+                    with self._host.fail_after(_TIMEOUT_S):
+                        await self._ask(questions)
+                    with self._host.cancel_scope(_POLL_S):
+                        await self._has_news.wait()
+
+    async def _connect(self) -> Stream:
+        with self._host.fail_after(_TIMEOUT_S):
+            sock = await self._host.connect(self._address.host, self._address.port, self._tls)
+        return Stream(self._host, sock)
+
+    async def _log_in(self, stream: Stream) -> Connection:
+        connection = Connection(stream)
+        config = self._config
+        if config.sentinel_pass:
+            words = [to_bytes(word) for word in (config.sentinel_user, config.sentinel_pass) if word]
+            with self._host.fail_after(_TIMEOUT_S):
+                checked(await connection.call("AUTH", *words))
+        return connection
+
+    async def _listen(self, connection: Connection) -> None:
+        """An event has no epoch, so it only causes a question. If SUBSCRIBE is refused, polling remains."""
+        await connection.call("SUBSCRIBE", *_EVENTS)
+        while True:
+            await connection.receive()
+            self._has_news.set()
+
+    async def _ask(self, connection: Connection) -> None:
+        # The leader of a failover shows the new epoch beside the old address for a while. Only the second question has
+        # the new address then. In this order, an address is never older than its epoch.
+        name = to_bytes(self._config.primary_name)
+        fields = checked(await connection.call("SENTINEL", "MASTER", name))
+        named = checked(await connection.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name))
+        try:
+            epoch = int(as_dict(fields)[b"config-epoch"])
+            primary = Address(named[0].decode(), int(named[1]))
+        except (LookupError, TypeError, ValueError, AttributeError) as error:
+            raise ErrorReply("its reply is not that of a sentinel") from error
+        if self._problem:
+            self._problem = ""
+            self._host.log("notice", f"Sentinel {self._address} answers again")
+        self._choice.report(self._address, primary, epoch, self._host.monotonic_ms())
+        self._on_report()

@@ -1,0 +1,1 @@
+"""What only a real process has: signals, limits, a log file and TLS."""

@@ -1,0 +1,101 @@
+"""`trivet proxy`: runs the driver on the real host, as a process with a log, a title, signals and a pid file."""
+
+import gc
+import signal
+import socket
+import sys
+from typing import Final
+
+import trio
+
+from trivet_proxy.config.settings import Config, ConfigError
+from trivet_proxy.shell.driver import VERSION, ProxyDriver
+from trivet_proxy.shell.startup import listen_without_tls, read_proxy
+from trivet_wire.host.host import Host
+from trivet_wire.host.sockets import ListenError
+from trivet_wire.host.tls import TlsError, TlsListener, client_context, server_context
+from trivet_wire.process import log
+from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
+from trivet_wire.process.host import SystemHost
+from trivet_wire.process.open_files import raise_open_files_limit
+from trivet_wire.process.pid_file import pid_file
+from trivet_wire.process.supervision import notify_systemd
+from trivet_wire.process.title import listen_address, show_title
+
+USAGE: Final = 'usage: trivet proxy [/path/to/proxy.conf] --sentinels "host:port ..." [--option value ...]'
+_VERSION: Final = f"Trivet proxy v={VERSION}"
+_INFORMATION: Final = {"-h": USAGE, "--help": USAGE, "-v": _VERSION, "--version": _VERSION}
+# For the log, the listeners and the pollers. Each sentinel takes two more, and so does each client.
+_RESERVED_FILES: Final = 32
+
+
+def main(argv: list[str]) -> int:
+    """Run `trivet proxy` and return the exit status. `argv` is the configuration file, if any, and options."""
+    open_standard_streams()
+    if argv and argv[0] in _INFORMATION:
+        print(_INFORMATION[argv[0]])  # noqa: T201
+        return 0
+    try:
+        config = read_proxy(SystemHost(), argv)
+        log.start_logging(config.logfile, config.loglevel, role="P")
+    except (ConfigError, OSError) as error:
+        print(f"trivet proxy: {error}", file=sys.stderr)  # noqa: T201
+        return 1
+    return _run_process(config)
+
+
+def _run_process(config: Config) -> int:
+    supervisor, config.pidfile = detach(config.supervised, config.daemonize, config.pidfile)
+    ignore_signals()
+    show_title(f"trivet-proxy {listen_address(config.bind, config.port or config.tls_port, '')}")
+    _allow_open_files(config)
+    # In the background the process has a new ID.
+    host = SystemHost()
+    try:
+        driver = ProxyDriver(host, config, client_context(config.tls) if config.tls_replication else None)
+        sockets = listen_without_tls(host, config) + _listen_with_tls(host, config)
+    except (TlsError, ListenError) as error:
+        what = "configure TLS:" if isinstance(error, TlsError) else "create server TCP listening socket"
+        log.log("warning", f"Could not {what} {error}")
+        log.log("warning", f"Failed listening on port {config.port} (TCP), aborting.")
+        return 1
+    log.log("notice", f"Running mode=proxy, port={config.port or config.tls_port}, pid={host.pid}.")
+    # The modules stay for ever, so the garbage collector need not visit them.
+    gc.freeze()
+    with pid_file(config.pidfile):
+        trio.run(_serve, driver, sockets, supervisor)
+    return 0
+
+
+async def _serve(driver: ProxyDriver, sockets: list[socket.socket], supervisor: str) -> None:
+    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+
+        async def stop_on_signal() -> None:
+            if supervisor == "systemd":
+                notify_systemd("STATUS=Ready to accept connections\nREADY=1")
+            log.log("warning", f"Received {signal.Signals(await anext(signals)).name}, shutting down")
+            driver.stop()
+
+        await driver.run(sockets, stop_on_signal)
+
+
+def _allow_open_files(config: Config) -> None:
+    """Raise the limit of open files for `maxclients`, or reduce that setting."""
+    reserved = _RESERVED_FILES + 2 * len(config.sentinels)
+    wanted = 2 * config.maxclients + reserved
+    possible = raise_open_files_limit(wanted)
+    if possible < wanted:
+        config.maxclients = max(1, (possible - reserved) // 2)
+        log.log(
+            "warning",
+            f"maxclients has been reduced to {config.maxclients}: each client needs two open files, and the limit is "
+            f"{possible}. For more clients, increase 'ulimit -n'.",
+        )
+
+
+def _listen_with_tls(host: Host, config: Config) -> list[socket.socket]:
+    """Return the listening sockets of `tls-port`. Raises ListenError or TlsError."""
+    if not config.tls_port:
+        return []
+    context = server_context(config.tls)
+    return [TlsListener(one, context) for one in host.listen(config.bind, config.tls_port, config.tcp_backlog)]
