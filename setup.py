@@ -21,6 +21,7 @@ GROUPS = {
         "node/trivet_node/clients/*.py",
         "node/trivet_node/keyspace/*.py",
         "node/trivet_node/metrics/*.py",
+        "node/trivet_node/receipts/*.py",
         "node/trivet_node/server/**/*.py",
         "node/trivet_node/shell/clock.py",
         "node/trivet_node/shell/reactor.py",

@@ -4,6 +4,7 @@
       resume()             parse the next request
       _execute()           look up the command, check its arity; run it at once if nothing else must be checked
       _execute_checked()   otherwise refuse it, postpone it, queue it for EXEC, or run it
+      _execute_numbered()  for a client with a session: the same, and keep the reply as a receipt
     tick()               do what is due as time passes
 
 The engine does no I/O and reads no clock. Replies are appended to `client.reply`. A command can also write to other
@@ -31,16 +32,18 @@ from trivet_node.clients.client import (
     UNFINISHED,
     Client,
 )
-from trivet_node.command import DENYOOM, Command, add_to_table, look_up
+from trivet_node.command import BLOCKING, DENYOOM, WRITE, Command, add_to_table, look_up
+from trivet_node.commands.connections.receipts import ACKNOWLEDGE
 from trivet_node.commands.connections.transactions import discard_transaction
 from trivet_node.commands.table import COMMANDS
 from trivet_node.keyspace.keyspace import EXPIRE_HIDES, EXPIRE_WAITS
 from trivet_node.keyspace.prefetch import PREFETCHED_KEYS, Prefetcher, is_worth_prefetching
+from trivet_node.receipts.numbering import Numbering
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.config import apply_at_start, rename_commands
-from trivet_node.server.execution import tracking
+from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.blocking import serve_ready_keys
 from trivet_node.server.execution.execute import abandon_command, call, call_observed, propagate_expired
 from trivet_node.server.memory.eviction import free_memory
@@ -167,18 +170,24 @@ class Engine:
                     if until_prefetch == 0 and parser.buffered() >= _PREFETCHED_MIN_BYTES:
                         self._prefetch(client, arguments)
                         until_prefetch = PREFETCHED_KEYS
-                    self._execute(client, arguments)
+                    if client.numbering is None:
+                        self._execute(client, arguments)
+                    else:
+                        self._execute_numbered(client, client.numbering, arguments)
                     if stopwatch.started_us > end_us:
                         self._end_turn(client, arguments)
-                        return
+                        break
                 elif not parser.feed_held():
-                    return
+                    break
         except ProtocolError as error:
             client.reply.error(errors.protocol(str(error)))
             self.server.stats.count_error(client.reply.last_error)
             client.flags |= CLOSE_AFTER_REPLY
         except Exception:
             self._handle_exception(client, depth)
+        if client.numbering is not None:
+            receipts.store(self.server, client, client.numbering)
+            client.numbering.copy_replies(client.reply)
 
     def _prefetch(self, client: Client, arguments: list[bytes]) -> None:
         """Load the keys of a request and of those that follow it."""
@@ -201,6 +210,49 @@ class Engine:
             self.unfinished.append(client)
 
     def _execute(self, client: Client, arguments: list[bytes]) -> None:
+        self._dispatch(client, arguments)
+        self._finish_request()
+
+    def _execute_numbered(self, client: Client, numbering: Numbering, arguments: list[bytes]) -> None:
+        """Execute a request of a session. Consecutive plain commands on one key each share a record of receipts."""
+        server = self.server
+        command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
+        is_plain = command is not None and self._is_plain(client, command, arguments)
+        if not is_plain:
+            if command is not None and command.name == ACKNOWLEDGE and command.accepts(arguments):
+                command.handler(server, client, arguments)
+                return
+            receipts.store(server, client, numbering)
+        changes = server.keyspace.dirty + server.pubsub.published
+        numbering.begin_request(client.reply.position())
+        if is_plain and command is not None:
+            client.last_command = command
+            call(server, client, command, arguments)
+        else:
+            self._dispatch(client, arguments)
+        if client.flags & BLOCKED != 0:
+            # A postponed request is read again, and gets its number then.
+            numbering.is_waiting = not isinstance(server.blocking.wait_of(client.id), pause.PausedWait)
+        else:
+            has_changed = server.keyspace.dirty + server.pubsub.published != changes
+            # In a run of plain commands, the effects may be those of an earlier one.
+            may_write = not is_plain or (command is not None and command.flags & WRITE != 0)
+            has_effects = may_write and server.call_depth == 0 and server.propagation.has_effects()
+            numbering.end_request(client.reply.position(), has_changed or has_effects)
+        if not is_plain or server.keyspace.ready or server.frozen_view is not None:
+            receipts.store(server, client, numbering)
+            self._finish_request()
+
+    def _is_plain(self, client: Client, command: Command, arguments: list[bytes]) -> bool:
+        """Return whether a request runs at once, uses one key, and neither blocks nor propagates by itself."""
+        if not command.has_single_key or command.flags & BLOCKING != 0:
+            return False
+        count: i64 = len(arguments)
+        return (count == command.arity or command.accepts(arguments)) and self._needs_no_checks(
+            client, command, arguments
+        )
+
+    def _dispatch(self, client: Client, arguments: list[bytes]) -> None:
         server = self.server
         command: Command | None = self._recent_command
         if arguments[0] != self._recent_name:
@@ -217,15 +269,21 @@ class Engine:
         client.last_command = command
         if server.checks & CHECK_MEMORY != 0:
             free_memory(server)
-        checks = server.checks
-        if command.is_dataless and server.held_replies.is_on:
-            self._execute_checked(client, command, arguments)
-        elif (client.flags & SPECIAL == 0 or _is_surely_permitted(client, command, arguments)) and (
-            checks == 0 or (checks == CHECK_CLUSTER and self._is_served_here(client, command, arguments))
+        if not (command.is_dataless and server.held_replies.is_on) and self._needs_no_checks(
+            client, command, arguments
         ):
             call(server, client, command, arguments)
         else:
             self._execute_checked(client, command, arguments)
+
+    def _needs_no_checks(self, client: Client, command: Command, arguments: list[bytes]) -> bool:
+        checks = self.server.checks
+        return (client.flags & SPECIAL == 0 or _is_surely_permitted(client, command, arguments)) and (
+            checks == 0 or (checks == CHECK_CLUSTER and self._is_served_here(client, command, arguments))
+        )
+
+    def _finish_request(self) -> None:
+        server = self.server
         if server.frozen_view is not None and server.call_depth == 0:
             end_frozen_view(server)
         if server.keyspace.ready and server.call_depth == 0:
@@ -251,9 +309,8 @@ class Engine:
         """Refuse, postpone, queue or run a command of a client in a special state, or while any check is on."""
         server = self.server
         refused = refusal(server, client, command, arguments)
-        if refused is not None and server.keyspace.expired and server.call_depth == 0:
-            # ASK tells that a key has expired, so it must wait for the deletion.
-            propagate_expired(server)
+        if refused is not None and not self._prepare_refusal(client, refused):
+            return
         if (
             refused is None
             and server.checks & (CHECK_PAUSED | CHECK_SLOTS_HELD | CHECK_SUSPENDED) != 0
@@ -293,6 +350,18 @@ class Engine:
         if client.flags & (CLUSTER_ASKING | IN_TRANSACTION) == CLUSTER_ASKING and command.name != "asking":
             # ASKING applies to one request or to one transaction.
             client.flags &= ~CLUSTER_ASKING
+
+    def _prepare_refusal(self, client: Client, refused: bytes) -> bool:
+        """Return whether to send this error. If not, the client is closed, so that no later request overtakes this."""
+        server = self.server
+        is_ordered = client.numbering is not None and client.numbering.is_ordered
+        if is_ordered and refused.startswith((b"MASTERDOWN ", b"LOADING ")):
+            client.flags |= CLOSE_AFTER_REPLY
+            return False
+        if server.keyspace.expired and server.call_depth == 0:
+            # ASK tells that a key has expired, so it must wait for the deletion.
+            propagate_expired(server)
+        return True
 
     def _queue(self, client: Client, command: Command, arguments: list[bytes]) -> None:
         """Queue a command for EXEC, but do not store it if EXEC is going to fail. (Redis: queueMultiCommand.)"""
@@ -345,12 +414,13 @@ class Engine:
         return more
 
     def needs_ticks(self) -> bool:
-        """Return whether a client is blocked, a key or a field can expire, or the memory of clients is limited."""
+        """Return whether a client is blocked, something can expire, or the memory of clients is limited."""
         server = self.server
         if server.held_replies.is_on or server.config.replication_mode == "sync":
             # Leases must be renewed, and a promotion waits for their end.
             return True
-        return len(server.blocking) > 0 or server.keyspace.has_expiry_times() or server.config.maxmemory_clients != 0
+        has_timeouts = len(server.blocking) > 0 or len(server.sessions) > 0
+        return has_timeouts or server.keyspace.has_expiry_times() or server.config.maxmemory_clients != 0
 
     def resume_released(self) -> None:
         """Run the requests that clients have sent while they were blocked. These can release further clients.
@@ -416,6 +486,9 @@ class Engine:
         """
         server = self.server
         server.log.exception(f"Command '{_last_command_name(client)}' failed; closing its client")
+        if client.numbering is not None and depth == 0:
+            client.reply.unmute()
+            receipts.add_unknown_outcome(server, client, client.numbering)
         abandon_command(server, depth)
         if depth == 0:
             server.caller = None

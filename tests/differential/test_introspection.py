@@ -19,7 +19,7 @@ _OWN_HELP: Final[dict[str, set[bytes]]] = {
     "debug": {b"SLOTMIGRATION PREVENT-PAUSE <0|1>", b"SLOTMIGRATION PREVENT-FAILOVER <0|1>"},
 }
 # Containers that redis-server 7.0 does not have.
-_NEW_CONTAINERS: Final = {"hotkeys"}
+_NEW_CONTAINERS: Final = {"hotkeys", "receipts"}
 
 _ABOUT_COMMANDS: Final = (["command", "getkeys"], ["command", "getkeysandflags"])
 _NOT_YET: Final = {*("eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro", "ssubscribe", "spublish")} - {

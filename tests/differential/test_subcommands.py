@@ -28,6 +28,7 @@ _ARGUMENTS: Final = (
 # Containers and subcommands that redis-server 7.0 does not have.
 _NEW: Final = {
     "hotkeys",
+    "receipts",
     "client|no-touch",
     "client|setinfo",
     "cluster|myshardid",

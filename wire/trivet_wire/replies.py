@@ -52,6 +52,7 @@ class ReplyBuffer:
         # The parts before the writer's bytes, if there was a large value or a push. Those are not copied.
         self._parts: list[bytes] = []
         self._part_bytes: i64 = 0
+        self._taken_bytes: i64 = 0
         # While the buffer is muted: the writer with the output that is sent.
         self._wanted: BytesWriter | None = None
 
@@ -59,12 +60,36 @@ class ReplyBuffer:
         """Return the number of bytes that take() would return."""
         return self._part_bytes + len(self._writer)
 
+    def position(self) -> i64:
+        """Return the number of bytes so far, with those that were taken."""
+        return self._taken_bytes + self._part_bytes + len(self._writer)
+
+    def copy(self, begin: i64, end: i64) -> bytes | None:
+        """Return the bytes between two results of position(); None if some are no longer here."""
+        if begin < self._taken_bytes or end > self.position():
+            return None
+        # So the next call need not copy these bytes again.
+        self._end_part()
+        found: list[bytes] = []
+        part_end = self._taken_bytes + self._part_bytes
+        index: i64 = len(self._parts)
+        while part_end > begin:
+            index -= 1
+            part = self._parts[index]
+            part_begin = part_end - len(part)
+            if part_begin < end:
+                found.append(part[begin - part_begin if begin > part_begin else 0 : end - part_begin])
+            part_end = part_begin
+        found.reverse()
+        return b"".join(found)
+
     def is_large(self) -> bool:
         """Return whether take_parts() is better than take(), because of large values or many pushes."""
         return self._part_bytes >= _LARGE_BYTES
 
     def take(self) -> bytes:
         """Remove all encoded bytes and return them in one piece."""
+        self._taken_bytes = self.position()
         if self._part_bytes != 0:
             self._end_part()
             parts = self._parts
@@ -82,6 +107,7 @@ class ReplyBuffer:
 
     def take_parts(self) -> list[bytes]:
         """Remove all encoded bytes and return them in pieces, without copying large values."""
+        self._taken_bytes = self.position()
         self._end_part()
         parts = self._parts
         self._parts = []
@@ -93,7 +119,9 @@ class ReplyBuffer:
         if size >= self._part_bytes:
             self._writer.truncate(size - self._part_bytes)
         else:
+            taken_bytes = self._taken_bytes
             kept = self.take()[:size]
+            self._taken_bytes = taken_bytes
             self._writer.write(kept)
 
     def mute(self) -> None:

@@ -208,6 +208,8 @@ class BlockedClients:
             client.reply.truncate(size)
             if isinstance(wait, KeyWait):
                 client.omit_reply()
+        if client.numbering is not None and client.numbering.is_waiting:
+            client.numbering.end_wait(client.reply, size)
         self._remove_wait(client)
         client.flags &= ~BLOCKED
         self.released.append(client)

@@ -8,6 +8,7 @@ from trivet_node.clients.permissions import QuickPermissions
 from trivet_node.command import Command
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.watches import Watch
+from trivet_node.receipts.numbering import Numbering
 from trivet_wire.acl.users import User
 from trivet_wire.addresses import came_through_unix_socket, parse_address
 from trivet_wire.replies import ReplyBuffer
@@ -115,6 +116,8 @@ class Client:
         self.permissions: QuickPermissions | None = None
         # The options of CLIENT TRACKING. None without the flag TRACKING.
         self.tracking: Tracking | None = None
+        # None without a session: see RECEIPTS.
+        self.numbering: Numbering | None = None
 
     def set_user(self, user: User | None) -> None:
         """Make the client a user's, and apply the present rules of that user."""

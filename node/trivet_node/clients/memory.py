@@ -32,6 +32,7 @@ def memory_bytes(client: Client) -> int:
     buffers = client.parser.buffered() + int(client.unsent_bytes) + len(client.reply)
     queued = client.queued_bytes + len(client.queued) * _COMMAND_BYTES + client.queued_arguments * _ARGUMENT_BYTES
     names = len(client.channels) + len(client.patterns) + len(client.shard_channels) + len(client.watch.keys)
+    buffers += 0 if client.numbering is None else int(client.numbering.kept_bytes)
     return buffers + queued + names * _NAME_BYTES
 
 

@@ -7,6 +7,8 @@ ordinary channel with the same name. (Redis: "Redis Pub/Sub", pubsub.c.)
 
 from typing import final
 
+from mypy_extensions import i64
+
 from trivet_node.clients.client import Client
 from trivet_wire.glob import glob_match
 
@@ -53,6 +55,8 @@ class PubSub:
         self.channels: Subscriptions = Subscriptions()
         self.patterns: Subscriptions = Subscriptions()
         self.shard_channels: Subscriptions = Subscriptions()
+        # How often PUBLISH and SPUBLISH have run. They change no data, but need receipts.
+        self.published: i64 = 0
 
     def forget(self, client: Client) -> None:
         """Remove all subscriptions of a client."""

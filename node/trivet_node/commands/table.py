@@ -5,7 +5,7 @@ from typing import Final
 from trivet_node.command import Command
 from trivet_node.commands.bitmaps import bitfields, bitmaps
 from trivet_node.commands.cluster import cluster
-from trivet_node.commands.connections import client, connection, pubsub, transactions
+from trivet_node.commands.connections import client, connection, pubsub, receipts, transactions
 from trivet_node.commands.debug import debug
 from trivet_node.commands.geo import geo
 from trivet_node.commands.geo import searches as geo_searches
@@ -62,6 +62,7 @@ COMMANDS: Final[list[Command]] = [
     *client.COMMANDS,
     *connection.COMMANDS,
     *pubsub.COMMANDS,
+    *receipts.COMMANDS,
     *transactions.COMMANDS,
     *debug.COMMANDS,
     *geo.COMMANDS,

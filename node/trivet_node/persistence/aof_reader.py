@@ -18,6 +18,9 @@ _HASH: Final = ord("#")
 SIZE_MARK: Final = b"#bytes:"
 # A script has kept writes out of the file with redis.set_repl(). Later commands may need them.
 OMISSION_MARK: Final = b"#omitted-writes"
+# Until the next line that names a history, each write of a session has its receipt. An older release, as a replica,
+# writes such lines without this mark, and the writes without their receipts.
+RECEIPTS_MARK: Final = b"#receipts"
 
 
 class MalformedAof(Exception):
@@ -38,6 +41,7 @@ class AofReader:
         self.point: bytes = b""
         self.bytes_since_point: int = 0
         self.has_omissions: bool = False
+        self.has_receipts: bool = False
         # The size of the last command.
         self.command_bytes: int = 0
         # The last annotation that names a history.
@@ -76,9 +80,12 @@ class AofReader:
                 self.announced_end = self.offset + (parse_integer(arguments[0].removeprefix(SIZE_MARK)) or 0)
             elif arguments[0] == OMISSION_MARK:
                 self.has_omissions = True
+            elif arguments[0] == RECEIPTS_MARK:
+                self.has_receipts = True
             elif is_history_annotation(arguments[0]):
                 line = b" ".join(arguments)
                 self.point = joined_annotation(self._history, line)
                 if not is_offset_annotation(line):
                     self._history = self.point
+                    self.has_receipts = False
                 self.bytes_since_point = 0

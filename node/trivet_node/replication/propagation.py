@@ -99,6 +99,11 @@ class Propagation:
         request = [b"HDEL", key, *fields] if fields else [b"DEL", key]
         self._listed().append((database, encode_command(request), TO_ALL))
 
+    def add_keyless(self, encoded: bytes) -> None:
+        """Add an effect that is the same in each database. It goes to all targets."""
+        effects = self._listed()
+        effects.append((effects[-1][0] if effects else max(0, self.selected), encoded, TO_ALL))
+
     def has_effects(self) -> bool:
         return len(self._single) != 0 or len(self._effects) != 0
 

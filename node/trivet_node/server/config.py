@@ -11,6 +11,7 @@ from trivet_node.command import add_to_table
 from trivet_node.keyspace import usage
 from trivet_node.server import cluster
 from trivet_node.server.checks import follow_changes
+from trivet_node.server.execution import receipts
 from trivet_node.server.memory import eviction
 from trivet_node.server.monitoring import metrics
 from trivet_node.server.persistence import aof
@@ -37,6 +38,7 @@ def apply_at_start(server: Server) -> None:
     _apply_eviction_policy(server)
     _apply_encoding_limits(server)
     _configure_stopwatch(server)
+    receipts.apply_settings(server)
     notifications.update_event_classes(server)
 
 
@@ -105,6 +107,11 @@ def _resize_backlog(server: Server) -> None:
         backlog.resize(server.config.repl_backlog_size)
 
 
+def _apply_maxmemory(server: Server) -> None:
+    receipts.apply_settings(server)
+    eviction.apply_settings(server)
+
+
 def _apply_bus_secrets(server: Server) -> None:
     server.drivers.cluster_bus.apply_secrets()
 
@@ -130,7 +137,8 @@ _EFFECTS: Final[dict[str, Callable[[Server], None]]] = {
     "hz": _clamp_hz,
     "aof_disable_auto_gc": aof.delete_history,
     "save": _apply_save_points,
-    "maxmemory": eviction.apply_settings,
+    "maxmemory": _apply_maxmemory,
+    **dict.fromkeys(("maxclients", "receipts_max_memory", "receipts_max_sessions"), receipts.apply_settings),
     "maxmemory_eviction_tenacity": eviction.apply_settings,
     "maxmemory_samples": eviction.apply_settings,
     "replica_ignore_maxmemory": eviction.apply_settings,

@@ -11,7 +11,7 @@ from trivet_node.keyspace.expiry import cycle_keys, expire_cycle
 from trivet_node.metrics import latency
 from trivet_node.server import shutdown
 from trivet_node.server.cluster import continue_slot_migrations
-from trivet_node.server.execution import tracking
+from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.blocking import redirect_blocked_clients, serve_due_keys, serve_ready_keys
 from trivet_node.server.execution.execute import propagate_expired
 from trivet_node.server.failover import handover
@@ -62,6 +62,7 @@ def tick(server: Server, now_ms: int) -> bool:
     if server.config.maxmemory_clients != 0:
         evict_clients(server)
     more = eviction.tick(server) or more
+    more = receipts.tick(server) or more
     server.stats.sample(now_ms)
     replication_cron.tick(server)
     synchronous.advance(server)

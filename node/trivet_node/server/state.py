@@ -26,9 +26,10 @@ from trivet_node.metrics.clock import Clock, is_wait_over
 from trivet_node.metrics.counters import Stats
 from trivet_node.metrics.stopwatch import Stopwatch
 from trivet_node.persistence.aof import OFF, AofMachine
-from trivet_node.persistence.aof_reader import OMISSION_MARK
-from trivet_node.persistence.aux_fields import history_annotation
+from trivet_node.persistence.aof_reader import OMISSION_MARK, RECEIPTS_MARK
+from trivet_node.persistence.aux_fields import NO_POINT, history_annotation
 from trivet_node.persistence.snapshots import SnapshotState
+from trivet_node.receipts.sessions import Sessions
 from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.propagation import Propagation
 from trivet_node.replication.replicas import ONLINE, RECEIVES_SNAPSHOT, SNAPSHOT_UNDER_WAY
@@ -93,7 +94,7 @@ class Server:
     milliseconds, which only update_time() and set_time() move.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 (one line for each concern)
         self, config: Config, drivers: Drivers, random: Random, run_id: str, now_ms: int, *, clock: Clock | None = None
     ) -> None:
         self.config: Config = config
@@ -138,6 +139,9 @@ class Server:
         self.shutdown: ShutdownState = ShutdownState()
         self.monitoring: Monitoring = Monitoring(self.changes)
         self.tracking: TrackingTable = TrackingTable()
+        self.sessions: Sessions = Sessions()
+        # The connections that have a session, by its ID.
+        self.session_clients: dict[bytes, Client] = {}
         # The client whose request runs now. None also while a command runs on the fast path.
         self.caller: Client | None = None
         # None outside cluster mode.
@@ -266,10 +270,22 @@ class Server:
         self.unwatch_all(client)
         self.blocking.forget(client)
         self.stop_tracking(client)
+        self.leave_session(client)
         self.monitoring.remove_monitor(client)
         self.clients.pop(client.id, None)
         self._remove_replication_link(client)
         self.memory.clients.remove(client)
+
+    def leave_session(self, client: Client) -> None:
+        """Separate a client from its session, if it has one. The session stays, and its age counts from now."""
+        numbering = client.numbering
+        if numbering is None:
+            return
+        client.numbering = None
+        del self.session_clients[numbering.session_id]
+        session = self.sessions.find(numbering.session_id)
+        if session is not None:
+            self.sessions.touch(session, self.stopwatch.clock.monotonic_ms())
 
     def mark_pending(self, client: Client) -> None:
         """Have the shell write the client's output, or close the client, after the current burst of requests."""
@@ -382,8 +398,13 @@ class Server:
         if is_primary:
             if for_stream:
                 self.feed_stream(for_stream)
-            self.aof.record_point(history_annotation(self.replication, self.propagation.selected, False))
+            self.aof.record_point(self.aof_point(False))
         return len(for_file) != 0 or len(for_stream) != 0
+
+    def aof_point(self, is_final: bool) -> bytes:
+        """Return the annotations for AofMachine.record_point(). `is_final`: the node ends."""
+        point = history_annotation(self.replication, self.propagation.selected, is_final)
+        return point if len(self.sessions) == 0 else (point or NO_POINT) + RECEIPTS_MARK + b"\r\n"
 
     def _append_to_aof(self, data: bytes) -> None:
         if self.config.aof_timestamp_enabled:

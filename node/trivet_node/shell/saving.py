@@ -13,6 +13,7 @@ from trivet_node.metrics import latency
 from trivet_node.persistence.aux_fields import snapshot_aux_fields
 from trivet_node.persistence.rdb_sink import end_frame
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
+from trivet_node.receipts.records import MARK
 from trivet_node.server.state import Server
 from trivet_node.shell import snapshot_process
 from trivet_node.shell.process import NodeProcess
@@ -72,6 +73,8 @@ class KeyspaceSaver:
             self._process.memory_info()["used_memory"],
             is_aof_base=is_aof_base,
         )
+        if len(server.sessions) != 0:
+            aux_fields.append((MARK, server.sessions.encode()))
         config = server.config
         keeps_usage = config.maxmemory_policy.endswith(("-lru", "-lfu"))
         options = WriterOptions(config.rdbchecksum, config.rdbcompression, keeps_usage, in_frames)

@@ -7,6 +7,7 @@ from trivet_node.persistence.aux_fields import HistoryPoint, history_point
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.server.checks import set_check
+from trivet_node.server.execution import receipts
 from trivet_node.server.failover import recovery, roles
 from trivet_node.server.persistence.aof import close_unchanged
 from trivet_node.server.persistence.aof_loading import AofError
@@ -119,4 +120,5 @@ async def _load_file(host: Host, server: Server, path: Path) -> RdbReader | None
         server.snapshots.load_began(host.disk.size(file), server.stopwatch.clock.now_ms())
         await load_keys(host, server, reader)
     server.scripts.libraries = load_libraries(server, reader)
+    receipts.load(server, reader.aux_fields)
     return reader

@@ -22,6 +22,8 @@ from trivet_node.clients.client import (
     Client,
 )
 from trivet_node.command import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Command, CommandError
+from trivet_node.receipts.records import MARK
+from trivet_node.server.execution import receipts
 from trivet_node.server.sessions.acl import log_in
 from trivet_node.server.state import Server
 from trivet_wire import errors
@@ -30,12 +32,15 @@ from trivet_wire.replies import RESP2
 
 
 def ping(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """PING [message]."""
+    """PING [message]. In the replication stream and the append-only file, the message can be a record of receipts."""
     reply = client.reply
     if len(arguments) > 2:
         reply.error(errors.wrong_arity("ping"))
     elif client.flags & SUBSCRIBED and reply.protocol == RESP2:
         reply.bulk_array([b"pong", arguments[1] if len(arguments) == 2 else b""])
+    elif len(arguments) == 2 and client.flags & PRIMARY != 0 and arguments[1].startswith(MARK):
+        receipts.apply_record(server, arguments[1])
+        server.propagation.rewrite_as([arguments])
     elif len(arguments) == 2:
         reply.bulk(arguments[1])
     else:

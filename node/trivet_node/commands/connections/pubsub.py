@@ -65,6 +65,7 @@ def sunsubscribe(server: Server, client: Client, arguments: list[bytes]) -> None
 def publish(server: Server, client: Client, arguments: list[bytes]) -> None:
     """PUBLISH channel message."""
     receivers = deliver(server, arguments[1], arguments[2])
+    server.pubsub.published += 1
     is_hello = arguments[1] == _HELLO
     if is_hello:
         server.stats.sentinel_hellos += 1
@@ -79,6 +80,7 @@ def publish(server: Server, client: Client, arguments: list[bytes]) -> None:
 def spublish(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SPUBLISH shardchannel message."""
     receivers = deliver_to_shard(server, arguments[1], arguments[2])
+    server.pubsub.published += 1
     if server.cluster is None:
         server.propagation.rewrite_as([arguments])
     else:

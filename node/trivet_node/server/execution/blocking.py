@@ -16,7 +16,7 @@ from trivet_node.clients.blocking import KeyWait
 from trivet_node.clients.client import CLOSE_AFTER_REPLY
 from trivet_node.cluster.redirect import blocked_redirection
 from trivet_node.server.checks import end_frozen_view
-from trivet_node.server.execution import tracking
+from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.execute import finish_command
 from trivet_node.server.monitoring.latency import record_unblocked
 from trivet_node.server.monitoring.metrics import count_unblocked_reply
@@ -84,6 +84,11 @@ def _try_to_serve(server: Server, wait: KeyWait, key: bytes) -> None:
         count_unblocked_reply(server, key, len(client.reply) - size)
         if server.checks & CHECK_MONITORED != 0:
             tell_witness(server, client, [], server.keyspace.dirty != dirty)
+    numbering = client.numbering
+    if numbering is not None:
+        if served and (server.keyspace.dirty != dirty or server.propagation.has_effects()):
+            numbering.written = numbering.number
+        receipts.store(server, client, numbering)
     server.caller = outer_caller
     if outer_caller is None and server.tracking.deferred:
         tracking.send_deferred(server)

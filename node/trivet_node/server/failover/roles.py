@@ -19,6 +19,7 @@ from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.role import Cause
+from trivet_node.server.execution import receipts
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import divergence
 from trivet_node.server.state import Server
@@ -54,6 +55,7 @@ def become_replica(server: Server, host: str, port: int, cause: Cause, shard_id:
     replication = server.replication
     was_primary = server.role.is_primary
     output_commit.step_down(server)
+    receipts.close_connections(server)
     _disconnect_primary(server)
     _close_blocked_clients(server)
     server.role.change(PrimaryLinkState(host, port), cause, shard_id)

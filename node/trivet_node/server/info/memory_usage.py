@@ -32,6 +32,7 @@ class MemoryOverview:
         )
         self.clients: int = eviction.client_bytes(server)
         self.tracking: int = server.tracking.memory_bytes()
+        self.receipts: int = server.sessions.memory_bytes()
         self.imports: int = staged_bytes(server)
         self.scripts: int = server.scripts.script_bytes()
         self.libraries: int = server.scripts.library_bytes()
@@ -50,7 +51,7 @@ class MemoryOverview:
         """Return the bytes used for anything but keys and values."""
         tables = sum(self.tables.values())
         buffers = self.backlog + self.held_for_replicas + self.replica_clients + self.clients
-        return buffers + tables + self.tracking + self.scripts + self.libraries
+        return buffers + tables + self.tracking + self.receipts + self.scripts + self.libraries
 
     def exempt(self) -> int:
         """Return the part of `used` that causes no evictions."""

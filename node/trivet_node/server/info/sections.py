@@ -18,6 +18,7 @@ from trivet_node.server.info.general import (
 )
 from trivet_node.server.info.memory import memory_info
 from trivet_node.server.info.persistence import persistence_info
+from trivet_node.server.info.receipts import receipts_info
 from trivet_node.server.info.replication import replication_info
 from trivet_node.server.info.stats import stats_info
 from trivet_node.server.state import Server
@@ -46,6 +47,7 @@ SECTIONS: Final[list[Section]] = [
     Section("commandstats", "Commandstats", command_info, by_default=False),
     Section("errorstats", "Errorstats", error_info),
     Section("latencystats", "Latencystats", latency_info, by_default=False),
+    Section("receipts", "Receipts", receipts_info, by_default=False),
     Section("cluster", "Cluster", cluster_info),
     Section("keyspace", "Keyspace", keyspace_info),
 ]

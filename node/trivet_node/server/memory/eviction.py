@@ -5,8 +5,8 @@
     measure(), tick()   measure clients and scripts
     update_limit()      tell the keyspace how much of maxmemory is left for the data
 
-The limit is for the data, which the keyspace counts, and for clients, tracked keys, backlog and scripts. It is not for
-the interpreter, nor for the output to replicas, which evictions would only enlarge.
+The limit is for the data, which the keyspace counts, and for clients, tracked keys, backlog, receipts and scripts. It
+is not for the interpreter, nor for the output to replicas, which evictions would only enlarge.
 
 While the data fit, commands pay nothing: the keyspace sets CHECK_MEMORY when they outgrow their share. That only makes
 free_memory() look. It decides with the figures of that moment. Commands with the flag DENYOOM are refused only if no
@@ -87,6 +87,7 @@ def limited_bytes(server: Server) -> i64:
     """Return the memory that maxmemory limits."""
     backlog = server.replication.backlog
     size = server.keyspace.memory.data_bytes + client_bytes(server) + server.tracking.memory_bytes()
+    size += server.sessions.memory_bytes()
     return size + server.memory.script_bytes + (0 if backlog is None else int(backlog.length))
 
 

@@ -38,7 +38,7 @@ from trivet_node.persistence.aof import (
     WRITE,
     AofEffect,
 )
-from trivet_node.persistence.aux_fields import history_annotation, offset_annotation
+from trivet_node.persistence.aux_fields import offset_annotation
 from trivet_node.scripting.libraries import LibrarySet
 from trivet_node.server.checks import set_check
 from trivet_node.server.state import CHECK_LOADING, Server
@@ -125,7 +125,7 @@ def record_point(server: Server, is_final: bool = False) -> None:
     `is_final`: the node ends.
     """
     if server.aof.is_recording():
-        server.aof.record_point(history_annotation(server.replication, server.propagation.selected, is_final))
+        server.aof.record_point(server.aof_point(is_final))
 
 
 def sync_ended(server: Server, failure: str) -> None:

@@ -18,6 +18,8 @@ from trivet_node.persistence.aof_reader import AofReader, MalformedAof
 from trivet_node.persistence.aux_fields import HistoryPoint, annotated_point
 from trivet_node.persistence.rdb_format import MAGIC, MAGIC_VALKEY, RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
+from trivet_node.receipts.records import MARK
+from trivet_node.server.execution import receipts
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server
 from trivet_wire import errors
@@ -124,6 +126,7 @@ class AofLoader:
         if snapshot.step(count):
             return
         self._server.scripts.libraries = load_libraries(self._server, snapshot)
+        receipts.load(self._server, snapshot.aux_fields)
         self.keys_loaded = snapshot.keys_loaded
         self.valid_bytes = snapshot.source.offset()
         self._commands = AofReader(self._read, self.valid_bytes, snapshot.source.take_buffered())
@@ -156,6 +159,10 @@ class AofLoader:
         """Run a command. Those of a transaction wait for its EXEC, which may be missing."""
         name = arguments[0].lower()
         self._queued_bytes += commands.command_bytes
+        if not commands.has_receipts:
+            self._server.sessions.clear()
+            # The first session begins with its record.
+            commands.has_receipts = name == b"ping" and arguments[-1].startswith(MARK)
         if name == b"multi":
             self._queued = []
             return

@@ -18,6 +18,7 @@ from trivet_node.persistence.aux_fields import earlier_ids, stream_database
 from trivet_node.persistence.rdb_reader import RdbReader
 from trivet_node.replication.primary_link import CONNECTED, PrimaryLinkState
 from trivet_node.server import cluster
+from trivet_node.server.execution import receipts
 from trivet_node.server.failover.roles import disconnect_replicas
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import divergence
@@ -58,6 +59,7 @@ def replace_dataset(
     server.log.notice("MASTER <-> REPLICA sync: Flushing old data")
     replace_databases(server.keyspace, keyspace)
     server.scripts.libraries = libraries
+    receipts.load(server, reader.aux_fields)
     server.replication.history.reset(replication_id, offset, earlier_ids(reader.aux_fields))
     # This node's own replicas need a full synchronization, too: the backlog does not lead to the new data.
     disconnect_replicas(server)

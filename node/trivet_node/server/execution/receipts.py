@@ -1,0 +1,182 @@
+"""Sessions in the running server. trivet_node/receipts/ has their state, and docs/specification.md the rules.
+
+    open_session() resume_session() close_session()    the commands RECEIPTS
+    store()                                            propagate a client's writes together with their receipts
+    apply_record() load()                              receipts from the primary or from a file
+    tick()                                             end the sessions that nobody resumes
+    close_connections()                                this primary becomes a replica
+
+The effects of a client with a session are not propagated when its command ends. They wait for store(), which adds the
+record and so makes one transaction of both (rule X2). The engine lets a run of plain commands share one record, and
+calls store() before anything else can see or propagate their effects.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, Client
+from trivet_node.command import CommandError
+from trivet_node.receipts.numbering import Numbering
+from trivet_node.receipts.records import CLOSED, MARK, Record, decode
+from trivet_node.receipts.sessions import SESSION_BYTES, Session
+from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_wire.host.steps import declare_step
+from trivet_wire.replies import encode_command
+from trivet_wire.units import MS_PER_S
+
+_RESUMED: Final = declare_step("receipts: the node has fenced the old connection of a session")
+
+_ID_BYTES: Final = 16
+# With maxmemory, sessions and receipts each get at most this part of it.
+_MAXMEMORY_SHARE: Final = 16
+_ENDED_EACH_TICK: Final = 500
+
+
+def apply_settings(server: Server) -> None:
+    config = server.config
+    sessions = server.sessions
+    share = config.maxmemory // _MAXMEMORY_SHARE if config.maxmemory else config.receipts_max_memory
+    sessions.max_bytes = min(config.receipts_max_memory, share)
+    # A primary ends sessions before that, and tells its replicas. But it may have other settings.
+    sessions.max_count = _max_unconnected(server) + config.maxclients
+    sessions.enforce_limits()
+    for client in server.session_clients.values():
+        assert client.numbering is not None
+        client.numbering.max_bytes = sessions.max_session_bytes()
+
+
+def open_session(server: Server, client: Client, is_ordered: bool) -> bytes:
+    """Give the client a new session, and return its ID."""
+    _end_oldest(server, True)
+    session_id = _shard_prefix(server) + server.drivers.process.random_bytes(_ID_BYTES).hex().encode()
+    session = Session(session_id, client.user_name())
+    _publish(server, session.record_without_receipts(0, 0))
+    _connect(server, client, Numbering(session_id, session.user, 0, is_ordered))
+    return session_id
+
+
+def resume_session(server: Server, client: Client, session_id: bytes, sent: i64, is_ordered: bool) -> Session:
+    """Move a session to this client, and close the connection that has it. Raises CommandError."""
+    if not session_id.startswith(_shard_prefix(server)):
+        raise CommandError(b"WRONGSHARD The session belongs to another shard")
+    session = server.sessions.find(session_id)
+    if session is None or session.user != client.user_name() or session.last > sent:
+        server.sessions.unknown += 1
+        raise CommandError(b"NOSESSION This node does not know the session. Its requests may have run")
+    old = server.session_clients.get(session_id)
+    if old is not None:
+        server.leave_session(old)
+        server.close_client(old, CLOSE_NOW)
+    server.sessions.resumed += 1
+    # The answer says that later requests never run. It may leave only when each possible successor has this record.
+    _publish(server, session.record_without_receipts(0, session.last))
+    _connect(server, client, Numbering(session_id, session.user, sent, is_ordered))
+    server.reach(_RESUMED)
+    return session
+
+
+def close_session(server: Server, client: Client, numbering: Numbering) -> None:
+    server.leave_session(client)
+    _publish(server, Session(numbering.session_id, b"").record_without_receipts(0, CLOSED))
+
+
+def store(server: Server, client: Client, numbering: Numbering) -> None:
+    """Propagate the effects of the client's requests so far, with a record if one of them is a write."""
+    if server.call_depth != 0:
+        # The effects are those of another client's long script.
+        return
+    if numbering.written != 0:
+        numbering.copy_replies(client.reply)
+        _add_record(server, numbering.take_record())
+    if server.propagate():
+        client.write_offset = server.replication.history.offset
+        client.aof_write = server.aof.next_write
+
+
+def add_unknown_outcome(server: Server, client: Client, numbering: Numbering) -> None:
+    """Add a record for a request whose handler has failed halfway. The caller propagates it."""
+    numbering.end_without_reply(client.reply)
+    _add_record(server, numbering.take_record())
+
+
+def apply_record(server: Server, encoded: bytes) -> None:
+    """Apply a record from the primary or from the append-only file."""
+    record = decode(encoded)
+    if record is None:
+        server.sessions.clear()
+    else:
+        server.sessions.apply(record, _now_ms(server))
+
+
+def load(server: Server, aux_fields: dict[bytes, bytes]) -> None:
+    """Replace all sessions by those of a snapshot, which has none if another server has written it."""
+    server.sessions.load(aux_fields.get(MARK, b""), _now_ms(server))
+
+
+def close_connections(server: Server) -> None:
+    """Close all connections that have a session. Their clients may resume elsewhere, so their late bytes must not run.
+
+    Otherwise these could arrive when this node is the primary again (rule X4).
+    """
+    for client in list(server.session_clients.values()):
+        server.close_client(client, CLOSE_AFTER_REPLY)
+
+
+def tick(server: Server) -> bool:
+    """End the sessions that have had no connection for receipts-max-age. Return whether more may be due."""
+    if server.role.is_replica or server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0:
+        server.sessions.serves_since_ms = _now_ms(server)
+        return False
+    return len(server.sessions) != 0 and _end_oldest(server, False)
+
+
+def _end_oldest(server: Server, makes_room: bool) -> bool:
+    """End sessions without a connection that are too old or too many. Return whether more may be due."""
+    sessions = server.sessions
+    now_ms = _now_ms(server)
+    max_age_ms: i64 = server.config.receipts_max_age * MS_PER_S
+    max_unconnected = _max_unconnected(server)
+    for _ in range(len(sessions) if makes_room else min(len(sessions), _ENDED_EACH_TICK)):
+        session = sessions.oldest()
+        is_old = not makes_room and now_ms - max(session.used_ms, sessions.serves_since_ms) >= max_age_ms
+        if not is_old and len(sessions) - len(server.session_clients) <= max_unconnected:
+            return False
+        if session.id in server.session_clients:
+            sessions.touch(session, now_ms)
+        else:
+            _publish(server, session.record_without_receipts(0, CLOSED))
+    return len(sessions) > _ENDED_EACH_TICK
+
+
+def _max_unconnected(server: Server) -> int:
+    config = server.config
+    if config.maxmemory == 0:
+        return config.receipts_max_sessions
+    return min(config.receipts_max_sessions, config.maxmemory // _MAXMEMORY_SHARE // SESSION_BYTES)
+
+
+def _connect(server: Server, client: Client, numbering: Numbering) -> None:
+    numbering.max_bytes = server.sessions.max_session_bytes()
+    client.numbering = numbering
+    server.session_clients[numbering.session_id] = client
+
+
+def _publish(server: Server, record: Record) -> None:
+    _add_record(server, record)
+    server.propagate()
+
+
+def _add_record(server: Server, record: Record) -> None:
+    server.sessions.apply(record, _now_ms(server))
+    if server.propagation.enabled:
+        server.propagation.add_keyless(encode_command([b"PING", record.encoded]))
+
+
+def _shard_prefix(server: Server) -> bytes:
+    """Return how the IDs of this shard's sessions begin. A node that leaves its shard may still have older sessions."""
+    return b"" if server.cluster is None else server.cluster.state.myself.shard_id.encode() + b"."
+
+
+def _now_ms(server: Server) -> i64:
+    return server.stopwatch.clock.monotonic_ms()
