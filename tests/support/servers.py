@@ -42,6 +42,7 @@ OWN_SETTINGS: Final = {
     "nat-gateway",
     "replica-recovery-wait",
     "replica-replaced-files",
+    *("receipts-max-age", "receipts-max-memory", "receipts-max-sessions"),
     "replication-mode",
 }
 
