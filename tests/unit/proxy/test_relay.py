@@ -1,4 +1,4 @@
-"""A relay before a real engine. A model of the specification's sessions stands between them."""
+"""A relay before a real engine."""
 
 import pytest
 
@@ -18,14 +18,13 @@ class Scene:
         self.proxy = Proxy("1", "mymaster", 0)
         self.proxy.follow(Address("127.0.0.1", 1))
         self.relay = Relay(self.proxy, "client", is_outsider)
-        self.number, self.last, self.receipts = 0, 0, {}
 
     def send(self, lines):
         relay = self.relay
         relay.from_client(b"".join(encode_command(line.encode().split()) for line in lines.split(";")))
         while relay.link == WANTED or (relay.link == UP and relay.to_primary):
             if relay.link == WANTED:
-                self.link, self.is_attached = self.node.connect(), False
+                self.link = self.node.connect()
                 relay.to_primary.clear()
                 relay.connected()
             parser = RequestParser()
@@ -46,26 +45,9 @@ class Scene:
         return data
 
     def _run(self, request):
-        if request[0] == b"RECEIPTS":
-            return self._run_receipts(*request[1:]) if self.has_receipts else b"-ERR unknown command\r\n"
-        changes = self.node.keyspace.dirty
-        reply = self.link.send_request(*request)
-        if self.is_attached:
-            self.number += 1
-            self.receipts[self.number] = reply
-            self.last = self.last if changes == self.node.keyspace.dirty else self.number
-        return reply
-
-    def _run_receipts(self, name, *arguments):
-        if name == b"ACK":
-            return b""
-        self.is_attached = name != b"CLOSE"
-        if name != b"RESUME":
-            self.number = self.last = 0
-            return b"$2\r\nid\r\n"
-        received, self.number = int(arguments[1]), int(arguments[2])
-        last = max(self.last, received)
-        return b"*2\r\n:%d\r\n" % last + encode_command([self.receipts[n] for n in range(received + 1, last + 1)])
+        if request[0] == b"RECEIPTS" and not self.has_receipts:
+            return b"-ERR unknown command\r\n"
+        return self.link.send_request(*request)
 
 
 WORK = [
@@ -79,6 +61,7 @@ def _without_id(replies):
     return [reply | {b"id": 0} if isinstance(reply, dict) else reply for reply in replies]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_receipts", [True, False])
 @pytest.mark.parametrize("work", WORK)
 def test_a_break_at_any_byte_changes_no_reply(work, has_receipts):

@@ -47,10 +47,11 @@ SECTIONS: Final[list[Section]] = [
     Section("commandstats", "Commandstats", command_info, by_default=False),
     Section("errorstats", "Errorstats", error_info),
     Section("latencystats", "Latencystats", latency_info, by_default=False),
-    Section("receipts", "Receipts", receipts_info, by_default=False),
     Section("cluster", "Cluster", cluster_info),
     Section("keyspace", "Keyspace", keyspace_info),
 ]
+# Redis has no such sections, so `all` and `everything` leave them out.
+_OWN_SECTIONS: Final[list[Section]] = [Section("receipts", "Receipts", receipts_info, by_default=False)]
 
 
 def info_text(server: Server, names: list[str]) -> str:
@@ -58,7 +59,7 @@ def info_text(server: Server, names: list[str]) -> str:
     wanted = set(names) or {"default"}
     everything = bool(wanted & {"all", "everything"})
     parts: list[str] = []
-    for section in SECTIONS:
+    for section in SECTIONS + [own for own in _OWN_SECTIONS if own.name in wanted]:
         if everything or section.name in wanted or ("default" in wanted and section.by_default):
             lines = [f"{name}:{value}\r\n" for name, value in section.fields(server)]
             parts.append(f"# {section.title}\r\n" + "".join(lines))
