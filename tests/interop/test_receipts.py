@@ -16,7 +16,7 @@ def write_in_session(node):
 
 @pytest.mark.parametrize("store", ["snapshot", "commands", "rewritten"])
 def test_files_keep_receipts_and_redis_loads_them(tmp_path, store):
-    options = ("--appendonly", "no" if store == "snapshot" else "yes")
+    options = ("--dir", str(tmp_path), "--appendonly", "no" if store == "snapshot" else "yes")
     with start_trivet_node(tmp_path, *options) as node:
         session = write_in_session(node)
         node.call("BGREWRITEAOF" if store == "rewritten" else "SAVE")
