@@ -244,9 +244,13 @@ def _follow(server: Server, primary: Member) -> None:
 
 
 def _refuse_waiting_requests(server: Server) -> None:
-    """Tell the clients whose requests wait that these have not run. Their connections close next."""
+    """Tell the clients whose requests wait that these have not run. Their connections close next.
+
+    A session with the option ORDERED gets no error: its client resumes at the new primary, and sends them again.
+    """
     for wait in server.blocking.keyless_waits():
-        if isinstance(wait, PausedWait) and wait.client.flags & (SILENT | SENTINEL) == 0:
+        is_ordered = wait.client.numbering is not None and wait.client.numbering.is_ordered
+        if isinstance(wait, PausedWait) and wait.client.flags & (SILENT | SENTINEL) == 0 and not is_ordered:
             size = len(wait.client.reply)
             wait.client.reply.error(errors.READ_ONLY)
             output_commit.let_pass(wait.client, size)
