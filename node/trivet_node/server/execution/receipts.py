@@ -21,11 +21,8 @@ from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.records import CLOSED, MARK, Record, decode
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
-from trivet_wire.host.steps import declare_step
 from trivet_wire.replies import encode_command
 from trivet_wire.units import MS_PER_S
-
-_RESUMED: Final = declare_step("receipts: the node has fenced the old connection of a session")
 
 _ID_BYTES: Final = 16
 # With maxmemory, sessions and receipts each get at most this part of it.
@@ -72,7 +69,6 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
     # The answer says that later requests never run. It may leave only when each possible successor has this record.
     _publish(server, session.record_without_receipts(0, session.last))
     _connect(server, client, Numbering(session_id, session.user, sent, is_ordered))
-    server.reach(_RESUMED)
     return session
 
 
