@@ -21,7 +21,8 @@ same texts. `trivet --version` shows the version, and whether the build is compi
 
 def command_line_page() -> str:
     index = ["| command | purpose |", "| --- | --- |"]
-    index += [f"| [`{name}`](settings.md#{name}s) | {line} |" for name, line in _SERVERS.items()]
+    pages = {"node": "settings.md#nodes", "sentinel": "settings.md#sentinels", "proxy": "proxy.md#settings"}
+    index += [f"| [`{name}`]({pages[name]}) | {line} |" for name, line in _SERVERS.items()]
     index += [f"| [`{name}`](#trivet-{name}) | {line} |" for name, (_, line) in _COMMANDS.items()]
     return "\n\n".join([_INTRODUCTION, "\n".join(index), *_subcommands("trivet", trivet)]) + "\n"
 

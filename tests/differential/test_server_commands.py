@@ -284,7 +284,9 @@ def test_config_rewrite_changes_the_same_lines_as_redis(tmp_path: Path) -> None:
 # Here a takeover has an optional epoch, and WITHSCORE changes the arity.
 _EXTENDED_COMMANDS: Final = {"cluster|failover", "zrank", "zrevrank"}
 # Commands that no version of Redis has.
-_OWN_COMMANDS: Final = {"cluster|shard-ids", "cluster|timeline"}
+_OWN_COMMANDS: Final = {"cluster|shard-ids", "cluster|timeline", "receipts"} | {
+    f"receipts|{name}" for name in ("open", "ack", "resume", "close", "help")
+}
 
 
 def test_every_row_of_the_command_table_is_that_of_redis(pair: tuple[ServerProcess, ServerProcess]) -> None:

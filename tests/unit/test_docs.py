@@ -11,6 +11,7 @@ import pytest
 from tests.support.manual import PAGES, ROOT, blocks
 from trivet_deploy.cli.group import trivet
 from trivet_node.config.settings import SETTINGS
+from trivet_proxy.config import settings as proxy
 
 INDEX = ROOT / "docs/README.md"
 # Blocks in these languages show output, syntax, diagrams and signatures.
@@ -66,6 +67,9 @@ def unknown_word(words):
     flags = [word.partition("=")[0] for word in words if re.fullmatch(r"--?[a-z][\w-]*(=.*)?", word)]
     if words[0] in ("node", "sentinel"):
         return next((flag for flag in flags if flag[2:] not in SETTINGS and flag not in SERVER_FLAGS), None)
+    if words[0] == "proxy":
+        names = {*proxy.SETTINGS, *proxy.LISTS, *proxy.TLS_SETTINGS, "help", "version"}
+        return next((flag for flag in flags if flag[2:] not in names), None)
     command = trivet
     for word in words:
         if not isinstance(command, click.Group) or not re.fullmatch(r"[a-z][a-z-]*", word):
@@ -123,6 +127,7 @@ def test_named_commands_and_flags_exist(page):
         ("cluster rebalanse", "rebalanse"),
         ("up --sync --synk", "--synk"),
         ("node --port 1 --prot=2", "--prot"),
+        ("proxy --port 1 --sentinel x", "--sentinel"),
     ],
 )
 def test_a_misspelled_command_is_found(command, unknown):
