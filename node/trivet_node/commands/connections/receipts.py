@@ -31,7 +31,7 @@ ACKNOWLEDGE: Final = "receipts|ack"
 
 # The ID of a session is a secret.
 _FLAGS: Final = NOSCRIPT | NO_MULTI | NO_AUTH | FAST | SKIP_MONITOR | SKIP_SLOWLOG
-_NUMBER_MAX: Final = 2**62
+_NUMBER_MAX: Final = 2**60
 
 
 def open_(server: Server, client: Client, arguments: list[bytes]) -> None:

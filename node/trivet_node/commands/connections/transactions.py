@@ -74,8 +74,8 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.array(len(client.queued))
     server.stopwatch.start()
     for item in client.queued:
-        if client.flags & CLOSE_NOW != 0 and item.command.flags & READONLY != 0:
-            # The output was too large. The client gets no more replies.
+        if client.flags & CLOSE_NOW != 0 and item.command.flags & READONLY != 0 and client.numbering is None:
+            # The output was too large. The client gets no more replies, unless it asks for the receipt.
             continue
         denial = acl.check(server, client, item.command, item.arguments, "multi")
         if denial is None:

@@ -15,6 +15,7 @@ from mypy_extensions import i64
 from trivet_node.clients.blocking import KeyWait
 from trivet_node.clients.client import CLOSE_AFTER_REPLY
 from trivet_node.cluster.redirect import blocked_redirection
+from trivet_node.command import WRITE
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.execute import finish_command
@@ -86,7 +87,9 @@ def _try_to_serve(server: Server, wait: KeyWait, key: bytes) -> None:
             tell_witness(server, client, [], server.keyspace.dirty != dirty)
     numbering = client.numbering
     if numbering is not None:
-        if served and (server.keyspace.dirty != dirty or server.propagation.has_effects()):
+        # XREADGROUP changes its group, and counts no change.
+        is_write = client.last_command is not None and client.last_command.flags & WRITE != 0
+        if served and (is_write or server.propagation.has_effects()):
             numbering.written = numbering.number
         receipts.store(server, client, numbering)
     server.caller = outer_caller

@@ -68,6 +68,9 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
     server.sessions.resumed += 1
     # The answer says that later requests never run. It may leave only when each possible successor has this record.
     _publish(server, session.record_without_receipts(0, session.last))
+    # WAIT and WAITAOF must also cover the writes of the old connection.
+    client.write_offset = server.replication.history.offset
+    client.aof_write = server.aof.next_write
     _connect(server, client, Numbering(session_id, session.user, sent, is_ordered))
     return session
 

@@ -397,3 +397,24 @@ def test_a_handler_that_fails_halfway_may_have_run(node, monkeypatch):
     monkeypatch.setattr(node.server.log, "exception", lambda message: None)
     connection.run_all("INCR a\r\nDECR a")
     assert resume(loaded(node.take_stream_bytes()), session, 0, 3) == [2, [b":1\r\n", None]]
+
+
+def test_a_served_read_of_a_group_has_a_receipt_on_a_node_without_a_stream():
+    node = TestNode()
+    node.first.run_all("XGROUP CREATE s g $ MKSTREAM\r\nXGROUP CREATECONSUMER s g c")
+    connection, session = opened(node)
+    connection.run_all("XREADGROUP GROUP g c BLOCK 0 NOACK STREAMS s >")
+    node.run("XADD s 1-1 field value")
+    assert resume(node, session, 0, 1) == [1, [connection.read_bytes()]]
+
+
+def test_wait_after_resuming_covers_the_earlier_writes():
+    primary, _, link = replicated()
+    connection, session = opened(primary)
+    connection.run("INCR a")
+    second = primary.connect()
+    second.call("RECEIPTS", "RESUME", session, 0, 2)
+    assert second.run_all("WAIT 1 0") == []
+    primary.tick()
+    link.pump()
+    assert second.read() == [1]
