@@ -306,6 +306,7 @@ ZUNIONSTORE scores 2 scores other-scores"""
 NOT_TESTED = {
     *("publish", "spublish", "cluster|syncslots", "evalsha", "fcall", "restore-asking"),
     *("function|delete", "function|flush", "function|load", "function|restore"),
+    *("receipts|open", "receipts|resume", "receipts|close"),
     # It deletes keys when the other node has replied.
     "migrate",
 }
