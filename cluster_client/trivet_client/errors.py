@@ -14,7 +14,8 @@ class ClusterUnavailable(ClientError):
 class ConnectionLost(ClientError):
     """The connection broke after the command was sent, so it may have run.
 
-    The option `retry_lost` decides for which commands this is raised.
+    The option `retry_lost` decides for which commands this is raised. With its default and synchronous replication,
+    the shard has stayed away for `retry_timeout_s`, or no longer has the command's receipt.
     """
 
 

@@ -11,7 +11,7 @@ from trivet_client.events import Event
 from trivet_wire.addresses import Address, parse_address
 
 # The values of the option `retry_lost`.
-RetryLost = Literal["safe", "always", "never"]
+RetryLost = Literal["auto", "safe", "always", "never"]
 # A user (None: the default one) and a password.
 Credentials = tuple[str | None, str | None]
 
@@ -122,8 +122,10 @@ class Options:
     database                  sent by SELECT on every connection; in a cluster, others than 0 need `cluster-databases`
     read_from_replicas        send commands that only read to replicas, whose data may be old. If a pipeline writes in
                               a slot, its reads in that slot go to the primary.
-    retry_lost                whether to repeat a command if the connection breaks before its reply, so that it may have
-                              run. "safe" repeats commands with the same effect and reply if they run twice (reads, SET
+    retry_lost                what to do if the connection breaks before a command's reply. With "auto", the client asks
+                              servers with synchronous replication what has run, so each command runs exactly once.
+                              With other servers, "auto" is "safe".
+                              "safe" repeats commands with the same effect and reply if they run twice (reads, SET
                               without NX or GET, MSET, EXPIRE), and raises ConnectionLost for others (INCR, LPUSH,
                               DEL). "always" repeats all commands, so each runs at least once. "never" repeats none,
                               so each runs at most once. A repeated SET can overwrite a later SET of another client.
@@ -155,7 +157,7 @@ class Options:
     tls: SSLContext | None = field(default=None, repr=False, validator=_none_or(SSLContext))
     database: int = field(default=0, validator=validators.ge(0))
     read_from_replicas: bool = False
-    retry_lost: RetryLost = field(default="safe", validator=validators.in_(("safe", "always", "never")))
+    retry_lost: RetryLost = field(default="auto", validator=validators.in_(("auto", "safe", "always", "never")))
     connect_timeout_s: float = field(default=1.0, validator=validators.gt(0))
     response_timeout_s: float = field(default=5.0, validator=validators.gt(0))
     retry_timeout_s: float = field(

@@ -39,9 +39,14 @@ FOUND_AT = {
 TRIES = 250
 
 
+def plain_plan_of(seed):
+    """These faults concern all clients, and the seeds above are those of a load without sessions."""
+    return attrs.evolve(plan_of(seed), has_sessions=False)
+
+
 def first_failure(monkeypatch, name):
     mend = MENDS[name]
-    plans = filter(mend.concerns, map(plan_of, itertools.count(FOUND_AT.get(name, 0))))
+    plans = filter(mend.concerns, map(plain_plan_of, itertools.count(FOUND_AT.get(name, 0))))
     with monkeypatch.context() as patch:
         mend.take_out(patch)
         for outcome in map(run_plan, itertools.islice(plans, TRIES)):

@@ -37,7 +37,7 @@ class ScriptedServer:
     def names(self) -> list[bytes]:
         """Return the names of the received commands, without those of handshakes and discovery."""
         names = [request[0] for request in self.requests]
-        return [name for name in names if name not in (b"HELLO", b"COMMAND", b"CLUSTER")]
+        return [name for name in names if name not in (b"HELLO", b"COMMAND", b"CLUSTER", b"RECEIPTS")]
 
     async def serve(self, stream: SocketStream) -> None:
         self.connections += 1

@@ -7,6 +7,8 @@ pause or a change of the topology. Of a long pipeline, only one call for each no
 The batch ends `retry_timeout_s` after its start, or after the last part of a long pipeline that has succeeded. Time in
 which the server rightly blocks a command does not count.
 
+If a link with a session breaks, its parts stay in the round until `sessions` has found out what has run.
+
 A signal handler can interrupt a batch at any line. So a part is forgotten only after its calls have their decisions.
 recover() treats the remaining parts as lost, and the usual rules decide what is sent again.
 """
@@ -22,6 +24,8 @@ from trivet_client.core.calls import Call, Decision, WaitCall
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import CLOSED, Job, Machine
 from trivet_client.core.router import retry_later
+from trivet_client.core.sessions import opening, receipts, resumption
+from trivet_client.core.sessions.session import CoveredExchange
 from trivet_client.errors import ConnectionRejected, describe, server_error
 from trivet_client.events import Retry
 from trivet_client.options import Options
@@ -211,10 +215,13 @@ class Batch(Job):
         self.machine.host.tick_by(self._round_started_at + TICK_S)
         return link
 
-    def _submit(self, link: Link, calls: Sequence[Call], block_s: float) -> None:
+    def _submit(self, link: Link, calls: Sequence[Call], block_s: float, kind: type[Exchange] = Exchange) -> None:
+        if link.offers_sessions and opening.cover(self.machine, link, calls, self._options):
+            kind = CoveredExchange
         if len(calls) > _CALLS_PER_PART:
+            # A part that only reads needs its receipts too, if a later one writes.
             for first in range(0, len(calls), _CALLS_PER_PART):
-                self._submit(link, calls[first : first + _CALLS_PER_PART], block_s)
+                self._submit(link, calls[first : first + _CALLS_PER_PART], block_s, kind)
             return
         requests = []
         count = 0
@@ -227,7 +234,7 @@ class Batch(Job):
             call.link = link
         if block_s:
             self._block_s = max(self._block_s, block_s)
-        exchange = Exchange(b"".join(requests), count, self._part_ended, block_s)
+        exchange = kind(b"".join(requests), count, self._part_ended, block_s)
         self._parts[exchange] = (link, calls)
         link.submit(exchange)
 
@@ -240,6 +247,10 @@ class Batch(Job):
             for index, call in enumerate(calls):
                 call.outcome = replies[index]
                 call.decision = _RETURN
+        elif isinstance(exchange, CoveredExchange) and resumption.resume(self.machine, exchange):
+            if exchange.block_s:
+                self._block_ended(exchange, link, calls)
+            return
         else:
             self._read_part(exchange, link, calls)
         del self._parts[exchange]
@@ -263,6 +274,10 @@ class Batch(Job):
         if (exchange.is_sent or not link.is_opened) and not isinstance(calls[0], WaitCall):
             elapsed_s = self.machine.host.now() - self._round_started_at
             self._blocked_s = max(self._blocked_s, min(elapsed_s, exchange.block_s))
+        exchange.block_s = 0.0
+        if self._blocked_s > self._options.retry_timeout_s:
+            # The trouble before such a long wait is over, so the new one gets the whole time.
+            self._deadline = max(self._deadline, self._round_started_at + self._options.retry_timeout_s)
         if not any(part.block_s for part in self._parts):
             self._block_s = self._blocked_s
             self.machine.host.tick_by(self._deadline + self._block_s)
@@ -280,18 +295,26 @@ class Batch(Job):
         # Decisions change `asking_at`, so a second reading would give the replies to the wrong calls.
         # The list itself must stay: the link counts the replies of a withdrawn exchange.
         replies = [] if exchange.is_read else exchange.replies
+        covered = exchange if isinstance(exchange, CoveredExchange) and not exchange.is_read else None
         exchange.is_read = True
+        if covered is not None and covered.refusal is not None:
+            for call in calls:
+                self._handle_error(call, covered.refusal, link)
+            return
+        is_settled = covered is not None and covered.is_settled
         failure = exchange.failure
         cause = "" if failure is None else f"{link.address}: {describe(failure)}"
         end = 0
         for call in calls:
             end += call.reply_count + (call.asking_at is not None)
+            own = replies[end - call.reply_count : end]
             if end > len(replies):
                 assert failure is not None
-                self._handle_failure(call, failure, cause, exchange.is_sent)
-                continue
-            reply = call.reply_from(replies[end - call.reply_count : end])
-            if isinstance(reply, ErrorReply):
+                may_have_run = exchange.is_sent and not (is_settled and receipts.has_not_run(call, own))
+                self._handle_failure(call, failure, cause, may_have_run)
+            elif is_settled and receipts.is_dropped(own):
+                self._handle_dropped(call, f"{cause}, and {receipts.DROPPED}")
+            elif isinstance(reply := call.reply_from(own), ErrorReply):
                 self._handle_error(call, reply, link)
             else:
                 call.decision, call.outcome = _RETURN, reply
@@ -318,6 +341,14 @@ class Batch(Job):
         call.decision = retry_later(call, cause)
         if was_sent:
             call.is_lost = call.may_have_run = True
+
+    def _handle_dropped(self, call: Call, cause: str) -> None:
+        """A read counts as refused, so `order` repeats it unless a later write on its key has run."""
+        self._needs_decisions = True
+        call.decision = retry_later(call, cause)
+        if not call.info.reads_only:
+            call.is_lost = call.may_have_run = True
+            order.give_up(call, "was lost")
 
     # Ending.
 
@@ -370,9 +401,6 @@ class Batch(Job):
 
     def _credit_blocking(self, blocked_s: float) -> None:
         self._deadline += blocked_s
-        if blocked_s > self._options.retry_timeout_s:
-            # The trouble before such a long wait is over, so the new one gets the whole time.
-            self._deadline = max(self._deadline, self._round_started_at + blocked_s + self._options.retry_timeout_s)
         blocking = next((call for call in self._open if call.block_s), None)
         if blocking is not None:
             blocking.shorten_block(blocked_s)
@@ -398,8 +426,12 @@ class Batch(Job):
         parts = list(self._parts.items())
         for exchange, (link, calls) in parts:
             link.withdraw(exchange)
+            if isinstance(exchange, CoveredExchange):
+                resumption.withdraw(exchange)
             earlier_cause = f", before: {calls[0].last_cause}" if calls[0].last_cause else ""
             present_cause = cause if link.is_opened else "max_connections_per_node is reached"
+            if exchange.failure is not None:
+                earlier_cause = f", before: {describe(exchange.failure)}"
             exchange.failure = TimeoutError(present_cause + earlier_cause)
             self._read_part(exchange, link, calls)
             del self._parts[exchange]

@@ -6,10 +6,12 @@ after it was sent stays in its place, and takes its replies.
 
 At most WINDOW requests are unanswered. That bounds the server's buffers, the withdrawn exchanges, and the commands
 whose outcome is unknown after a failure.
+
+A link can have a session (see `sessions`). After a failure, an exchange of it can end a second time, with its receipts.
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
 from trivet_client.arguments import pack_command
@@ -78,6 +80,15 @@ class Exchange:
         self.failure: Exception | None = None
 
 
+class Numbering(Protocol):
+    """What a link needs from its session. `id` is empty while the session is being opened."""
+
+    id: bytes
+
+    def number(self, exchanges: Sequence[Exchange], unanswered: int) -> bytes:
+        """Note the exchanges that leave now, and return the bytes that precede them."""
+
+
 class Link:
     """A connection from before it opens until it closes. It never reconnects."""
 
@@ -101,6 +112,11 @@ class Link:
         self.on_close: list[Callable[[Link], None]] = []
         # Sees each reply after the handshake, and returns whether it takes it. Without one, pushes are dropped.
         self.intercept: Callable[[Reply], bool] | None = None
+        self.session: Numbering | None = None
+        # False after the server has said that it has no sessions.
+        self.offers_sessions = True
+        # What the shell sends, if it can, before it closes the socket.
+        self.farewell = b""
         self._host = host
         self._reader = reply_reader()
         self._handshake: Handshake | None = None
@@ -123,6 +139,10 @@ class Link:
     def is_blocked(self) -> bool:
         return bool(self._sent) and self._sent[0].block_s > 0
 
+    @property
+    def queued(self) -> Iterable[Exchange]:
+        return self._queued
+
     def overdue_s(self, now: float) -> float:
         """Return for how long the server has owed an answer. It is not positive if none is due."""
         if self._sent:
@@ -140,6 +160,20 @@ class Link:
             self._host.flush_soon(self)
         self._queued[exchange] = None
 
+    def open_session(self, session: Numbering, opening: Exchange) -> None:
+        """Send `opening` next and alone. Its `on_end` must give the session its ID, or remove the session."""
+        self.submit(opening)
+        self._queued.move_to_end(opening, last=False)
+        self.session = session
+
+    def end_unsent(self, exchanges: Sequence[Exchange]) -> None:
+        """End queued exchanges without replies."""
+        for exchange in exchanges:
+            del self._queued[exchange]
+        for exchange in exchanges:
+            if exchange.on_end is not None:
+                exchange.on_end(exchange)
+
     def withdraw(self, exchange: Exchange) -> None:
         """Do not send the exchange if it is still queued, and do not report its end."""
         exchange.on_end = None
@@ -149,6 +183,8 @@ class Link:
         """Close the link, and end all its exchanges."""
         if self.is_closed:
             return
+        if failure is not None or self._sent:
+            self.farewell = b""
         self.is_closed, self.failure = True, failure
         self._host.disconnect(self)
         exchanges = [*self._sent, *self._queued]
@@ -196,7 +232,9 @@ class Link:
             self._start_waiting()
         parts = []
         size = 0
-        while queued and self._unanswered < WINDOW and size < _WRITE_BYTES:
+        session = self.session
+        window = WINDOW if session is None or session.id else 1
+        while queued and self._unanswered < window and size < _WRITE_BYTES:
             exchange, _ = queued.popitem(False)
             parts.append(exchange.data)
             size += len(exchange.data)
@@ -206,6 +244,8 @@ class Link:
                 sent.append(exchange)
             elif exchange.on_end is not None:
                 exchange.on_end(exchange)
+        if session is not None and session.id and parts:
+            parts.insert(0, session.number([sent[index] for index in range(-len(parts), 0)], self._unanswered))
         return b"".join(parts)
 
     def drained(self) -> None:

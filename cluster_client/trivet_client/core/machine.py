@@ -76,6 +76,7 @@ class Machine:
         self.options = options
         self.rng = rng
         self.clustered = source.clustered
+        self.knows_replicas = source.knows_replicas
         self.is_closed = False
         self.jobs: dict[Job, None] = {}
         # The jobs that wait for the end of an outage, by the primary of the shard. See `outages`.

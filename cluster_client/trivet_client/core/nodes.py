@@ -28,6 +28,14 @@ _LEAVING_S: Final = 1.0
 _UNUSED_S: Final = 30.0
 
 
+class SessionOffer:
+    """What a server has answered when links have asked for a session. A broken link makes the next one ask again."""
+
+    are_refused = False
+    # How many links in a row it has closed instead of an answer.
+    hang_ups = 0
+
+
 class Node:
     """The links to one server. Dicts serve as ordered sets, so that equal seeds give equal runs."""
 
@@ -44,6 +52,7 @@ class Node:
         self.pinged_at = -math.inf
         self.failed_at = -math.inf
         self.confirmed_at = -math.inf
+        self.sessions = SessionOffer()
 
     def is_slow(self, now: float) -> bool:
         return any(link.overdue_s(now) >= SUSPECT_AFTER_S for link in self.links)
@@ -119,9 +128,13 @@ class Nodes:
         for each in [link, *node.shared.values(), *node.lent]:
             each.is_retired = True
         node.shared = {}
+        node.sessions.are_refused = False
         for each in list(node.spare):
             each.close()
         self._host.tick_by(self._host.now() + TICK_S)
+
+    def sessions_at(self, address: Address) -> SessionOffer:
+        return self._node(address).sessions
 
     def is_suspect(self, address: Address, now: float) -> bool:
         """Return whether the server is slow now, or a link to it has just failed."""
@@ -214,6 +227,8 @@ class Nodes:
             if now - node.failed_at > _LEAVING_S:
                 self._host.report(ConnectionFailed(link.address, describe(link.failure)))
             node.failed_at = now
+        if link.failure is not None or not node.links:
+            node.sessions.are_refused = False
         self._open_waiting(node)
 
     def _drop_unused(self, node: Node, now: float) -> None:

@@ -5,6 +5,7 @@ Lost replies. Of the lost calls on a key, any first part may have run. They are 
     never    not at all
     safe     if each one is repeatable, and those before the last write have replies that do not depend on the key
     always   all, except reads before a write: they could see that write
+    auto     like `safe`. But in a session, a call is lost only if no receipt can tell its outcome: see `sessions`
 
 Refusals. A server can refuse a call (TRYAGAIN, LOADING, ASK) and run a later one on the same key. If the later one
 reads, it is repeated after the refused one. If it writes, the refused one is too late, and fails.

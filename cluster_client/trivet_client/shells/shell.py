@@ -146,6 +146,8 @@ class Shell(ABC):
         if channel is not None:
             self._unwatch(channel)
             del self._channels[link]
+            if link.is_closed and link.farewell:
+                _send_if_possible(channel.sock, link.farewell)
             channel.sock.close()
 
     def flush_soon(self, link: Link) -> None:
@@ -339,6 +341,13 @@ class AsyncShell(Shell):
 
     def has_ended(self) -> bool:
         return self.is_closed
+
+
+def _send_if_possible(sock: socket.socket, data: bytes) -> None:
+    try:
+        sock.send(data)
+    except OSError as error:
+        _raise_unless_from_socket(error)
 
 
 def _raise_unless_from_socket(error: OSError) -> None:

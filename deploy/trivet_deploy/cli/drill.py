@@ -3,7 +3,7 @@
 The exit status is 1 if a drill has not passed (see Findings.passed), or cannot run to its end.
 
 `trivet demo` is the scenario `kill-primary` with a short result. Its exit status is 0 if all slots are served again,
-and with --sync only if the drill has passed.
+and with --sync only if the drill has passed, no operation has failed, and the counters are exact.
 """
 
 import os
@@ -159,11 +159,12 @@ def demo(seed: int | None, sync: bool) -> None:
     seed = _first_seed(seed)
     console.print("The cluster has three primaries, a replica for each, and three sentinels.")
     console.print(f"Under load, one primary is killed, and restarted at the end (seed {seed}).", highlight=False)
-    findings = _try(SCENARIOS["kill-primary"], "processes", seed, DrillOptions(use_sync=sync), console)
+    options = DrillOptions(use_sync=sync, is_patient=sync)
+    findings = _try(SCENARIOS["kill-primary"], "processes", seed, options, console)
     if not isinstance(findings, Findings):
         raise SystemExit(1)
     print_outcome(console, findings)
-    raise SystemExit(0 if findings.healed and (findings.passed or not sync) else 1)
+    raise SystemExit(0 if findings.healed and (not sync or (findings.passed and findings.went_unnoticed)) else 1)
 
 
 @contextmanager

@@ -23,6 +23,7 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 
 from trivet_deploy.simulation.excuses import Reason
+from trivet_deploy.simulation.load.receipts import NOT_RUN, RECOVERED
 from trivet_deploy.simulation.seeds.plan import plan_of
 from trivet_deploy.simulation.seeds.run import Outcome, run_plan
 from trivet_deploy.simulation.seeds.shrinking import shrink
@@ -41,6 +42,7 @@ _REPORT_EVERY_S: Final = 30
 @click.option("--seeds", "count", type=click.IntRange(1), help="Run this number of seeds.")
 @click.option("--seed", type=click.IntRange(0), help="The first seed. Alone, run only this one. [default: random]")
 @click.option("--jobs", type=click.IntRange(1, 256), help="The number of processes. [default: one for each core]")
+@click.option("--sessions", is_flag=True, help="Skip the seeds whose clients use no sessions.")
 @click.option("--keep-going", is_flag=True, help="Go on after a failure, and list all seeds that fail.")
 @click.option("--timeline", is_flag=True, help="Print the whole timeline of a failure, or of a single seed.")
 @click.pass_context
@@ -51,6 +53,7 @@ def simulate(
     count: int | None,
     seed: int | None,
     jobs: int | None,
+    sessions: bool,
     keep_going: bool,
     timeline: bool,
 ) -> None:
@@ -63,7 +66,9 @@ def simulate(
         seconds, count = (_SECONDS, None) if seed is None else (None, 1)
     first = random.randrange(10**9) if seed is None else seed
     console = Terminal()
-    seeds = itertools.islice(itertools.count(first), count)
+    seeds = itertools.islice(
+        (each for each in itertools.count(first) if not sessions or plan_of(each).has_sessions), count
+    )
     outcomes = _outcomes(seeds, seconds, min(jobs or os.cpu_count() or 1, count or 256), count == 1)
     total = _Total()
     with closing(outcomes), _progress() as progress:
@@ -159,6 +164,7 @@ class _Total:
         self.steps: Counter[str] = Counter()
         self.declined: Counter[str] = Counter()
         self.excused: Counter[Reason] = Counter()
+        self.resumed: Counter[str] = Counter()
         self.requests = 0
         self.is_interrupted = False
         self._started_s = self._reported_s = time.monotonic()
@@ -169,6 +175,7 @@ class _Total:
         self.steps += outcome.steps
         self.declined += outcome.declined
         self.excused += outcome.excused
+        self.resumed += outcome.resumed
         self.requests += outcome.requests.total()
         if outcome.failure:
             self.failed.append(outcome)
@@ -201,6 +208,9 @@ def _print_counts(console: Console, total: _Total) -> None:
     _print(console, "Faults at each named step", "bold")
     for step in declared_steps():
         _print(console, f"{total.steps[step]:7}  {step}", None if total.steps[step] else "yellow")
+    _print(console, "Requests of sessions whose replies were lost or late", "bold")
+    for ending in (RECOVERED, NOT_RUN):
+        _print(console, f"{total.resumed[ending]:7}  {ending}")
     _print(console, "Lost writes and other cases that the manual's page on failures excuses, by its numbers", "bold")
     for reason in Reason:
         _print(console, f"{total.excused[reason]:7}  {reason}")

@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Awaitable, Callable
+from functools import partial
 from itertools import takewhile
 
 import attrs
@@ -10,7 +11,7 @@ import trio
 from trivet_client import Options
 from trivet_deploy.admin.watch.sentinel_events import subscribe_to_events
 from trivet_deploy.drills.application.runner import Application, ApplicationRunner
-from trivet_deploy.drills.faults import DURATION_S, Faults, worker_client
+from trivet_deploy.drills.faults import DURATION_S, WORKER_OPTIONS, Faults, worker_client
 from trivet_deploy.drills.final_state import read_final_state
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, Recording, shard_of
@@ -43,6 +44,7 @@ class DrillOptions:
     key        the drill breaks the shard of this key; with None, the seed chooses one
     use_sync   the servers replicate synchronously
     duration_s how long `random` causes faults
+    is_patient the workers use the client's default options, so with `use_sync` they wait for each true reply
     """
 
     use_wait: bool = False
@@ -50,6 +52,7 @@ class DrillOptions:
     application: Application = attrs.Factory(Application)
     use_sync: bool = False
     duration_s: float = DURATION_S
+    is_patient: bool = False
 
 
 async def run_drill(
@@ -58,6 +61,7 @@ async def run_drill(
     """Run a scenario on a target that has started, and bring all its processes back. Fill in the recording."""
     use_wait = recording.uses_wait = options.use_wait
     recording.uses_sync = options.use_sync
+    client_options, stop = {} if options.is_patient else WORKER_OPTIONS, trio.Event()
     make_store = ReplicatedStore if use_wait else ClientStore
     recording.ports = {process.name: process.address.port for process in target.processes}
     recorder = Recorder(recording)
@@ -77,15 +81,16 @@ async def run_drill(
         for sentinel in faults.sentinels:
             observers.start_soon(subscribe_to_events, sentinel.name, sentinel.address, recorder.add_event, Options())
         async with application.probing():
-            async with worker_client(target.client) as client, trio.open_nursery() as load:
-                load.start_soon(run_workers, make_store(client), rng, recorder)
+            async with worker_client(target.client, client_options) as client, trio.open_nursery() as load:
+                load.start_soon(partial(run_workers, stop=stop), make_store(client), rng, recorder)
                 await trio.sleep(_STEADY_S)
                 with trio.move_on_after(_SCENARIO_TIMEOUT_S + (options.duration_s if scenario.has_duration else 0)):
                     await scenario.run(faults)
                 # With WAIT, writes succeed only after the end of the load, when the replicas are back.
                 await _wait_until_served(recorder, Kind.REGISTER_READ if use_wait else Kind.WRITE)
                 await trio.sleep(_STEADY_S)
-                load.cancel_scope.cancel()
+                stop.set()
+                load.cancel_scope.relative_deadline = _RECOVERY_TIMEOUT_S if options.is_patient else 0
             recording.ended_s = recorder.now_s()
             await _read_state(target, recorder)
             if options.application.probe:

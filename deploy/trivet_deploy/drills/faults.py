@@ -39,14 +39,16 @@ class LinkFault:
 
 
 @asynccontextmanager
-async def worker_client(make: Callable[[OptionArguments], BaseClient[bytes]]) -> AsyncIterator[BaseClient[bytes]]:
+async def worker_client(
+    make: Callable[[OptionArguments], BaseClient[bytes]], options: OptionArguments = WORKER_OPTIONS
+) -> AsyncIterator[BaseClient[bytes]]:
     """Provide a connected client. On a busy machine, that can take longer than one operation of a worker may."""
     deadline_s = trio.current_time() + _CONNECT_TIMEOUT_S
     async with AsyncExitStack() as stack:
         client = None
         while client is None:
             try:
-                client = await stack.enter_async_context(make(WORKER_OPTIONS))
+                client = await stack.enter_async_context(make(options))
             except ClusterUnavailable as error:
                 if trio.current_time() > deadline_s:
                     raise LocalServerError(f"the workers cannot connect: {error}") from error

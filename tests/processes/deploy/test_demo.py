@@ -24,6 +24,15 @@ def test_the_demo_heals_and_says_so() -> None:
     assert "+switch-master" in done.stdout
 
 
+def test_with_sync_no_operation_fails_and_the_count_is_exact() -> None:
+    command = [sys.executable, "-m", "trivet_deploy.cli", "demo", "--seed", "2", "--sync"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "+switch-master" in done.stdout
+    assert re.search(r"operations that failed +0\n", done.stdout), done.stdout
+    assert re.search(r"increments that the counters show +(\d{3,}) of \1\n", done.stdout), done.stdout
+
+
 def lines_without_numbers(picture):
     rows = {}
     for text in ElementTree.parse(picture).iterfind(".//{*}text"):

@@ -70,6 +70,11 @@ class Findings:
         return [name for name, evidence in found.items() if evidence]
 
     @property
+    def went_unnoticed(self) -> bool:
+        """Return whether no operation has failed, and each counter shows exactly the increments of the workers."""
+        return not self.errors and all(each.acknowledged == each.attempted == each.final for each in self.counters)
+
+    @property
     def healed(self) -> bool:
         """Return whether writes succeed again after the first fault, and all slots are served."""
         return not self.unserved_slots and bool(self.failovers) and self.failovers[0].recovered_s is not None

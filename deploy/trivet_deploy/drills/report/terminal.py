@@ -41,7 +41,8 @@ def print_findings(console: Console, findings: Findings) -> None:
 
 
 def print_outcome(console: Console, findings: Findings) -> None:
-    """Print in a few lines what the first fault of a drill meant for its workers."""
+    """Print in a few lines what the first fault of the demo meant for its workers. With sync, they were patient."""
+    uses_sync = findings.recording.uses_sync
     recovered_s = findings.failovers[0].recovered_s
     lost = len(findings.lost_writes) + findings.unreadable_writes
     kinds: Counter[str] = Counter()
@@ -49,15 +50,18 @@ def print_outcome(console: Console, findings: Findings) -> None:
         kinds[text.partition(":")[0]] += times
     slowest_s = max(each.max_ms for each in findings.latencies) / 1000
     console.print(styled(_healing(findings), "bold green" if findings.healed else "bold red"))
+    failed = "operations that failed" + ("" if uses_sync else " (the clients give up after 1 s)")
     lines = [
         f"  from the fault to the first successful write on that shard  {seconds_text(recovered_s, 'never')}",
         f"  acknowledged writes lost                                    {lost} of {findings.acknowledged_writes}",
         f"  stale reads                                                 {len(findings.stale_reads)}",
         f"  slowest successful operation                                {seconds_text(slowest_s)}",
-        f"  operations that failed (the clients give up after 1 s)      {sum(findings.errors.values())}",
+        f"  {failed:<60}{sum(findings.errors.values())}",
         *(f"    {times} x {kind}" for kind, times in kinds.most_common()),
     ]
-    if findings.recording.uses_sync:
+    if uses_sync:
+        sent, counted = sum(each.attempted for each in findings.counters), sum(each.final for each in findings.counters)
+        lines.append(f"  increments that the counters show                           {counted} of {sent}")
         lines.append(f"synchronous replication: {verdict(findings)}")
     for line in lines:
         console.print(line, highlight=False, soft_wrap=True)

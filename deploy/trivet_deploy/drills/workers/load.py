@@ -32,16 +32,18 @@ async def run_workers(
     recorder: Recorder,
     group: str = "client",
     shards: Sequence[int] | None = None,
+    *,
+    stop: trio.Event | None = None,
 ) -> None:
     """Run 11 workers on each shard until cancelled. `shards` are indexes of `Recording.shards`, or None for all.
 
     Several groups of workers can run at once, such as one on each side of a partition. They share all keys but those of
-    unique writes. `group` begins the names of the workers.
+    unique writes. `group` begins the names of the workers. After `stop`, each ends when its operation has ended.
     """
     async with trio.open_nursery() as nursery:
         for shard in range(len(recorder.recording.shards)) if shards is None else shards:
             for worker in _workers_of_shard(shard, store, rng, recorder, group):
-                nursery.start_soon(worker.run)
+                nursery.start_soon(worker.run, stop)
 
 
 def _workers_of_shard(shard: int, store: Store, rng: random.Random, recorder: Recorder, group: str) -> Iterator[Worker]:

@@ -20,8 +20,8 @@ class Store(Protocol):
 class ClientStore:
     """The servers of a client.
 
-    Registers need a client with `retry_lost="never"`. If a client repeats a write that has run, it can overwrite a
-    later write of another worker, and that looks like a fault of the servers.
+    Registers need a client with receipts, or with `retry_lost="never"`. If a client repeats a write that has run, it
+    can overwrite a later write of another worker, and that looks like a fault of the servers.
     """
 
     def __init__(self, client: BaseClient[bytes]) -> None:

@@ -22,9 +22,9 @@ class Worker(ABC):
         self._store = store
         self._recorder = recorder
 
-    async def run(self) -> None:
-        """Work until cancelled."""
-        while True:
+    async def run(self, stop: trio.Event | None = None) -> None:
+        """Work until cancelled, or until the step in which `stop` is set has ended."""
+        while stop is None or not stop.is_set():
             await self.step()
             await trio.sleep(self.interval_s * self.rng.uniform(0.5, 1.5))
 

@@ -4,6 +4,7 @@ After each acknowledged write, the key is read on all other such nodes.
 """
 
 import itertools
+import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -19,6 +20,7 @@ from trivet_deploy.simulation.load.copies import check_copies
 from trivet_deploy.simulation.load.history import FIRST_VALUE, WRITES, History, check_expiry, describe
 from trivet_deploy.simulation.load.links import Links
 from trivet_deploy.simulation.load.losses import Losses
+from trivet_deploy.simulation.load.receipts import SessionLinks
 from trivet_deploy.simulation.load.sessions import SentinelReader, watch_missing_key
 from trivet_deploy.simulation.load.workloads import DELETE, TORN, TTL_MS, WORKLOADS, Workload
 from trivet_deploy.simulation.servers import SimulatedNode
@@ -50,9 +52,12 @@ def choose_workloads(random: Random, shape: Deployment) -> list[str]:
 
 
 class Load:
-    """Without `workloads`, the seed picks some. `counts` has the successful operations of each."""
+    """Without `workloads`, the seed picks some. `counts` has the successful operations of each.
 
-    def __init__(self, system: System, workloads: Sequence[str] = ()) -> None:
+    With `has_sessions`, most random requests use a session while the promise holds, and have no time limit.
+    """
+
+    def __init__(self, system: System, workloads: Sequence[str] = (), *, has_sessions: bool = False) -> None:
         self.system = system
         self.world = system.world
         self.machine = ClientMachine(self.world, "clients", "127.4.0.1")
@@ -63,6 +68,8 @@ class Load:
         names = list(workloads) or choose_workloads(self._random, system.shape)
         self.workloads = [WORKLOADS[name] for name in names if name in WORKLOADS]
         self._links = Links(self.machine)
+        self._has_sessions = has_sessions
+        self.sessions = SessionLinks(self.machine, system, lambda: self.history)
         self.conditions = Conditions(system)
         self.losses = Losses(system, self.conditions)
         self._reader = SentinelReader(system, self._links, lambda: self.history)
@@ -89,7 +96,8 @@ class Load:
     def _send_to_all(self, workload: Workload, slot: int, *, is_write: bool, but: Machine | None = None) -> None:
         for node in self.primaries(slot) if self._timer is not None else ():
             if node is not but and self._waiting[node, is_write] < _WAITING_MAX:
-                self.send(node, workload, slot, is_write=is_write)
+                in_session = self._has_sessions and workload.fits_session and self.sessions.should_use()
+                self.send(node, workload, slot, is_write=is_write, in_session=in_session)
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -117,7 +125,9 @@ class Load:
         workload = WORKLOADS["log" if kind in (Kind.APPEND, Kind.READ) else "register"]
         return self.send(node, workload, self.slots[0] if slot is None else slot, is_write=kind in WRITES)
 
-    def send(self, node: SimulatedNode, workload: Workload, slot: int, *, is_write: bool) -> Operation:
+    def send(
+        self, node: SimulatedNode, workload: Workload, slot: int, *, is_write: bool, in_session: bool = False
+    ) -> Operation:
         key = f"{{{_TAGS[slot]}}}{workload.name}:{self.history.name}"
         kind, value = (workload.write_kind, str(next(self._values))) if is_write else (workload.read_kind, None)
         template = self._random.choice(workload.writes if is_write else workload.reads)
@@ -127,19 +137,23 @@ class Load:
         if workload.name == "log" and is_write and not self.history.has_promise:
             self.losses.add(operation)
         self._waiting[node, is_write] += 1
-        self.machine.begin(self._run(node, workload, operation, template))
+        self.machine.begin(self._run(self.sessions if in_session else self._links, node, workload, operation, template))
         return operation
 
     def _now_s(self) -> float:
         """A request that follows a reply in the same microsecond is later than it."""
         return self.world.now_ms / MS_PER_S + next(self._ticks) * _TICK_S
 
-    async def _run(self, node: SimulatedNode, workload: Workload, operation: Operation, template: str) -> None:
+    async def _run(
+        self, links: Links, node: SimulatedNode, workload: Workload, operation: Operation, template: str
+    ) -> None:
         is_write = operation.kind in WRITES
         try:
-            with self.machine.process.fail_after(TIMEOUT_MS / MS_PER_S):
-                await self._follow_asks(node, workload, operation, template)
+            with self.machine.process.fail_after(TIMEOUT_MS / MS_PER_S if links is self._links else math.inf):
+                await self._follow_asks(links, node, workload, operation, template)
             operation.ended_s = self._now_s()
+        except ErrorReply as error:
+            operation.error, operation.ended_s = str(error), self._now_s()
         except TooSlowError:
             operation.error = "timeout"
         except OSError as error:
@@ -161,9 +175,11 @@ class Load:
                 if await watch_missing_key(self.system, self._links, self._random.choice(nodes), key):
                     self.counts[_WATCHER] += 1
 
-    async def _follow_asks(self, node: SimulatedNode, workload: Workload, operation: Operation, template: str) -> None:
+    async def _follow_asks(
+        self, links: Links, node: SimulatedNode, workload: Workload, operation: Operation, template: str
+    ) -> None:
         for asks in range(_ASKS_MAX + 1):
-            async with self._links.borrow(node) as link:
+            async with links.borrow(node) as link:
                 link.is_asking, link.value = asks > 0, str(operation.argument or "").encode()
                 operation.worker = node.name
                 self.losses.note_receiver(operation, node)
@@ -182,6 +198,7 @@ class Load:
         """Check a whole system: all keys are served, what clients have seen, and the replicas. Raises BrokenRule."""
         self.stop()
         self.wait_until_served(without)
+        self.sessions.check(without)
         self.check_histories()
         nodes = [node for node in self.system.nodes if node not in without]
         check_copies(self.system, nodes)

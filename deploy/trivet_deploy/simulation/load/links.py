@@ -23,11 +23,14 @@ class Link:
 
     def __init__(self, machine: ClientMachine, node: SimulatedNode, stream: Stream) -> None:
         self.machine = machine
-        self.node = node
-        self.socket = cast(Socket, stream.sock)
         self.is_asking = False
         # The value of the write that is under way, if there is one.
         self.value = b""
+        self.use_stream(node, stream)
+
+    def use_stream(self, node: SimulatedNode, stream: Stream) -> None:
+        self.node = node
+        self.socket = cast(Socket, stream.sock)
         self._connection = Connection(stream)
         self.socket.other.send_watcher = self._check_stream
 
@@ -65,27 +68,37 @@ class Links:
         self.machine = machine
         self._free: dict[SimulatedNode, list[Link]] = defaultdict(list)
 
-    async def connect(self, node: SimulatedNode) -> Link:
+    async def open_stream(self, node: SimulatedNode) -> Stream:
         """Raises OSError."""
         host = self.machine.process
-        return Link(self.machine, node, Stream(host, await host.connect(node.address, node.port, None)))
+        return Stream(host, await host.connect(node.address, node.port, None))
+
+    async def connect(self, node: SimulatedNode) -> Link:
+        """Raises OSError."""
+        return Link(self.machine, node, await self.open_stream(node))
 
     @contextlib.asynccontextmanager
     async def borrow(self, node: SimulatedNode) -> AsyncIterator[Link]:
         """A new connection asks for the ROLE first. Any exception closes the connection. Raises OSError."""
         free = self._free[node]
-        while free and free[-1].socket.events() & READABLE:
+        while free and not self._is_usable(free[-1]):
             free.pop().socket.close()
         is_new = not free
         link = await self.connect(node) if is_new else free.pop()
         link.is_asking, link.value = False, b""
         try:
             if is_new:
-                [role] = await link.exchange([["ROLE"]], 1)
-                if not isinstance(role, list) or role[0] != b"master":
-                    raise ConnectionError("no primary")
+                await self._greet(link)
             yield link
         except BaseException:
             link.socket.close()
             raise
-        free.append(link)
+        self._free[link.node].append(link)
+
+    async def _greet(self, link: Link) -> None:
+        [role] = await link.exchange([["ROLE"]], 1)
+        if not isinstance(role, list) or role[0] != b"master":
+            raise ConnectionError("no primary")
+
+    def _is_usable(self, link: Link) -> bool:
+        return not link.socket.events() & READABLE

@@ -51,6 +51,7 @@ class Workload:
     reads: tuple[str, ...] = ("GET K",)
     unit: int = 1
     fits_cluster: bool = True
+    fits_session: bool = True
 
     @property
     def write_kind(self) -> Kind:
@@ -130,7 +131,7 @@ WORKLOADS: Final = {
         Workload("transaction", check_log, ("APPEND K V; APPEND K ,",)),
         Workload("script", check_log, ("EVAL SCRIPT 1 K V",)),
         _Watch("watch", check_log, (_APPEND, f"PING; {_APPEND}")),
-        _Silent("silent", check_log, _SILENT),
+        _Silent("silent", check_log, _SILENT, fits_session=False),
         Workload("register", check_register, ("SET K V",)),
         Workload("deletion", check_register, ("SET K V", DELETE)),
         Workload("hash", check_register, ("HSET K f V", "HSET K f V", DELETE), ("HGET K f", "HVALS K")),

@@ -184,11 +184,14 @@ class Plan:
     latency_us: int
     split_chance: float
     duration_ms: int = FAULTS_MS
+    # Whether most requests use sessions. That needs synchronous replication.
+    has_sessions: bool = False
 
 
 def plan_of(seed: int) -> Plan:
     random = Random(f"{seed} plan")
-    return _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
+    plan = _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
+    return attrs.evolve(plan, has_sessions=plan.shape.mode == "sync")
 
 
 def _plan_day(seed: int, random: Random) -> Plan:

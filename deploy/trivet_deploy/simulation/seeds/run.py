@@ -43,6 +43,8 @@ class Outcome:
     faults: Counter[str] = attrs.field(factory=Counter)
     steps: Counter[str] = attrs.field(factory=Counter)
     requests: Counter[str] = attrs.field(factory=Counter)
+    # How the requests of sessions have ended whose replies were lost.
+    resumed: Counter[str] = attrs.field(factory=Counter)
     # How often each kind of fault was impossible at its moment, and how many cases each reason has excused.
     declined: Counter[str] = attrs.field(factory=Counter)
     excused: Counter[Reason] = attrs.field(factory=Counter)
@@ -81,8 +83,8 @@ class _Run:
         self._reached: Counter[str] = Counter()
         watch_rules(system)
         system.form()
-        load = Load(system, outcome.plan.workloads)
-        outcome.requests = load.counts
+        load = Load(system, outcome.plan.workloads, has_sessions=outcome.plan.has_sessions)
+        outcome.requests, outcome.resumed = load.counts, load.sessions.counts
         load.start()
         system.world.run(_WARM_UP_MS)
         backups = {node: node.storage.files() for node in system.nodes}

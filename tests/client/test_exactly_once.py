@@ -1,0 +1,63 @@
+"""With synchronous replication, each call runs exactly once on real processes. One group serves all shells."""
+
+from functools import partial
+
+import pytest
+
+from tests.simulation.client.applications import connect, together
+from tests.support.client_checks import PATIENCE_S, eventually
+from tests.support.exactly_once import STEPS, new_key
+from trivet_client import ConnectionLost
+from trivet_deploy import LocalCluster, LocalSentinels
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture(scope="module", params=[LocalSentinels, LocalCluster], ids=["sentinels", "cluster"])
+def servers(request):
+    with request.param(sync=True) as running:
+        yield running
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+async def test_a_lost_reply_comes_from_its_receipt(shell, servers, protocol):
+    async with connect(shell, servers, protocol=protocol, retry_timeout_s=PATIENCE_S) as client:
+        for step, command in STEPS.items():
+            async with servers.reply_lost(command, times=2):
+                await step(client, "a")
+
+
+async def test_an_explicit_retry_lost_keeps_its_meaning(shell, servers):
+    key = new_key("a")
+    async with connect(shell, servers, retry_timeout_s=PATIENCE_S) as client:
+        assert await client.incr(key) == 1
+        async with servers.reply_lost("INCR"):
+            with pytest.raises(ConnectionLost):
+                await client.with_options(retry_lost="safe").incr(key)
+        async with servers.reply_lost("INCR"):
+            assert await client.with_options(retry_lost="always").incr(key) == 4
+
+
+async def test_no_increment_is_lost_or_doubled_when_the_primary_dies(shell, servers):
+    key, replies = new_key("a"), []
+    is_over = False
+
+    async def count():
+        while not is_over:
+            replies.append(await client.incr(key))
+
+    async def fifty_more():
+        wanted = len(replies) + 50
+        await eventually(lambda: len(replies) >= wanted)
+
+    async def kill():
+        nonlocal is_over
+        await fifty_more()
+        killed = servers.primary_killed if isinstance(servers, LocalSentinels) else partial(servers.primary_killed, key)
+        async with killed():
+            await fifty_more()
+            is_over = True
+
+    async with connect(shell, servers, retry_timeout_s=PATIENCE_S) as client:
+        await together(kill, *[count] * 8)
+        assert sorted(replies) == list(range(1, 1 + int(await client.get(key))))
