@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from tests.simulation.mends import MENDS
 from trivet_deploy.cli.simulate import simulate
-from trivet_deploy.simulation.seeds.plan import plan_of
+from trivet_deploy.simulation.seeds.plan import plan_without_sessions
 from trivet_deploy.simulation.seeds.run import run_plan
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long]
@@ -39,14 +39,9 @@ FOUND_AT = {
 TRIES = 250
 
 
-def plain_plan_of(seed):
-    """These faults concern all clients, and the seeds above are those of a load without sessions."""
-    return attrs.evolve(plan_of(seed), has_sessions=False)
-
-
 def first_failure(monkeypatch, name):
     mend = MENDS[name]
-    plans = filter(mend.concerns, map(plain_plan_of, itertools.count(FOUND_AT.get(name, 0))))
+    plans = filter(mend.concerns, map(plan_without_sessions, itertools.count(FOUND_AT.get(name, 0))))
     with monkeypatch.context() as patch:
         mend.take_out(patch)
         for outcome in map(run_plan, itertools.islice(plans, TRIES)):
@@ -65,6 +60,7 @@ def test_a_failure_is_reported_with_its_seed_its_fewest_faults_and_a_timeline(mo
     name = "readers on a former primary"
     plan = first_failure(monkeypatch, name).plan
     MENDS[name].take_out(monkeypatch)
+    monkeypatch.setattr("trivet_deploy.cli.simulate.plan_of", plan_without_sessions)
     result = CliRunner().invoke(simulate, ["--seed", str(plan.seed)])
     assert result.exit_code == 1
     assert f"Seed {plan.seed} fails ({plan.shape}): reader on a replica" in result.output

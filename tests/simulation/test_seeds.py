@@ -16,7 +16,8 @@ from tests.support.amount import scaled
 from tests.support.processes import wait_until
 from trivet_deploy.cli.simulate import simulate
 from trivet_deploy.simulation.excuses import Reason
-from trivet_deploy.simulation.seeds.plan import THEMES, plan_of
+from trivet_deploy.simulation.load.receipts import NOT_RUN, RECOVERED
+from trivet_deploy.simulation.seeds.plan import RECEIPTS, THEMES, plan_of, plan_without_sessions
 from trivet_deploy.simulation.seeds.run import run_plan
 from trivet_node.version import BUILD
 from trivet_wire.host.steps import declared_steps
@@ -86,7 +87,7 @@ EARLIER_FAILURES = {
 @pytest.mark.long
 @pytest.mark.parametrize("case", EARLIER_FAILURES)
 def test_a_rare_case(case):
-    check(run_plan(plan_of(EARLIER_FAILURES[case])))
+    check(run_plan(plan_without_sessions(EARLIER_FAILURES[case])))
 
 
 def test_the_quick_seeds_have_each_topology_in_each_mode():
@@ -94,7 +95,7 @@ def test_the_quick_seeds_have_each_topology_in_each_mode():
 
 
 def test_plans_aim_at_every_named_step():
-    assert {step for theme in THEMES for step in theme.steps()} == set(declared_steps())
+    assert {step for theme in (*THEMES, RECEIPTS) for step in theme.steps()} == set(declared_steps())
 
 
 def check_equal_runs(seeds, python, build):
@@ -140,6 +141,7 @@ def test_the_command_counts_faults_steps_and_excuses():
     expected = {kind: [faults[kind], declined[kind]] for kind in faults + declined}
     expected |= {step: [total("steps")[step]] for step in declared_steps()}
     expected |= {str(reason): [total("excused")[reason]] for reason in Reason}
+    expected |= {ending: [total("resumed")[ending]] for ending in (RECOVERED, NOT_RUN)}
     assert {name: list(map(int, numbers.split())) for numbers, name in rows} == expected
     assert "2 seeds, 0 failed" in result.output
 

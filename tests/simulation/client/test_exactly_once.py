@@ -38,7 +38,7 @@ async def with_a_silent_primary(shell, servers):
     """The client would wait for longer than a minute for a connection to the paused node."""
     async with connect(shell, servers, connect_timeout_s=100, response_timeout_s=100, retry_timeout_s=30) as client:
         await command(client, "a")
-        key, primary = new_key("a"), servers.primary()
+        key, primary = new_key("a"), servers.primary
 
         async def pause_after_the_write():
             await anyio.sleep(0.05)

@@ -5,6 +5,8 @@ faults at random times. Each fault has its own seed, so it stays much the same w
 
 Every third seed is an operator's day instead: a few chores and mishaps that follow each other in one shard, with fewer
 faults around them. It lasts until the servers that it has stopped are back.
+
+Two in three plans with synchronous replication also get sessions, and further faults at the steps of their receipts.
 """
 
 from collections.abc import Callable, Sequence
@@ -90,6 +92,8 @@ THEMES: Final = (
     Theme(2, ("full synchronization:",), _ALL, [actions.new_replica, actions.new_replica, faults.power_failure]),
     Theme(1, ("rewrite:",), _ALL, [actions.rewrite]),
 )
+# No plan has this theme alone: the load's sessions start the protocol, and its causes make them resume.
+RECEIPTS: Final = Theme(0, ("receipts:",), _SYNC, [faults.reset_connections, actions.client_pause, actions.failover])
 
 
 # The least and the most time from one event of a day to the next.
@@ -189,9 +193,26 @@ class Plan:
 
 
 def plan_of(seed: int) -> Plan:
+    plan, random = plan_without_sessions(seed), Random(f"{seed} sessions")
+    return _add_sessions(plan, random) if plan.shape.mode == "sync" and random.random() < 2 / 3 else plan
+
+
+def plan_without_sessions(seed: int) -> Plan:
     random = Random(f"{seed} plan")
-    plan = _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
-    return attrs.evolve(plan, has_sessions=plan.shape.mode == "sync")
+    return _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
+
+
+def _add_sessions(plan: Plan, random: Random) -> Plan:
+    chosen = list(plan.faults)
+    for effect in random.choices(list(_WEIGHTS), [each for _, each in _WEIGHTS.values()], k=random.randint(0, 2)):
+        # The load reaches these steps up to a hundred times.
+        step, occurrence = random.choice(RECEIPTS.steps()), random.randrange(random.choice((3, 10, 40)))
+        is_permanent = random.random() < 0.3
+        chosen.append(Fault(effect, random.getrandbits(32), 0, step, occurrence, is_permanent))
+    for effect in random.choices(RECEIPTS.causes, k=random.randint(0, 1)):
+        chosen.append(Fault(effect, random.getrandbits(32), random.randrange(plan.duration_ms // 2), is_cause=True))
+    chosen.sort(key=lambda fault: (fault.step, fault.time_ms))
+    return attrs.evolve(plan, faults=tuple(chosen), has_sessions=True)
 
 
 def _plan_day(seed: int, random: Random) -> Plan:

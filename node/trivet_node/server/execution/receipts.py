@@ -21,8 +21,13 @@ from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.records import CLOSED, MARK, Record, decode
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_wire.host.steps import declare_step
 from trivet_wire.replies import encode_command
 from trivet_wire.units import MS_PER_S
+
+_OPENED: Final = declare_step("receipts: the node has opened a session")
+_STORED: Final = declare_step("receipts: the node has recorded a write, and has not replied")
+_RESUMED: Final = declare_step("receipts: the node has fenced the old connection of a session")
 
 _ID_BYTES: Final = 16
 # With maxmemory, sessions and receipts each get at most this part of it.
@@ -50,6 +55,7 @@ def open_session(server: Server, client: Client, is_ordered: bool) -> bytes:
     session = Session(session_id, client.user_name())
     _publish(server, session.record_without_receipts(0, 0))
     _connect(server, client, Numbering(session_id, session.user, 0, is_ordered))
+    server.reach(_OPENED)
     return session_id
 
 
@@ -72,6 +78,7 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
     client.write_offset = server.replication.history.offset
     client.aof_write = server.aof.next_write
     _connect(server, client, Numbering(session_id, session.user, sent, is_ordered))
+    server.reach(_RESUMED)
     return session
 
 
@@ -88,6 +95,7 @@ def store(server: Server, client: Client, numbering: Numbering) -> None:
     if numbering.written != 0:
         numbering.copy_replies(client.reply)
         _add_record(server, numbering.take_record())
+        server.reach(_STORED)
     if server.propagate():
         client.write_offset = server.replication.history.offset
         client.aof_write = server.aof.next_write
