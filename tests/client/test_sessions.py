@@ -31,7 +31,7 @@ def node(**answers):
 
 
 def sent(server):
-    requests = (each for each in server.requests if each[0] not in (b"HELLO", b"COMMAND", b"CLUSTER"))
+    requests = (each for each in server.requests if each[0] not in (b"HELLO", b"COMMAND", b"CLUSTER", b"PING"))
     return [b" ".join(each).replace(ID, b"id").decode().removeprefix("RECEIPTS ") for each in requests]
 
 

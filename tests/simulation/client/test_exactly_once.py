@@ -64,11 +64,13 @@ async def test_in_a_cluster(shell, trivet_cluster):
     await under_chaos(shell, trivet_cluster)
 
 
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_a_silent_primary_does_not_hide_its_successor(shell, trivet_sentinels):
     await with_a_silent_primary(shell, trivet_sentinels)
 
 
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_an_outage_beyond_the_deadline_ends_a_call_that_blocks_for_ever(shell, trivet_sentinels):
     async def kill_all():
@@ -89,6 +91,7 @@ async def test_an_outage_beyond_the_deadline_ends_a_call_that_blocks_for_ever(sh
 
 
 @pytest.mark.long
+@pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_the_receipt_stays_in_its_shard_when_the_slot_moves(shell, trivet_cluster):
     key, source = new_key("a"), trivet_cluster.primary_of("a")
