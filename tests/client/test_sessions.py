@@ -69,6 +69,24 @@ async def test_a_proxy_that_hangs_up_at_unknown_commands_gets_the_writes(shell):
         assert await client.incr("k") == 1
 
 
+async def test_a_node_of_a_cluster_that_hangs_up_gets_no_write_without_a_session(shell):
+    async with (
+        node(OPEN=[None, None, None, OPENED], INCR=[ONE]) as server,
+        shell.ClusterClient([server.address], protocol=2) as client,
+    ):
+        assert await client.incr("k") == 1
+        assert sent(server) == ["OPEN SYNC"] * 4 + ["INCR k"]
+
+
+async def test_a_server_that_has_given_a_session_is_not_taken_for_a_proxy(shell):
+    async with (
+        node(OPEN=[OPENED, None, None, OPENED], INCR=[None, ONE], RESUME=[resumed(0)]) as server,
+        shell.Client(server.address.host, server.address.port, protocol=2) as client,
+    ):
+        assert await client.incr("k") == 1
+        assert sent(server).count("OPEN SYNC") == 4
+
+
 async def test_a_client_of_one_replica_still_publishes(shell):
     async with (
         node(OPEN=[b"-READONLY no\r\n"], PUBLISH=[ONE]) as server,

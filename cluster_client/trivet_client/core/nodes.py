@@ -32,6 +32,7 @@ class SessionOffer:
     """What a server has answered when links have asked for a session. A broken link makes the next one ask again."""
 
     are_refused = False
+    was_accepted = False
     # How many links in a row it has closed instead of an answer.
     hang_ups = 0
 

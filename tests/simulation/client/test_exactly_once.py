@@ -6,6 +6,7 @@ tests/client/test_sessions.py has the rules for refusals, administrative command
 import random
 from functools import partial
 from time import monotonic
+from unittest import mock
 
 import anyio
 import pytest
@@ -15,6 +16,7 @@ from tests.support.amount import scaled
 from tests.support.exactly_once import STEPS, command, long_pipeline, new_key
 from tests.support.shells import Shell
 from trivet_client import ClientError, ConnectionLost, NearCache
+from trivet_client.core.nodes import Node
 from trivet_client.core.sessions import opening, receipts, resumption
 from trivet_client.core.sessions.resumption import Resumption
 from trivet_client.core.sessions.session import CoveredExchange, Session
@@ -51,6 +53,12 @@ async def with_a_silent_primary(shell, servers):
         assert (replies[0], await client.get(key)) == (1, b"1")
 
 
+async def with_a_link_to_a_silent_primary(shell, servers):
+    """A new topology closes a link only if it is slow by then. So a young link stays."""
+    with mock.patch.object(Node, "is_slow", lambda *_: False):
+        await with_a_silent_primary(shell, servers)
+
+
 @pytest.mark.trivet_seeds(scaled(2))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_behind_sentinels(shell, trivet_sentinels):
@@ -66,8 +74,9 @@ async def test_in_a_cluster(shell, trivet_cluster):
 
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
-async def test_a_silent_primary_does_not_hide_its_successor(shell, trivet_sentinels):
-    await with_a_silent_primary(shell, trivet_sentinels)
+@pytest.mark.parametrize("application", [with_a_silent_primary, with_a_link_to_a_silent_primary])
+async def test_a_silent_primary_does_not_hide_its_successor(shell, trivet_sentinels, application):
+    await application(shell, trivet_sentinels)
 
 
 @pytest.mark.trivet_seeds(scaled(1))
@@ -140,7 +149,7 @@ OMITTED = {
     "C3": (Session, "number", number_only_writes, with_lost_messages),
     "C4": (Session, "number", acknowledge_all_that_was_sent, with_lost_messages),
     "C5": (Resumption, "_ask", settle_without_asking, with_lost_messages),
-    "C6": (Resumption, "_ask", ask_one_at_a_time, with_a_silent_primary),
+    "C6": (Resumption, "_ask", ask_one_at_a_time, with_a_link_to_a_silent_primary),
     "C7": (resumption, "settle", forget_receipts, with_lost_messages),
     "C8": (receipts, "has_not_run", lambda *_: False, with_lost_messages),
 }
