@@ -170,7 +170,7 @@ def test_after_any_order_of_kills_and_returns_the_latest_data_is_served(simulate
 
 def test_the_promotion_of_an_outdated_node_is_found(simulate, monkeypatch):
     monkeypatch.setattr(copies, "judge", lambda *_: Copy.CURRENT)
-    monkeypatch.setattr(selection, "_rank", lambda _, node: node.offset)
+    monkeypatch.setattr(selection, "_rank", lambda _sentinel, _group, node: node.offset)
     with pytest.raises(AssertionError, match="is outdated"):
         # Seed 19 finds it, unless a change of the timing has moved it to another seed.
         for seed in (19, *range(30)):

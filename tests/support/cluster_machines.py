@@ -297,7 +297,7 @@ class MachineCluster:
         node.command(lambda state: administration.replicate(state, primary.state.myself.id, False))
 
     def take_over(self, node: MachineNode, epoch: int | None = None) -> None:
-        node.command(lambda state: administration.take_over_shard(state, epoch))
+        node.command(lambda state: administration.take_over_shard(state, epoch, is_by_sentinel=epoch is not None))
 
     def view(self, viewer: MachineNode, node: MachineNode) -> ClusterNode:
         """Return the entry for `node` in the view of `viewer`."""

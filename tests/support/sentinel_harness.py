@@ -46,6 +46,7 @@ class SentinelHarness:
         self.account: list[Any] = []
         self.shard_ids: Any = []
         self.cluster_epoch = 1
+        self.exec_reply: Any = b"OK"
         self.takeover_reply: Any = b"OK"
         settings = Settings(quorum, down_after_ms=down_after_ms)
         self.group: Group = groups.add_group(self.sentinel, "m", PRIMARY, settings)
@@ -95,6 +96,7 @@ class SentinelHarness:
         text = "".join(f"{name}:{value}\r\n" for name, value in self.info.get(host, {}).items())
         pong = ErrorReply("LOADING Redis is loading the dataset in memory") if host in self.loading else b"PONG"
         replies = {"PING": pong, "INFO": text.encode(), "SENTINEL": self.verdicts.get(host, [0, b"*", 0])}
+        replies["EXEC"] = self.exec_reply
         for effect in sent[len(sent) - len(link.pending) :]:
             name = effect.arguments[0]
             reply = self._cluster_reply(host, effect.arguments) if name == "CLUSTER" else replies.get(name, b"OK")

@@ -147,7 +147,7 @@ def check_may_fail_over(state: ClusterState, needs_primary: bool) -> None:
         raise CommandError(b"ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
 
 
-def take_over_shard(state: ClusterState, epoch: int | None, is_by_sentinel: bool = False) -> None:
+def take_over_shard(state: ClusterState, epoch: int | None, *, is_by_sentinel: bool = False) -> None:
     """CLUSTER FAILOVER TAKEOVER [epoch]: become the primary without a vote.
 
     A caller that gives an epoch was elected in it. The epoch must be greater than all that this node knows.
@@ -155,7 +155,7 @@ def take_over_shard(state: ClusterState, epoch: int | None, is_by_sentinel: bool
     greatest = greatest_epoch(state)
     if epoch is not None and epoch <= greatest:
         raise CommandError(b"ERR stale epoch, current is %d" % greatest)
-    if epoch is not None or is_by_sentinel:
+    if is_by_sentinel:
         state.unheard_since_ms = state.now_ms
     epoch = greatest + 1 if epoch is None else epoch
     state.log("warning", f"CLUSTER FAILOVER TAKEOVER: becoming the primary in epoch {epoch}")

@@ -74,9 +74,7 @@ def _check_hearers(state: ClusterState) -> None:
     if not state.myself.is_voter() or len(voters) - len(silent) >= state.quorum():
         state.unheard_since_ms = NEVER
         return
-    for node in silent:
-        if node.link_is_up and node.ping_sent_ms == NEVER:
-            sending.ping(state, node)
+    sending.ping_idle(state, silent)
     if state.unconfirmed_since_ms == NEVER and state.now_ms >= state.claim_request_at_ms:
         state.claim_request_at_ms = state.now_ms + _REPEAT_MS
         _ask_over_incoming_links(state)

@@ -2,10 +2,12 @@
 
 `current_epoch` is the greatest epoch seen in any message. A primary's `config_epoch` is the epoch in which it got its
 slots. Of two claims on a slot, the greater config epoch wins. So a new config epoch renews the claim on *all* slots of
-the node, also on those that it may have lost without hearing of it. That is dangerous in three cases:
+the node, also on those that it may have lost without hearing of it. That is dangerous in four cases:
 
     handing over    The target of an atomic move may have claimed some of the slots.
     unconfirmed     A replica may have replaced this primary (confirmation.py).
+    unheard         Sentinels have just promoted this node. Another primary may have slots whose move this node has
+                    missed, and must get the time to say so (confirmation.py).
     not named       With synchronous replication, the shard configuration names another primary.
 
 take_epoch() alone changes this node's config epoch. _FORBIDDEN says for each cause which of these cases must not hold,
@@ -27,6 +29,7 @@ _HANDING_OVER: Final = 1 << 0
 _UNCONFIRMED: Final = 1 << 1
 _NOT_NAMED: Final = 1 << 2
 _REPLICA: Final = 1 << 3
+_UNHEARD: Final = 1 << 4
 
 
 class EpochCause(Enum):
@@ -54,13 +57,13 @@ _FORBIDDEN: Final[dict[EpochCause, int]] = {
     EpochCause.PROMOTION: _REPLICA,
     # The configuration names this primary, so it takes the slots that another node of its shard still claims.
     EpochCause.SHARD_CONFIGURATION: _REPLICA | _HANDING_OVER,
-    # It outdates a replica that may have taken over without being heard.
+    # It outdates a replica that may have taken over without being heard. A majority has just confirmed the claim.
     EpochCause.RENEWAL: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _NOT_NAMED,
     # Another primary has the same epoch, and other slots.
-    EpochCause.COLLISION: _REPLICA | _HANDING_OVER | _UNCONFIRMED,
+    EpochCause.COLLISION: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _UNHEARD,
     # Another primary has the same epoch, and the same slots. No node confirms the claim before that is settled.
     # Or it claims slots whose move it has missed: claims/missed_moves.py checks that this node was not replaced.
-    EpochCause.DISPUTE: _REPLICA | _HANDING_OVER,
+    EpochCause.DISPUTE: _REPLICA | _HANDING_OVER | _UNHEARD,
     # Another node claims slots of the ledger. The leases of the members prove that this node is the primary.
     EpochCause.DEFENCE: _REPLICA,
     # The target of an atomic move claims its slots. The caller excludes an export with an older reserved epoch.
@@ -68,7 +71,7 @@ _FORBIDDEN: Final[dict[EpochCause, int]] = {
     # The source outdates the epoch that the target has reserved. The confirmation, or the leases, come first.
     EpochCause.FAILED_EXPORT: _REPLICA,
     # Slots were on their way to this shard, and have no owner.
-    EpochCause.ABANDONED_SLOTS: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _NOT_NAMED,
+    EpochCause.ABANDONED_SLOTS: _REPLICA | _HANDING_OVER | _UNCONFIRMED | _UNHEARD | _NOT_NAMED,
 }
 
 
@@ -89,6 +92,7 @@ def may_take_epoch(state: ClusterState, cause: EpochCause) -> bool:
         (_REPLICA if state.myself.is_replica() else 0)
         | (_HANDING_OVER if state.is_handing_over else 0)
         | (_UNCONFIRMED if state.unconfirmed_since_ms != NEVER else 0)
+        | (_UNHEARD if state.unheard_since_ms != NEVER else 0)
         | (0 if state.may_renew_claim else _NOT_NAMED)
     )
     return cases & _FORBIDDEN[cause] == 0

@@ -88,7 +88,7 @@ def _check_link(state: ClusterState, node: ClusterNode) -> None:
             connect(state, node)
         return
     due_ms = _next_ping_ms(state, node)
-    if node.link_is_up and node.ping_sent_ms == NEVER:
+    if sending.can_ping(node):
         # Pings that are due soon go out together, so that an idle node wakes up less often.
         early_ms = 0 if state.is_large() else answer_timeout_ms(state, node) // _EARLY_PING_DIVISOR
         if due_ms <= state.now_ms + early_ms:
@@ -102,11 +102,7 @@ def _check_link(state: ClusterState, node: ClusterNode) -> None:
 def ping_random_node(state: ClusterState) -> None:
     """Ping a random node whose last pong is older than the interval."""
     latest_ms = state.now_ms - RANDOM_PING_INTERVAL_MS
-    candidates = [
-        node
-        for node in state.other_nodes()
-        if node.link_is_up and node.ping_sent_ms == NEVER and node.pong_received_ms <= latest_ms
-    ]
+    candidates = [node for node in state.other_nodes() if sending.can_ping(node) and node.pong_received_ms <= latest_ms]
     if len(candidates) > _RANDOM_PING_SAMPLE:
         candidates = state.random.sample(candidates, _RANDOM_PING_SAMPLE)
     if candidates:

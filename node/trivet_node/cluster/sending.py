@@ -96,6 +96,18 @@ def ping(state: ClusterState, node: ClusterNode) -> None:
         node.ping_sent_ms = state.now_ms
 
 
+def can_ping(node: ClusterNode) -> bool:
+    """Return whether the link to a node is up, and no PING waits for its answer."""
+    return node.link_is_up and node.ping_sent_ms == NEVER
+
+
+def ping_idle(state: ClusterState, nodes: list[ClusterNode]) -> None:
+    """Ping those of `nodes` for which can_ping() holds."""
+    for node in nodes:
+        if can_ping(node):
+            ping(state, node)
+
+
 def _header(state: ClusterState) -> bytes:
     primary = state.shard_primary(state.myself) or state.myself
     table = state.table

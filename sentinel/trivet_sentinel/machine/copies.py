@@ -7,6 +7,9 @@ nodes add their own judgement, which needs no INFO of the primary.
 Files do not tell how much was written after them. So a node that has restarted is stale until it has synchronized,
 unless it has loaded all that a better replica has, or all that it had itself after the primary fell silent.
 
+A primary that restarts from older files starts a new history there, and a replica with equally old files follows it at
+once. That replica is current, but until the primary writes, a replica with more of the earlier history has newer data.
+
 With synchronous replication, the members of the record are current, and no other node has a copy.
 """
 
@@ -28,10 +31,32 @@ def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
     if present is not None:
         return Copy.CURRENT if node.member in present.members else Copy.NONE
     copy = _judge_alone(sentinel, group, node)
-    if copy is not Copy.STALE or has_only_lost_its_disk(sentinel, group.primary):
+    if copy in (Copy.CURRENT, Copy.NONE) or has_only_lost_its_disk(sentinel, group.primary):
         return copy
-    covered = (other for other in group.replicas.values() if _is_witness(group, other) and _has_all_of(node, other))
+    covered = (
+        other
+        for other in group.replicas.values()
+        if _is_witness(group, other)
+        and (_has_newer_data(sentinel, group, node, other) or (copy is Copy.STALE and _has_all_of(node, other)))
+    )
     return min([copy, *(_judge_alone(sentinel, group, other) for other in covered)])
+
+
+def has_older_data(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    """Return whether `node` follows a primary that had less data than another replica, and has not written since."""
+    return any(_has_newer_data(sentinel, group, other, node) for other in group.replicas.values())
+
+
+def _has_newer_data(sentinel: Sentinel, group: Group, node: Node, other: Node) -> bool:
+    """Return whether the latest history of `other` has no writes, and `node` has writes from after its beginning."""
+    if other.role != "slave" or len(other.history_ids) < 2 or other.offset > other.promotion_offset + _PING_BYTES:
+        return False
+    latest_id, earlier_id = other.history_ids
+    if latest_id in node.history_ids or earlier_id not in node.history_ids:
+        return False
+    common_offset = node.offset if earlier_id == node.history_ids[0] else node.promotion_offset
+    has_more = common_offset >= other.promotion_offset and node.offset > other.promotion_offset + _PING_BYTES
+    return has_more and node.role == "slave" and sentinel.follows(node, group.primary)
 
 
 def _is_witness(group: Group, node: Node) -> bool:

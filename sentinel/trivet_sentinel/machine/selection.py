@@ -27,15 +27,16 @@ def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False)
     """Return the best node to promote, or None if there is no suitable one. An operator forces a failover.
 
     The best copy wins. Among equal ones, a replica that another leader has promoted comes first, because a second
-    promotion would make two primaries. One that the cluster lists as failed comes late, because it could not serve.
-    Then the lowest priority wins (0 means never), then the highest replication offset, then the smallest run ID. The
-    primary itself is the last choice, if it reports the role of a replica, unless it follows a replica with less data.
+    promotion would make two primaries. One with the older data of a restarted primary comes late, and so does one that
+    the cluster lists as failed, because it could not serve. Then the lowest priority wins (0 means never), then the
+    highest replication offset, then the smallest run ID. The primary itself is the last choice, if it reports the role
+    of a replica, unless it follows a replica with less data.
     """
     suitable = [node for node in candidates(sentinel, group) if _is_suitable(sentinel, group, node)]
     permitted = [node for node in suitable if _may_promote(sentinel, group, node, is_forced)]
     if not permitted and group.primary.down_since_ms is not None:
         permitted = [node for node in suitable if record.may_have_joined(sentinel, group, node)]
-    return min(permitted, key=lambda node: (copies.judge(sentinel, group, node), _rank(group, node)), default=None)
+    return min(permitted, key=lambda node: _rank(sentinel, group, node), default=None)
 
 
 def candidates(sentinel: Sentinel, group: Group) -> list[Node]:
@@ -105,9 +106,17 @@ def synchronizes_soon(sentinel: Sentinel, group: Group) -> bool:
     )
 
 
-def _rank(group: Group, node: Node) -> tuple[bool, bool, bool, int, int, str]:
-    is_last = node is group.primary and not _follows_older_replica(group, node)
-    return is_last, not node.was_promoted, node.has_failed_on_bus, node.priority, -node.offset, node.run_id or "~"
+def _rank(sentinel: Sentinel, group: Group, node: Node) -> tuple[Copy, bool, bool, bool, bool, int, int, str]:
+    return (
+        copies.judge(sentinel, group, node),
+        node is group.primary and not _follows_older_replica(group, node),
+        not node.was_promoted,
+        copies.has_older_data(sentinel, group, node),
+        node.has_failed_on_bus,
+        node.priority,
+        -node.offset,
+        node.run_id or "~",
+    )
 
 
 def _follows_older_replica(group: Group, node: Node) -> bool:

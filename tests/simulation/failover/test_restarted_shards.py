@@ -1,6 +1,9 @@
 """A primary of a cluster restarts with an old snapshot. The replica with the newest data takes over."""
 
-from tests.simulation.operating import KEY, configure, demand, pipeline
+import attrs
+import pytest
+
+from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at, pipeline
 from trivet_deploy.simulation.system import Deployment
 
 
@@ -100,4 +103,31 @@ def test_synchronous_replication_does_not_begin_before_the_replica_has_answered(
     replica.resume()
     configure(system, system.nodes, "replication-mode", "sync")
     system.mode = "sync"
+    assert value_in(system, shard) == b"new"
+
+
+@pytest.mark.parametrize("has_priorities", [False, True], ids=["equal", "preferred"])
+@pytest.mark.parametrize("shards", [0, 2])
+def test_sentinels_prefer_newer_data_to_a_replica_that_has_just_followed_the_older_ones(
+    simulate, shards, has_priorities
+):
+    shape = Deployment(shards, 2, mode="async", appendfsync="", settings={"save": "3600 1"})
+    system = simulate(attrs.evolve(shape, has_priorities=has_priorities))
+    primary, older, newer = shard = system.shards[0]
+    write(system, primary, "old")
+    system.world.run(3000)
+    for node in (primary, older):
+        demand(system, node, "SAVE")
+    write(system, primary, "new")
+    system.world.run(MESSAGES_MS)
+    demand(system, newer, "SAVE")
+    primary.kill()
+    restart(older, newer)
+    for sentinel in system.sentinels:
+        system.expect(lambda each=sentinel: logged_at(each, f"Waiting for {primary.address}"), "the wait")
+    # The primary returns, but `older` is the first to notice.
+    heal = system.world.cut([primary], [newer, *system.sentinels])
+    primary.start()
+    system.expect(lambda: older.is_primary or newer.is_primary, "the failover")
+    heal()
     assert value_in(system, shard) == b"new"

@@ -165,13 +165,20 @@ def test_a_target_that_was_replaced_does_not_outdate_its_successor(simulate):
     heal = system.world.cut([successor], system.nodes)
     demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
     system.expect(lambda: not source.claims(SLOT), "the move")
-    system.world.run(MESSAGES_MS)
+    system.expect(lambda: target.state.nodes[successor.state.myself.id].missed_slots, "the source's heartbeat")
+    target.pause()
+    system.world.cut([target], [node for node in system.nodes if node not in (target, successor)])
+    system.expect(lambda: heir.is_primary, "the promotion in the target's shard")
     source.kill()
     system.expect(lambda: successor.is_primary, "the promotion in the source's shard")
-    target.pause()
+    # The target hears only the successor, which has the newest epoch, and knows nothing of the heir.
+    system.world.cut([successor], [node for node in system.nodes if node not in (target, successor)])
     heal()
-    system.expect(lambda: heir.is_primary, "the promotion in the target's shard")
+    epoch = target.state.myself.config_epoch
     target.resume()
+    system.expect(target.state.nodes[successor.state.myself.id].is_voter, "the claim of the successor")
+    assert target.state.myself.config_epoch == epoch
+    system.heal(without={source})
     system.wait_until_whole(without={source})
     assert heir.is_primary and not target.is_primary
 

@@ -636,6 +636,29 @@ def test_an_old_primary_that_comes_back_is_demoted_once_a_majority_confirms() ->
     assert "+convert-to-slave" in harness.event_names()
 
 
+@pytest.mark.parametrize(
+    ("refusal", "aborts"), [("ERR REPLICAOF not allowed while failing over.", 1), ("ERR something else", 0)]
+)
+def test_an_old_primary_that_runs_failover_is_told_to_abort_it(refusal: str, aborts: int) -> None:
+    """Redis refuses REPLICAOF during FAILOVER, and would accept writes again when that times out."""
+    harness = healthy_harness()
+    lose_primary(harness)
+    harness.command("PUBLISH", "__sentinel__:hello", hello(OTHER_ID, PEER_HOSTS[OTHER_ID], REPLICA.host, 1))
+    link = harness.group.replicas[PRIMARY].link
+    harness.info[REPLICA.host] = {"role": "master"}
+    harness.dead.clear()
+    while not harness.sent(link, "SLAVEOF"):
+        harness.run(50)
+    harness.exec_reply = [ErrorReply(refusal), b"OK", 0, 0]
+    harness.reply_to_all()
+    harness.exec_reply = [b"OK", b"OK", b"OK", 0, 0]
+    harness.reply_to_all()
+    sent = [each.arguments for each in harness.effects if isinstance(each, Transmit) and each.link_id == link.id]
+    first = [("MULTI",), ("SLAVEOF", "10.0.0.2", "6379"), ("EXEC",)]
+    second = [first[0], ("FAILOVER", "ABORT"), *first[1:]]
+    assert [request for request in sent if request in second] == first + second * aborts
+
+
 def test_an_unanswered_demotion_is_withdrawn_when_another_leader_has_promoted_the_node() -> None:
     harness = healthy_harness()
     node = harness.group.replicas[REPLICA]

@@ -20,7 +20,7 @@ With a ledger, a slot that moves atomically is never abandoned: the source keeps
 from trivet_node.cluster import sending, slot_ledger
 from trivet_node.cluster.claims.dead_claims import disown_replaced
 from trivet_node.cluster.epochs import EpochCause, may_take_epoch, take_epoch
-from trivet_node.cluster.nodes import FAIL, NEVER, same_shard
+from trivet_node.cluster.nodes import FAIL, same_shard
 from trivet_node.cluster.slots import format_slots, slots_in
 from trivet_node.cluster.state import ClusterState
 
@@ -89,9 +89,7 @@ def has_asked_all(state: ClusterState, slots: int) -> bool:
         if node.is_primary() and node.flags & FAIL == 0 and node.answered_ping_ms <= table.inquired_ms
         if node.id != state.predecessor_id
     ]
-    for node in missing:
-        if node.link_is_up and node.ping_sent_ms == NEVER:
-            sending.ping(state, node)
+    sending.ping_idle(state, missing)
     return not missing
 
 

@@ -10,7 +10,7 @@ resolution algorithm".)
 
 from trivet_node.cluster.epochs import EpochCause, claim_doubt, may_take_epoch, take_epoch
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import NEVER, ClusterNode
+from trivet_node.cluster.nodes import ClusterNode
 from trivet_node.cluster.state import ClusterState
 
 
@@ -21,9 +21,6 @@ def resolve(state: ClusterState, other: ClusterNode, record: NodeRecord) -> None
     """
     myself = state.myself
     if not (myself.is_primary() and other.is_primary()) or other.config_epoch != myself.config_epoch:
-        return
-    if state.unheard_since_ms != NEVER:
-        # The other one may have slots whose move this node has missed, and must get the time to say so.
         return
     cause = EpochCause.DISPUTE if record.slots & myself.slots else EpochCause.COLLISION
     doubt = claim_doubt(state)

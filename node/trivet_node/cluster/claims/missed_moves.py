@@ -29,7 +29,8 @@ def note_import(state: ClusterState, slots: int, source_id: str) -> None:
 
 def follow_heartbeat(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> None:
     """Note that a source has given slots up, or that a node of its shard has heard of that."""
-    sender.missed_slots &= record.slots & state.myself.slots
+    if sender.missed_slots:
+        sender.missed_slots &= record.slots & state.myself.slots
     if not sender.exported_slots:
         return
     sender.exported_slots &= state.myself.slots if record.flags & PRIMARY != 0 else 0
@@ -45,6 +46,8 @@ def defend(state: ClusterState, claimant: ClusterNode, record: NodeRecord, is_do
 
     `is_doubtful`: the claim is unconfirmed, or has had no votes.
     """
+    if not claimant.missed_slots:
+        return
     myself = state.myself
     slots = claimant.missed_slots & record.slots & myself.slots
     if not slots or record.config_epoch < myself.config_epoch or slot_ledger.saved_ledger(state) is not None:
@@ -72,7 +75,7 @@ def due_ms(state: ClusterState) -> int:
 def _replicas_to_ask(state: ClusterState) -> list[ClusterNode]:
     if state.unconfirmed_since_ms == NEVER or not any(node.missed_slots != 0 for node in state.other_nodes()):
         return []
-    return [node for node in state.replicas_of(state.myself) if node.link_is_up and node.ping_sent_ms == NEVER]
+    return [node for node in state.replicas_of(state.myself) if sending.can_ping(node)]
 
 
 def _leads_shard(state: ClusterState) -> bool:

@@ -78,7 +78,8 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     option = arguments[2].lower() if len(arguments) > 2 else b""
     epoch = _parse_failover_epoch(arguments, option)
     administration.check_may_fail_over(state, needs_primary=not option)
-    if epoch is not None or client.is_sentinel():
+    is_by_sentinel = epoch is not None or client.is_sentinel()
+    if is_by_sentinel:
         promotion.check_order(server, client)
     elif option != b"takeover":
         divergence.refuse_promotion(server)
@@ -87,7 +88,7 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.ok()
         return
     if option == b"takeover":
-        administration.take_over_shard(state, epoch, client.is_sentinel())
+        administration.take_over_shard(state, epoch, is_by_sentinel=is_by_sentinel)
     elif option == b"force":
         administration.force_election(state)
     else:
