@@ -1,8 +1,8 @@
 """The engine: parse a request, look up its command, admit it, run it.
 
     feed()               add the bytes that a client has sent, and run every complete request:
-      resume()             parse the next request
-      _execute()           look up the command, check its arity; run it at once if nothing else must be checked
+      resume()             parse the next request, and look up its command
+      _execute()           check the command's arity; run it at once if nothing else must be checked
       _execute_checked()   otherwise refuse it, postpone it, queue it for EXEC, or run it
       _execute_numbered()  for a client with a session: the same, and keep the reply as a receipt
     tick()               do what is due as time passes
@@ -43,7 +43,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.config import apply_at_start, rename_commands
-from trivet_node.server.execution import receipts, tracking
+from trivet_node.server.execution import numbered, receipts, tracking
 from trivet_node.server.execution.blocking import serve_ready_keys
 from trivet_node.server.execution.execute import abandon_command, call, call_observed, propagate_expired
 from trivet_node.server.memory.eviction import free_memory
@@ -170,10 +170,11 @@ class Engine:
                     if until_prefetch == 0 and parser.buffered() >= _PREFETCHED_MIN_BYTES:
                         self._prefetch(client, arguments)
                         until_prefetch = PREFETCHED_KEYS
+                    command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
                     if client.numbering is None:
-                        self._execute(client, arguments)
+                        self._execute(client, command, arguments)
                     else:
-                        self._execute_numbered(client, client.numbering, arguments)
+                        self._execute_numbered(client, client.numbering, command, arguments)
                     if stopwatch.started_us > end_us:
                         self._end_turn(client, arguments)
                         break
@@ -186,8 +187,7 @@ class Engine:
         except Exception:
             self._handle_exception(client, depth)
         if client.numbering is not None:
-            receipts.store(self.server, client, client.numbering)
-            client.numbering.copy_replies(client.reply)
+            numbered.end_turn(self.server, client, client.numbering)
 
     def _prefetch(self, client: Client, arguments: list[bytes]) -> None:
         """Load the keys of a request and of those that follow it."""
@@ -209,56 +209,8 @@ class Engine:
             client.flags |= UNFINISHED
             self.unfinished.append(client)
 
-    def _execute(self, client: Client, arguments: list[bytes]) -> None:
-        self._dispatch(client, arguments)
-        self._finish_request()
-
-    def _execute_numbered(self, client: Client, numbering: Numbering, arguments: list[bytes]) -> None:
-        """Execute a request of a session. Consecutive plain commands on one key each share a record of receipts."""
+    def _execute(self, client: Client, command: Command | None, arguments: list[bytes]) -> None:
         server = self.server
-        command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
-        is_plain = command is not None and self._is_plain(client, command, arguments)
-        if not is_plain:
-            if command is not None and command.name == ACKNOWLEDGE and command.accepts(arguments):
-                command.handler(server, client, arguments)
-                return
-            receipts.store(server, client, numbering)
-        changes = server.keyspace.dirty + server.pubsub.published
-        numbering.begin_request(client.reply.position())
-        if is_plain and command is not None:
-            client.last_command = command
-            call(server, client, command, arguments)
-        else:
-            self._dispatch(client, arguments)
-        if client.flags & BLOCKED != 0:
-            # A postponed request is read again, and gets its number then.
-            numbering.is_waiting = not isinstance(server.blocking.wait_of(client.id), pause.PausedWait)
-        else:
-            has_changed = server.keyspace.dirty + server.pubsub.published != changes
-            # In a run of plain commands, the effects may be those of an earlier one.
-            may_write = not is_plain or (command is not None and command.flags & WRITE != 0)
-            has_effects = may_write and server.call_depth == 0 and server.propagation.has_effects()
-            numbering.end_request(client.reply.position(), has_changed or has_effects)
-        if not is_plain or server.keyspace.ready or server.frozen_view is not None:
-            receipts.store(server, client, numbering)
-            self._finish_request()
-
-    def _is_plain(self, client: Client, command: Command, arguments: list[bytes]) -> bool:
-        """Return whether a request runs at once, uses one key, and neither blocks nor propagates by itself."""
-        if not command.has_single_key or command.flags & BLOCKING != 0:
-            return False
-        count: i64 = len(arguments)
-        return (count == command.arity or command.accepts(arguments)) and self._needs_no_checks(
-            client, command, arguments
-        )
-
-    def _dispatch(self, client: Client, arguments: list[bytes]) -> None:
-        server = self.server
-        command: Command | None = self._recent_command
-        if arguments[0] != self._recent_name:
-            command = self._look_up(arguments)
-            if command is None and client.flags & PRIMARY != 0:
-                command = look_up(server.propagated_commands, arguments)
         if command is None:
             self._refuse_unknown(client, arguments)
             return
@@ -269,17 +221,44 @@ class Engine:
         client.last_command = command
         if server.checks & CHECK_MEMORY != 0:
             free_memory(server)
-        if not (command.is_dataless and server.held_replies.is_on) and self._needs_no_checks(
-            client, command, arguments
+        checks = server.checks
+        if command.is_dataless and server.held_replies.is_on:
+            self._execute_checked(client, command, arguments)
+        elif (client.flags & SPECIAL == 0 or _is_surely_permitted(client, command, arguments)) and (
+            checks == 0 or (checks == CHECK_CLUSTER and self._is_served_here(client, command, arguments))
         ):
             call(server, client, command, arguments)
         else:
             self._execute_checked(client, command, arguments)
+        # A session's write must first have its receipt.
+        if (server.frozen_view is not None or server.keyspace.ready) and client.numbering is None:
+            self._finish_request()
 
-    def _needs_no_checks(self, client: Client, command: Command, arguments: list[bytes]) -> bool:
+    def _execute_numbered(
+        self, client: Client, numbering: Numbering, command: Command | None, arguments: list[bytes]
+    ) -> None:
+        server = self.server
+        if command is not None and self._is_plain(client, command, arguments):
+            if numbered.call_plain(server, client, numbering, command, arguments):
+                self._finish_request()
+        elif command is not None and command.name == ACKNOWLEDGE and command.accepts(arguments):
+            command.handler(server, client, arguments)
+        else:
+            changes = numbered.begin_request(server, client, numbering)
+            self._execute(client, command, arguments)
+            numbered.end_request(server, client, numbering, changes)
+            self._finish_request()
+
+    def _is_plain(self, client: Client, command: Command, arguments: list[bytes]) -> bool:
+        """Return whether a request uses one key, never blocks, and needs none of the checks of _execute_checked()."""
+        if not command.has_single_key or command.flags & BLOCKING != 0:
+            return False
+        count: i64 = len(arguments)
         checks = self.server.checks
-        return (client.flags & SPECIAL == 0 or _is_surely_permitted(client, command, arguments)) and (
-            checks == 0 or (checks == CHECK_CLUSTER and self._is_served_here(client, command, arguments))
+        return (
+            (count == command.arity or command.accepts(arguments))
+            and (client.flags & SPECIAL == 0 or _is_surely_permitted(client, command, arguments))
+            and (checks == 0 or (checks == CHECK_CLUSTER and self._is_served_here(client, command, arguments)))
         )
 
     def _finish_request(self) -> None:
@@ -352,16 +331,12 @@ class Engine:
             client.flags &= ~CLUSTER_ASKING
 
     def _prepare_refusal(self, client: Client, refused: bytes) -> bool:
-        """Return whether to send this error. If not, the client is closed, so that no later request overtakes this."""
+        """Return whether to send this error."""
         server = self.server
-        is_ordered = client.numbering is not None and client.numbering.is_ordered
-        if is_ordered and refused.startswith((b"MASTERDOWN ", b"LOADING ")):
-            client.flags |= CLOSE_AFTER_REPLY
-            return False
         if server.keyspace.expired and server.call_depth == 0:
             # ASK tells that a key has expired, so it must wait for the deletion.
             propagate_expired(server)
-        return True
+        return not receipts.closes_instead(server, client, refused)
 
     def _queue(self, client: Client, command: Command, arguments: list[bytes]) -> None:
         """Queue a command for EXEC, but do not store it if EXEC is going to fail. (Redis: queueMultiCommand.)"""
@@ -451,7 +426,7 @@ class Engine:
                 if arguments is None:
                     break
                 errors_before = client.reply.errors
-                self._execute(client, arguments)
+                self._apply(client, arguments)
                 if client.reply.errors != errors_before:
                     self._relay_stream(primary_link)
                     divergence.command_failed(server, client, arguments, client.reply.errors - errors_before)
@@ -473,6 +448,17 @@ class Engine:
             # REPLCONF GETACK is part of the stream: acknowledge it, too.
             primary_link.acknowledgement_due = False
             send_acknowledgement(server, primary_link)
+
+    def _apply(self, client: Client, arguments: list[bytes]) -> None:
+        """Run a command of the primary, or queue it. Its writes need no admission."""
+        command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
+        if command is None:
+            command = look_up(self.server.propagated_commands, arguments)
+        is_queued = client.flags & IN_TRANSACTION != 0
+        if is_queued and command is not None and command.flags & WRITE != 0 and command.accepts(arguments):
+            client.queue(command, arguments)
+        else:
+            self._execute(client, command, arguments)
 
     def _relay_stream(self, primary_link: PrimaryLinkState) -> None:
         """Send the part of the stream that was applied to this node's replicas."""

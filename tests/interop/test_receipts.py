@@ -1,25 +1,20 @@
 """Receipts survive a restart, and redis-server ignores them in the stream and in files (rule X8)."""
 
-import socket
-
 import pytest
 
-from tests.support.processes import read_replies, start_redis_server, start_trivet_node, wait_until
+from tests.support.cluster_processes import is_ok, start_node
+from tests.support.processes import start_redis_server, start_trivet_node, wait_until
+from tests.support.receipts import write_in_session
 from tests.support.servers import caught_up, info, replicate
 
 
-def write_in_session(node):
-    with socket.create_connection(node.address, 30) as connection:
-        connection.sendall(b"RECEIPTS OPEN\r\nINCR a\r\nINCR a\r\n")
-        return read_replies(connection, 3)[0]
-
-
-@pytest.mark.parametrize("store", ["snapshot", "commands", "rewritten"])
+@pytest.mark.parametrize("store", ["snapshot", "commands", "rewritten", "rewritten as commands"])
 def test_files_keep_receipts_and_redis_loads_them(tmp_path, store):
     options = ("--dir", str(tmp_path), "--appendonly", "no" if store == "snapshot" else "yes")
+    options += ("--aof-use-rdb-preamble", "no" if store == "rewritten as commands" else "yes")
     with start_trivet_node(tmp_path, *options) as node:
         session = write_in_session(node)
-        node.call("BGREWRITEAOF" if store == "rewritten" else "SAVE")
+        node.call("BGREWRITEAOF" if store.startswith("rewritten") else "SAVE")
         wait_until(lambda: info(node, "persistence")["aof_rewrite_in_progress"] == "0", 30, "the rewrite ends")
         node.call("INCR", "b")
         node.kill()
@@ -27,6 +22,22 @@ def test_files_keep_receipts_and_redis_loads_them(tmp_path, store):
         assert node.call("RECEIPTS", "RESUME", session, 0, 3) == [2, [b":1\r\n", b":2\r\n"]]
     with start_redis_server(tmp_path, *options) as other:
         assert other.call("GET", "a") == b"2"
+
+
+def test_redis_takes_a_run_of_writes_across_the_slots_of_a_cluster(tmp_path):
+    options = ("--dir", str(tmp_path), "--appendonly", "yes", "--repl-diskless-sync-delay", "0")
+    with start_node(tmp_path, *options) as node, start_redis_server(tmp_path) as replica:
+        node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        replicate(replica, node.port)
+        wait_until(lambda: is_ok(node), 30, "the node serves")
+        write_in_session(node, "b")
+        wait_until(lambda: caught_up(node, replica), 30, "the replica has all writes")
+        assert replica.call("MGET", "a", "b") == [b"1", b"1"]
+    with start_redis_server(
+        tmp_path, *options, "--cluster-enabled", "yes", "--cluster-config-file", "other.conf"
+    ) as other:
+        slots = [other.call("CLUSTER", "KEYSLOT", key) for key in "ab"]
+        assert [other.call("CLUSTER", "GETKEYSINSLOT", slot, 9) for slot in slots] == [[b"a"], [b"b"]]
 
 
 def test_a_full_synchronization_has_the_receipts_and_redis_follows(tmp_path):

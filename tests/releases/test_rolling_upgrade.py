@@ -13,6 +13,7 @@ from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, up
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, call, wait_until
+from tests.support.receipts import write_in_session
 from tests.support.servers import caught_up, info
 from trivet_wire.reply_parsing import as_dict, info_fields
 
@@ -87,6 +88,24 @@ def test_a_cluster_is_upgraded_under_writes(release, tmp_path):
         fail_over(nodes[0], nodes[3])
         counters.wait_for_writes()
         assert not any("Traceback" in node.log() for node in nodes)
+
+
+def test_a_session_is_unknown_after_a_release_has_been_the_primary(release, tmp_path):
+    # 0.1 has only snapshots.
+    lines = [] if release.root.name == "0.1" else ["appendonly yes"]
+    with cluster_of(release, tmp_path, 1, 1, *lines) as (old, new):
+        upgrade(new)
+        wait_until_follows(new, old)
+        fail_over(new, old)
+        # The release gets a transaction across slots, with a record.
+        resume = ("RECEIPTS", "RESUME", write_in_session(new, "b"), 0, 2)
+        fail_over(old, new)
+        assert [old.call("INCR", key) for key in "ab"] == [2, 2]
+        assert "unknown command" in str(old.call(*resume))
+        # Its files have the writes without their receipts.
+        upgrade(old)
+        wait_until(lambda: old.call("GET", "a") == b"2", TIMEOUT_S, "the upgraded primary serves")
+        assert str(old.call(*resume)).startswith("NOSESSION")
 
 
 def test_the_first_upgraded_primary_serves(release, tmp_path):

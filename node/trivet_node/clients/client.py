@@ -37,7 +37,9 @@ CLUSTER_ASKING: Final = 1 << 11
 RESTRICTED: Final = 1 << 12
 # CLIENT NO-TOUCH: the client's commands record no access to keys.
 NO_TOUCH: Final = 1 << 13
-SPECIAL: Final = (1 << 14) - 1
+# The node has left the shard of the client's session, so the client must not write any more.
+SESSION_ENDED: Final = 1 << 14
+SPECIAL: Final = (1 << 15) - 1
 
 # Flags that do not need the slow path.
 TRANSACTION_BROKEN: Final = 1 << 16

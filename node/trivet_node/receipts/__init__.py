@@ -6,5 +6,6 @@ docs/specification.md has the protocol, and the rules X1 to X9.
     records.py      the bytes in which receipts reach replicas and files
     sessions.py     all sessions of a node, with their limits. Only records change them, on every node alike
 
-server/execution/receipts.py joins these to the running server, and commands/connections/receipts.py has the commands.
+server/execution/receipts.py joins these to the running server, and numbered.py beside it has the path of a request.
+commands/connections/receipts.py has the commands.
 """

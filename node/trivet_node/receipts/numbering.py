@@ -42,6 +42,8 @@ class Numbering:
         self.number: i64 = number
         # The option ORDERED.
         self.is_ordered: bool = is_ordered
+        # A write was refused because the session has ended. The client gets the rest of its replies first.
+        self.must_close: bool = False
         # The most bytes of replies that may wait here. The server keeps this current.
         self.max_bytes: i64 = 0
         self.kept_bytes: i64 = 0

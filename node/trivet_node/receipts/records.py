@@ -15,12 +15,16 @@ from typing import Final, final
 from librt.strings import read_i32_le
 from mypy_extensions import i64
 
+from trivet_wire.replies import encode_command
+
 MARK: Final = b"trivet-receipts"
 # In place of the length of a reply.
 OMITTED: Final = -1
 LENGTH_BYTES: Final = 4
 # In place of `last`: the session has ended.
 CLOSED: Final = -1
+# In place of a record: all sessions have ended.
+ALL_CLOSED: Final = MARK
 
 _MARK_WITH_VERSION: Final = MARK + b"\x01"
 _HEADER: Final = Struct("<qqIHI")
@@ -71,6 +75,11 @@ def decode(encoded: bytes) -> Record | None:
     if lengths_at + count * LENGTH_BYTES > len(encoded) or last < CLOSED:
         return None
     return Record(encoded, encoded[_NAMES_AT:user_at], encoded[user_at:lengths_at], (acknowledged, last, count))
+
+
+def encode_ping(encoded: bytes) -> bytes:
+    """Return the command in which a record travels."""
+    return encode_command([b"PING", encoded])
 
 
 def join_records(records: list[Record]) -> bytes:

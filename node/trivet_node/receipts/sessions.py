@@ -107,10 +107,14 @@ class Sessions:
 
     def encode(self) -> bytes:
         """Return all sessions for a snapshot."""
+        return join_records(self.records())
+
+    def records(self) -> list[Record]:
+        """Return records that create all sessions."""
         records: list[Record] = []
         for session in self._by_id.values():
             records += session.records or [session.record_without_receipts(session.last, session.last)]
-        return join_records(records)
+        return records
 
     def load(self, encoded: bytes, now_ms: i64) -> None:
         """Replace all sessions by those of a snapshot."""

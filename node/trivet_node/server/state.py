@@ -367,25 +367,29 @@ class Server:
                 self.propagation.add_deletion(index, key, fields)
             keyspace.expired.clear()
 
-    def propagate(self) -> bool:
+    def propagate(self, writer: Client | None = None) -> None:
         """Append the collected effects to the append-only file and the replication stream.
 
-        Return whether there were any.
+        If there are any, WAIT and WAITAOF of the client `writer` wait for them.
         """
         if self.propagation.is_split:
-            return self._propagate_split()
-        data = self.propagation.take()
-        if len(data) == 0:
-            return False
-        if self.aof.state != OFF:
-            self._append_to_aof(data)
-        # A replica relays the stream of its primary instead.
-        if self.role.is_primary:
-            self.feed_stream(data)
-        return True
+            if not self._propagate_split():
+                return
+        else:
+            data = self.propagation.take()
+            if len(data) == 0:
+                return
+            if self.aof.state != OFF:
+                self._append_to_aof(data)
+            # A replica relays the stream of its primary instead.
+            if self.role.is_primary:
+                self.feed_stream(data)
+        if writer is not None:
+            writer.write_offset = self.replication.history.offset
+            writer.aof_write = self.aof.next_write
 
     def _propagate_split(self) -> bool:
-        """Do the same as propagate() for a script that has sent some effects to only one of the two, or to neither."""
+        """Propagate a script that has kept effects from the file or the stream. Return whether either gets any."""
         for_file, for_stream, file_lacks_effects = self.propagation.take_split()
         is_primary = self.role.is_primary
         if is_primary:

@@ -9,6 +9,7 @@ from trivet_node.command import ADMIN, NO_ASYNC_LOADING, NOSCRIPT, STALE, Comman
 from trivet_node.commands.arguments import integer
 from trivet_node.commands.cluster.lookup import as_text, cluster_state
 from trivet_node.server.cluster import commit
+from trivet_node.server.execution import receipts
 from trivet_node.server.failover import promotion
 from trivet_node.server.replication import divergence
 from trivet_node.server.state import Server
@@ -58,6 +59,7 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise CommandError(b"ERR CLUSTER RESET can't be called with master nodes containing keys")
     administration.reset(state, kind != b"soft", redirects=kind == b"redirect")
     commit(server)
+    receipts.end_all(server)
     client.reply.ok()
 
 

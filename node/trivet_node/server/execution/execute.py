@@ -81,7 +81,7 @@ def finish_command(server: Server, client: Client, database: i64, effect: bytes)
 
     `effect` is the encoded request, or empty if the command changed nothing. It is replaced by what the handler gave to
     `propagation.rewrite_as()`. `database` is the index of the database that the command started in.
-    The effects of a client with a session wait for their receipts: see receipts.py.
+    The effects of a client with a session wait for their receipts: see numbered.py.
     """
     server.collect_expired()
     propagation = server.propagation
@@ -89,9 +89,8 @@ def finish_command(server: Server, client: Client, database: i64, effect: bytes)
         propagation.add_substitute(database)
     elif len(effect) != 0:
         propagation.add(database, effect)
-    if server.call_depth == 1 and client.numbering is None and server.propagate():
-        client.write_offset = server.replication.history.offset
-        client.aof_write = server.aof.next_write
+    if server.call_depth == 1 and client.numbering is None:
+        server.propagate(client)
 
 
 def propagate_expired(server: Server) -> None:

@@ -1,28 +1,25 @@
 """Sessions in the running server. trivet_node/receipts/ has their state, and docs/specification.md the rules.
 
-    open_session() resume_session() close_session()    the commands RECEIPTS
-    store()                                            propagate a client's writes together with their receipts
-    apply_record() load()                              receipts from the primary or from a file
-    tick()                                             end the sessions that nobody resumes
-    close_connections()                                this primary becomes a replica
-
-The effects of a client with a session are not propagated when its command ends. They wait for store(), which adds the
-record and so makes one transaction of both (rule X2). The engine lets a run of plain commands share one record, and
-calls store() before anything else can see or propagate their effects.
+open_session() resume_session() close_session()    the commands RECEIPTS
+store()                                            propagate a client's writes together with their receipts
+apply_record() load()                              receipts from the primary or from a file
+tick()                                             end the sessions that nobody resumes
+refusal() closes_instead()                         requests that a session must not run now
+step_down() end_all()                              this primary becomes a replica, or is reset
 """
 
 from typing import Final
 
 from mypy_extensions import i64
 
-from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, Client
-from trivet_node.command import CommandError
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, SESSION_ENDED, Client
+from trivet_node.command import MAY_REPLICATE, WRITE, CommandError
 from trivet_node.receipts.numbering import Numbering
-from trivet_node.receipts.records import CLOSED, MARK, Record, decode
+from trivet_node.receipts.records import ALL_CLOSED, CLOSED, MARK, Record, decode, encode_ping
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
-from trivet_wire.replies import encode_command
 from trivet_wire.units import MS_PER_S
 
 _OPENED: Final = declare_step("receipts: the node has opened a session")
@@ -33,6 +30,7 @@ _ID_BYTES: Final = 16
 # With maxmemory, sessions and receipts each get at most this part of it.
 _MAXMEMORY_SHARE: Final = 16
 _ENDED_EACH_TICK: Final = 500
+_ENDED: Final = b"READONLY The session of this connection has ended, because the node has left its shard"
 
 
 def apply_settings(server: Server) -> None:
@@ -50,7 +48,10 @@ def apply_settings(server: Server) -> None:
 
 def open_session(server: Server, client: Client, is_ordered: bool) -> bytes:
     """Give the client a new session, and return its ID."""
-    _end_oldest(server, True)
+    for _ in range(len(server.sessions)):
+        if not _has_too_many(server):
+            break
+        _end_oldest(server)
     session_id = _shard_prefix(server) + server.drivers.process.random_bytes(_ID_BYTES).hex().encode()
     session = Session(session_id, client.user_name())
     _publish(server, session.record_without_receipts(0, 0))
@@ -63,6 +64,9 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
     """Move a session to this client, and close the connection that has it. Raises CommandError."""
     if not session_id.startswith(_shard_prefix(server)):
         raise CommandError(b"WRONGSHARD The session belongs to another shard")
+    if server.cluster is not None and not server.cluster.state.healthy and not server.held_replies.is_on:
+        # Without a lease, this node may have a successor that has run the requests.
+        raise CommandError(errors.CLUSTER_DOWN)
     session = server.sessions.find(session_id)
     if session is None or session.user != client.user_name() or session.last > sent:
         server.sessions.unknown += 1
@@ -73,10 +77,9 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
         server.close_client(old, CLOSE_NOW)
     server.sessions.resumed += 1
     # The answer says that later requests never run. It may leave only when each possible successor has this record.
-    _publish(server, session.record_without_receipts(0, session.last))
-    # WAIT and WAITAOF must also cover the writes of the old connection.
-    client.write_offset = server.replication.history.offset
-    client.aof_write = server.aof.next_write
+    # WAIT and WAITAOF wait for it too, and so cover the writes of the old connection.
+    _add_record(server, session.record_without_receipts(0, session.last))
+    server.propagate(client)
     _connect(server, client, Numbering(session_id, session.user, sent, is_ordered))
     server.reach(_RESUMED)
     return session
@@ -96,9 +99,7 @@ def store(server: Server, client: Client, numbering: Numbering) -> None:
         numbering.copy_replies(client.reply)
         _add_record(server, numbering.take_record())
         server.reach(_STORED)
-    if server.propagate():
-        client.write_offset = server.replication.history.offset
-        client.aof_write = server.aof.next_write
+    server.propagate(client)
 
 
 def add_unknown_outcome(server: Server, client: Client, numbering: Numbering) -> None:
@@ -108,7 +109,7 @@ def add_unknown_outcome(server: Server, client: Client, numbering: Numbering) ->
 
 
 def apply_record(server: Server, encoded: bytes) -> None:
-    """Apply a record from the primary or from the append-only file."""
+    """Apply a record from the primary or from the append-only file. If it is unreadable, end all sessions."""
     record = decode(encoded)
     if record is None:
         server.sessions.clear()
@@ -121,39 +122,76 @@ def load(server: Server, aux_fields: dict[bytes, bytes]) -> None:
     server.sessions.load(aux_fields.get(MARK, b""), _now_ms(server))
 
 
-def close_connections(server: Server) -> None:
-    """Close all connections that have a session. Their clients may resume elsewhere, so their late bytes must not run.
+def refusal(server: Server, client: Client, numbering: Numbering, flags: i64) -> bytes | None:
+    """Return the error for a command with these flags if it may write, and could get no receipt."""
+    if flags & (WRITE | MAY_REPLICATE) == 0:
+        return None
+    if client.flags & SESSION_ENDED != 0:
+        numbering.must_close = True
+        return _ENDED
+    # Other clients may PUBLISH while a command loads data.
+    return errors.LOADING if server.checks & CHECK_LOADING != 0 else None
 
-    Otherwise these could arrive when this node is the primary again (rule X4).
+
+def closes_instead(server: Server, client: Client, error: bytes) -> bool:
+    """Close a client with the option ORDERED, if a later request could overtake a refused one. Return whether it is."""
+    is_ordered = client.numbering is not None and client.numbering.is_ordered
+    if not is_ordered or not error.startswith((b"MASTERDOWN ", b"LOADING ", b"READONLY ")):
+        return False
+    server.close_client(client, CLOSE_AFTER_REPLY)
+    return True
+
+
+def step_down(server: Server) -> None:
+    """Fence all connections that have a session. Their clients may resume elsewhere, so their late bytes must not run.
+
+    Otherwise these could arrive when this node is the primary again (rule X4). A node that has given away its last slot
+    joins another shard, and nobody can answer RESUME. So it keeps the connections, and redirects their requests.
     """
-    for client in list(server.session_clients.values()):
-        server.close_client(client, CLOSE_AFTER_REPLY)
+    prefix = _shard_prefix(server)
+    for session_id, client in list(server.session_clients.items()):
+        if session_id.startswith(prefix):
+            server.close_client(client, CLOSE_AFTER_REPLY)
+        else:
+            client.flags |= SESSION_ENDED
+
+
+def end_all(server: Server) -> None:
+    """End all sessions of a node that leaves its cluster. It may keep the ID of a shard that continues without it."""
+    for client in server.session_clients.values():
+        client.flags |= SESSION_ENDED
+    if len(server.sessions) != 0:
+        server.sessions.clear()
+        _add_ping(server, ALL_CLOSED)
+        server.propagate()
 
 
 def tick(server: Server) -> bool:
-    """End the sessions that have had no connection for receipts-max-age. Return whether more may be due."""
-    if server.role.is_replica or server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0:
-        server.sessions.serves_since_ms = _now_ms(server)
-        return False
-    return len(server.sessions) != 0 and _end_oldest(server, False)
-
-
-def _end_oldest(server: Server, makes_room: bool) -> bool:
-    """End sessions without a connection that are too old or too many. Return whether more may be due."""
+    """End the sessions without a connection that are too old or too many. Return whether more may be due."""
     sessions = server.sessions
     now_ms = _now_ms(server)
-    max_age_ms: i64 = server.config.receipts_max_age * MS_PER_S
-    max_unconnected = _max_unconnected(server)
-    for _ in range(len(sessions) if makes_room else min(len(sessions), _ENDED_EACH_TICK)):
-        session = sessions.oldest()
-        is_old = not makes_room and now_ms - max(session.used_ms, sessions.serves_since_ms) >= max_age_ms
-        if not is_old and len(sessions) - len(server.session_clients) <= max_unconnected:
+    if server.role.is_replica or server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0:
+        sessions.serves_since_ms = now_ms
+        return False
+    for _ in range(min(len(sessions), _ENDED_EACH_TICK)):
+        age_ms = now_ms - max(sessions.oldest().used_ms, sessions.serves_since_ms)
+        if age_ms < server.config.receipts_max_age * MS_PER_S and not _has_too_many(server):
             return False
-        if session.id in server.session_clients:
-            sessions.touch(session, now_ms)
-        else:
-            _publish(server, session.record_without_receipts(0, CLOSED))
+        _end_oldest(server)
     return len(sessions) > _ENDED_EACH_TICK
+
+
+def _has_too_many(server: Server) -> bool:
+    return len(server.sessions) - len(server.session_clients) > _max_unconnected(server)
+
+
+def _end_oldest(server: Server) -> None:
+    """End the least recently used session. If it has a connection, count it as used now instead."""
+    session = server.sessions.oldest()
+    if session.id in server.session_clients:
+        server.sessions.touch(session, _now_ms(server))
+    else:
+        _publish(server, session.record_without_receipts(0, CLOSED))
 
 
 def _max_unconnected(server: Server) -> int:
@@ -176,8 +214,12 @@ def _publish(server: Server, record: Record) -> None:
 
 def _add_record(server: Server, record: Record) -> None:
     server.sessions.apply(record, _now_ms(server))
+    _add_ping(server, record.encoded)
+
+
+def _add_ping(server: Server, encoded: bytes) -> None:
     if server.propagation.enabled:
-        server.propagation.add_keyless(encode_command([b"PING", record.encoded]))
+        server.propagation.add_keyless(encode_ping(encoded))
 
 
 def _shard_prefix(server: Server) -> bytes:

@@ -55,7 +55,7 @@ def become_replica(server: Server, host: str, port: int, cause: Cause, shard_id:
     replication = server.replication
     was_primary = server.role.is_primary
     output_commit.step_down(server)
-    receipts.close_connections(server)
+    receipts.step_down(server)
     _disconnect_primary(server)
     _close_blocked_clients(server)
     server.role.change(PrimaryLinkState(host, port), cause, shard_id)

@@ -80,6 +80,8 @@ class MemoryOverview:
             ("aof.buffer", 0),
             ("lua.caches", self.scripts),
             ("functions.caches", self.libraries),
+            # Redis has no such field, so only a node with sessions shows it.
+            *([("receipts", self.receipts)] if self.receipts else []),
         ]
 
     def fields_after_tables(self) -> list[tuple[str, int | float]]:

@@ -242,6 +242,8 @@ def reload(server: Server) -> bool:
     if not succeeded:
         replace_databases(keyspace, previous)
         server.scripts.libraries = libraries
+        # They lack the records after the error.
+        server.sessions.clear()
     keyspace.dirty = dirty
     if succeeded:
         # As in Redis, the data now counts as saved.

@@ -33,6 +33,7 @@ from trivet_node.command import (
     Command,
 )
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_WRITES, UNDECLARED
+from trivet_node.server.execution import receipts
 from trivet_node.server.sessions import acl
 from trivet_node.server.state import (
     CHECK_AOF,
@@ -81,6 +82,7 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
         or _refused_while_busy(server, flags)
         or _refused_to_replica(client, flags)
         or (_refused_while_suspended(server, client, command, arguments) if checks & CHECK_SUSPENDED != 0 else None)
+        or (None if client.numbering is None else receipts.refusal(server, client, client.numbering, flags))
     )
 
 

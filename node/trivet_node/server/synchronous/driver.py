@@ -19,6 +19,7 @@ from trivet_node.command import CommandError
 from trivet_node.replication.primary_link import HANDSHAKE
 from trivet_node.replication.role import Cause
 from trivet_node.server import cluster
+from trivet_node.server.execution import receipts
 from trivet_node.server.failover import failover, roles
 from trivet_node.server.persistence import aof
 from trivet_node.server.sessions.pause import PausedWait
@@ -249,8 +250,8 @@ def _refuse_waiting_requests(server: Server) -> None:
     A session with the option ORDERED gets no error: its client resumes at the new primary, and sends them again.
     """
     for wait in server.blocking.keyless_waits():
-        is_ordered = wait.client.numbering is not None and wait.client.numbering.is_ordered
-        if isinstance(wait, PausedWait) and wait.client.flags & (SILENT | SENTINEL) == 0 and not is_ordered:
+        is_told = isinstance(wait, PausedWait) and wait.client.flags & (SILENT | SENTINEL) == 0
+        if is_told and not receipts.closes_instead(server, wait.client, errors.READ_ONLY):
             size = len(wait.client.reply)
             wait.client.reply.error(errors.READ_ONLY)
             output_commit.let_pass(wait.client, size)

@@ -6,6 +6,7 @@ import random
 import pytest
 
 from tests.support.node import TestNode, parse_replies
+from tests.support.receipts import UNKNOWN, loaded, opened, resume
 from tests.support.replication import ReplicationLink, ReplicationNode
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW
 from trivet_node.persistence.aof_reader import RECEIPTS_MARK
@@ -13,8 +14,8 @@ from trivet_node.receipts.records import MARK, split_records
 from trivet_node.server.persistence.aof_loading import AofLoader
 from trivet_node.server.synchronous import output_commit
 from trivet_wire.connection import encode_request
-
-UNKNOWN = "NOSESSION This node does not know the session. Its requests may have run"
+from trivet_wire.errors import LOADING
+from trivet_wire.reply_parsing import as_dict
 
 
 @pytest.fixture
@@ -22,15 +23,6 @@ def node():
     made = TestNode()
     made.record_stream()
     return made
-
-
-def opened(node, options=""):
-    connection = node.connect()
-    return connection, connection.run(f"RECEIPTS OPEN {options}")
-
-
-def resume(node, session, received, sent):
-    return node.connect().call("RECEIPTS", "RESUME", session, received, sent)
 
 
 def names(stream):
@@ -41,14 +33,6 @@ def pass_time(node, milliseconds):
     node.server.stopwatch.clock.time_us += milliseconds * 1000
     while node.tick(milliseconds):
         milliseconds = 0
-
-
-def loaded(file):
-    node = TestNode()
-    loader = AofLoader(node.server, "file", io.BytesIO(file).read)
-    while loader.step(100):
-        pass
-    return node
 
 
 def replicated():
@@ -418,3 +402,70 @@ def test_wait_after_resuming_covers_the_earlier_writes():
     primary.tick()
     link.pump()
     assert second.read() == [1]
+
+
+def test_an_exec_whose_output_was_dropped_has_no_partial_receipt(node):
+    node.run("CONFIG SET client-output-buffer-limit 'normal 100000 0 0'")
+    node.call("SET", "large", "x" * 2_000_000)
+    connection, session = opened(node)
+    connection.run_all("MULTI\r\nINCR a\r\nGET large\r\nINCR a\r\nEXEC")
+    assert connection.client.flags & CLOSE_NOW
+    assert resume(node, session, 4, 5) == [5, [None]]
+
+
+def test_the_receipt_of_exec_has_the_reads_after_its_connection_was_closed(node, monkeypatch):
+    connection, session = opened(node)
+
+    def close(server, client, arguments):
+        server.close_client(client, CLOSE_NOW)
+        client.reply.ok()
+
+    monkeypatch.setattr(node.server.command_table[b"echo"], "handler", close)
+    connection.send("MULTI\r\nINCR a\r\nECHO closes\r\nGET a\r\nEXEC\r\n")
+    assert resume(node, session, 4, 5) == [5, [b"*3\r\n:1\r\n+OK\r\n$1\r\n1\r\n"]]
+
+
+def test_the_greatest_number_leaves_room_for_more_requests(node):
+    _, session = opened(node)
+    assert resume(node, session, 0, 2**60).startswith("ERR value")
+    connection = node.connect()
+    assert connection.call("RECEIPTS", "RESUME", session, 0, 2**60 - 1) == [0, []]
+    assert connection.run_all("INCR a\r\nGET a\r\nINCR a\r\nGET a") == [1, b"1", 2, b"2"]
+    stored = loaded(node.take_stream_bytes()).server.sessions.find(session)
+    assert (stored.last, stored.receipts_after(2**60 + 1)) == (2**60 + 2, [b":2\r\n"])
+
+
+def test_a_session_does_not_publish_while_another_client_loads_data(node, monkeypatch):
+    connection, session = opened(node)
+    replies = []
+
+    def load():
+        replies.extend(connection.run_all("PUBLISH channel text\r\nECHO text") + node.connect().run_all("PUBLISH a b"))
+        return True
+
+    monkeypatch.setattr(node.server.drivers.aof, "reload", load)
+    node.server.config.enable_debug_command = "yes"
+    assert node.run("DEBUG LOADAOF") == b"OK"
+    assert replies == [LOADING.decode(), b"text", 0]
+    assert resume(node, session, 0, 2) == [0, []]
+
+
+def test_a_file_that_fails_to_load_leaves_no_outdated_session(node, monkeypatch):
+    connection, session = opened(node)
+    head = node.take_stream_bytes()
+    connection.run("INCR a")
+
+    def load_head():
+        AofLoader(node.server, "file", io.BytesIO(head).read).step(100)
+        return False
+
+    monkeypatch.setattr(node.server.drivers.aof, "reload", load_head)
+    node.server.config.enable_debug_command = "yes"
+    assert node.run("DEBUG LOADAOF").startswith("ERR Error trying to load")
+    assert (node.run("GET a"), resume(node, session, 0, 1)) == (b"1", UNKNOWN)
+
+
+def test_memory_stats_names_the_receipts(node):
+    assert b"receipts" not in node.run("MEMORY STATS")
+    opened(node)[0].run("INCR a")
+    assert as_dict(node.run("MEMORY STATS"))[b"receipts"] == int(node.first.info("receipts")["receipt_memory"])
