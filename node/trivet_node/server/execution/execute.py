@@ -60,7 +60,7 @@ def call_observed(server: Server, client: Client, command: Command, arguments: l
     if client.flags & NO_TOUCH != 0 and not server.keyspace.usage.is_suspended:
         _call_without_touch(server, client, command, arguments)
         return
-    if server.checks & CHECK_MONITORED != 0 and command.flags & SKIP_MONITOR != 0:
+    if server.checks & CHECK_MONITORED != 0 and command.flags & SKIP_MONITOR != 0 and command.is_scripting:
         # Monitors see a script before its commands.
         monitor.show(server, client, monitor.source_of(client), command, arguments)
     dirty = server.keyspace.dirty

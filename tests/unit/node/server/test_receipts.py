@@ -469,3 +469,12 @@ def test_memory_stats_names_the_receipts(node):
     assert b"receipts" not in node.run("MEMORY STATS")
     opened(node)[0].run("INCR a")
     assert as_dict(node.run("MEMORY STATS"))[b"receipts"] == int(node.first.info("receipts")["receipt_memory"])
+
+
+def test_monitors_see_no_request_about_a_session(node):
+    monitor = node.connect()
+    monitor.run("MONITOR")
+    connection, session = opened(node)
+    connection.run_all("INCR a\r\nRECEIPTS ACK 1")
+    resume(node, session, 1, 1)
+    assert [line.partition(b"] ")[2] for line in monitor.read()] == [b'"INCR" "a"']
