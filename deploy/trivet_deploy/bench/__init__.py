@@ -12,5 +12,5 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     command       `trivet bench`                     tables        its output
     replication   compares the two modes             embedded      servers in this process, and fakeredis
     growth        every command at two sizes         delays        how long large work delays other clients
-    large         clusters of many nodes
+    large         clusters of many nodes             receipts      the speed and memory of sessions
 """

@@ -40,11 +40,9 @@ def measure_replication(cases: list[Case], python: str, peers: dict[str, list[st
     samples = []
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as path, ExitStack() as stack:
         folder = Path(path)
-        commands = {SYNC: [*node_command(python), "--replication-mode", "sync"], ASYNC: node_command(python), **peers}
-        sync, plain, *others = (stack.enter_context(_pair(name, command, folder)) for name, command in commands.items())
-        for _ in range(_SENTINELS):
-            stack.enter_context(_sentinel(python, sync, folder))
-        wait_for(lambda: sync.info("replication").get("sync_members") == "2", "synchronous replication")
+        sync = stack.enter_context(synchronous_primary(python, folder))
+        commands = {ASYNC: node_command(python), **peers}
+        plain, *others = (stack.enter_context(_pair(name, command, folder)) for name, command in commands.items())
         for server in (sync, plain):
             # This creates the keys that GET reads.
             measure(attrs.evolve(cases[0], words=_SET, pipeline=16, after=None), server, 0)
@@ -56,6 +54,17 @@ def measure_replication(cases: list[Case], python: str, peers: dict[str, list[st
                 first = round_number % len(runs)
                 samples += [measure(each, server, round_number) for each, server in runs[first:] + runs[:first]]
     return samples
+
+
+@contextmanager
+def synchronous_primary(python: str, folder: Path) -> Iterator[Server]:
+    """Run a primary with a replica in its in-sync set, and their sentinels. Raises BenchError."""
+    with ExitStack() as stack:
+        primary = stack.enter_context(_pair(SYNC, [*node_command(python), "--replication-mode", "sync"], folder))
+        for _ in range(_SENTINELS):
+            stack.enter_context(_sentinel(python, primary, folder))
+        wait_for(lambda: primary.info("replication").get("sync_members") == "2", "synchronous replication")
+        yield primary
 
 
 @contextmanager

@@ -27,6 +27,7 @@ from trivet_deploy.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, me
 from trivet_deploy.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
 from trivet_deploy.bench.measure import Sample, measure, prepare
 from trivet_deploy.bench.memory import CACHED_STRING, COUNT, EXPIRING_FIELD, KINDS, QUICK_COUNT, Kind, measure_growth
+from trivet_deploy.bench.receipts import bench_receipts
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
 from trivet_deploy.bench.servers import (
     Server,
@@ -71,6 +72,7 @@ class _Program:
 @click.option("--growth", is_flag=True, help="List the commands that grow too fast with size, or cost far more.")
 @click.option("--delays", is_flag=True, help="Compare how long large requests and snapshots delay other clients.")
 @click.option("--sync", is_flag=True, help="Compare synchronous replication with asynchronous, and with WAIT on peers.")
+@click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--clients", is_flag=True, help="Compare the CPU time of trivet_client with other client libraries.")
 @click.option("--embedded", is_flag=True, help="Measure the start and the commands of embedded servers, and fakeredis.")
 @click.option("--large", is_flag=True, help="Measure the start, the idle cost and failovers of large clusters.")
@@ -118,6 +120,7 @@ def bench(
     hit_rates: bool,
     growth: bool = False,
     delays: bool = False,
+    receipts: bool = False,
     large: bool = False,
     nodes: str = REAL_SIZES,
     simulated_nodes: str = SIMULATED_SIZES,
@@ -152,6 +155,7 @@ def bench(
                 _bench_growth: growth,
                 _bench_delays: delays,
                 _bench_replication: sync,
+                _bench_receipts: receipts,
                 _bench_hit_rates: hit_rates,
                 _bench_memory: memory,
             }
@@ -216,6 +220,10 @@ def _bench_replication(options: Options, programs: list[_Program], console: Cons
     summaries = summarize(samples, SYNC, ASYNC, *peers)
     console.print(speed_table(summaries, f"synchronous replication: {_title(programs)}, {options.rounds} rounds"))
     return {"summary": [attrs.asdict(row) for row in summaries], "samples": [attrs.asdict(each) for each in samples]}
+
+
+def _bench_receipts(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    return bench_receipts(options.python, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
 
 
 def _bench_growth(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

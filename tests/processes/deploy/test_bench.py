@@ -19,6 +19,7 @@ from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.hit_rates import measure_hit_rates
 from trivet_deploy.bench.measure import Sample, measure, prepare
 from trivet_deploy.bench.memory import KINDS, Kind, measure_growth
+from trivet_deploy.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
 from trivet_deploy.bench.servers import Server, node_command, redis_server_command, require_compiled, running
 from trivet_deploy.bench.subscribers import Subscribers
@@ -52,6 +53,12 @@ def test_a_ratio_is_taken_within_a_round_and_its_median_over_the_rounds() -> Non
 
 @needs_redis
 @pytest.mark.long
+def test_sessions_are_compared_with_plain_connections_and_abandoned() -> None:
+    samples, replica_us = measure_speed(sys.executable, 1, 1600)
+    assert {sample.server for sample in samples} == set(replica_us) == {WITH, WITHOUT}
+    assert measure_abandoned(sys.executable, 70).kept == 70
+
+
 def test_synchronous_replication_is_compared_with_asynchronous_and_with_wait() -> None:
     samples = measure_replication(replication_cases(0.004), sys.executable, {"redis": redis_server_command()}, 1)
     assert [row.peer for row in summarize(samples, SYNC, ASYNC, "redis")] == [ASYNC] * 4 + ["redis"]
