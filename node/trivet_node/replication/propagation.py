@@ -20,6 +20,9 @@ TO_AOF: Final = 1
 TO_REPLICAS: Final = 2
 TO_ALL: Final = 3
 
+_MULTI: Final = encode_command([b"MULTI"])
+_EXEC: Final = encode_command([b"EXEC"])
+
 
 @final
 class Propagation:
@@ -37,9 +40,11 @@ class Propagation:
         self.is_split: bool = False
         # Database, request and targets of each effect.
         self._effects: list[tuple[int, bytes, i64]] = []
-        # Most commands have one effect, for all targets. It is here instead, until a second one follows.
+        # Most commands have one effect, for all targets. It is here instead, until one of another kind follows.
         self._single: bytes = b""
         self._single_database: int = 0
+        # The effects after that one, while they have its database and targets.
+        self._further: list[bytes] = []
         self._substitute: list[list[bytes]] | bytes | None = None
 
     def set_needed(self, is_needed: bool) -> None:
@@ -90,6 +95,9 @@ class Propagation:
         if self.targets == TO_ALL and not self.has_effects():
             self._single, self._single_database = encoded, database
             return
+        if self.targets == TO_ALL and len(self._single) != 0 and database == self._single_database:
+            self._further.append(encoded)
+            return
         self._listed().append((database, encoded, self.targets))
         if self.targets != TO_ALL:
             self.is_split = True
@@ -101,7 +109,10 @@ class Propagation:
 
     def add_keyless(self, encoded: bytes) -> None:
         """Add an effect that is the same in each database. It goes to all targets."""
-        effects = self._listed()
+        if len(self._single) != 0:
+            self._further.append(encoded)
+            return
+        effects = self._effects
         effects.append((effects[-1][0] if effects else max(0, self.selected), encoded, TO_ALL))
 
     def has_effects(self) -> bool:
@@ -112,7 +123,12 @@ class Propagation:
         single = self._single
         if len(single) != 0 and self._single_database == self.selected:
             self._single = b""
-            return single
+            if not self._further:
+                return single
+            further, self._further = self._further, []
+            further.insert(0, _MULTI + single)
+            further.append(_EXEC)
+            return b"".join(further)
         effects = self._listed()
         if not effects:
             return b""
@@ -138,10 +154,13 @@ class Propagation:
         return for_file, for_stream, len(in_file) != len(effects)
 
     def _listed(self) -> list[tuple[int, bytes, i64]]:
-        """Return the list of effects, with the single one in it."""
+        """Return the list of effects, with the single one and those after it."""
         if len(self._single) != 0:
             self._effects.append((self._single_database, self._single, TO_ALL))
             self._single = b""
+            for encoded in self._further:
+                self._effects.append((self._single_database, encoded, TO_ALL))
+            self._further.clear()
         return self._effects
 
     def _encode(self, effects: list[tuple[int, bytes, i64]]) -> bytes:
@@ -149,12 +168,12 @@ class Propagation:
         if len(effects) > 1:
             # SELECT comes before MULTI, as in Redis.
             self._select(effects[0][0], parts)
-            parts.append(encode_command([b"MULTI"]))
+            parts.append(_MULTI)
         for database, encoded, _ in effects:
             self._select(database, parts)
             parts.append(encoded)
         if len(effects) > 1:
-            parts.append(encode_command([b"EXEC"]))
+            parts.append(_EXEC)
         return b"".join(parts)
 
     def _select(self, database: int, parts: list[bytes]) -> None:
