@@ -1,8 +1,6 @@
 """`trivet proxy`: runs the driver on the real host, as a process with a log, a title, signals and a pid file."""
 
 import gc
-import signal
-import socket
 import sys
 from typing import Final
 
@@ -11,15 +9,14 @@ import trio
 from trivet_proxy.config.settings import Config, ConfigError
 from trivet_proxy.shell.driver import VERSION, ProxyDriver
 from trivet_proxy.shell.startup import listen_without_tls, read_proxy
-from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError, TlsListener, client_context, server_context
+from trivet_wire.host.tls import TlsError, client_context
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.process.pid_file import pid_file
-from trivet_wire.process.supervision import notify_systemd
+from trivet_wire.process.serving import listen_with_tls, log_failed_start, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title
 
 USAGE: Final = 'usage: trivet proxy [/path/to/proxy.conf] --sentinels "host:port ..." [--option value ...]'
@@ -53,30 +50,17 @@ def _run_process(config: Config) -> int:
     host = SystemHost()
     try:
         driver = ProxyDriver(host, config, client_context(config.tls) if config.tls_replication else None)
-        sockets = listen_without_tls(host, config) + _listen_with_tls(host, config)
+        sockets = listen_without_tls(host, config)
+        sockets += listen_with_tls(host, config.bind, config.tls_port, config.tcp_backlog, config.tls)
     except (TlsError, ListenError) as error:
-        what = "configure TLS:" if isinstance(error, TlsError) else "create server TCP listening socket"
-        log.log("warning", f"Could not {what} {error}")
-        log.log("warning", f"Failed listening on port {config.port} (TCP), aborting.")
+        log_failed_start(error, config.port)
         return 1
     log.log("notice", f"Running mode=proxy, port={config.port or config.tls_port}, pid={host.pid}.")
     # The modules stay for ever, so the garbage collector need not visit them.
     gc.freeze()
     with pid_file(config.pidfile):
-        trio.run(_serve, driver, sockets, supervisor)
+        trio.run(serve_until_signal, driver, sockets, supervisor)
     return 0
-
-
-async def _serve(driver: ProxyDriver, sockets: list[socket.socket], supervisor: str) -> None:
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-
-        async def stop_on_signal() -> None:
-            if supervisor == "systemd":
-                notify_systemd("STATUS=Ready to accept connections\nREADY=1")
-            log.log("warning", f"Received {signal.Signals(await anext(signals)).name}, shutting down")
-            driver.stop()
-
-        await driver.run(sockets, stop_on_signal)
 
 
 def _allow_open_files(config: Config) -> None:
@@ -91,11 +75,3 @@ def _allow_open_files(config: Config) -> None:
             f"maxclients has been reduced to {config.maxclients}: each client needs two open files, and the limit is "
             f"{possible}. For more clients, increase 'ulimit -n'.",
         )
-
-
-def _listen_with_tls(host: Host, config: Config) -> list[socket.socket]:
-    """Return the listening sockets of `tls-port`. Raises ListenError or TlsError."""
-    if not config.tls_port:
-        return []
-    context = server_context(config.tls)
-    return [TlsListener(one, context) for one in host.listen(config.bind, config.tls_port, config.tcp_backlog)]

@@ -1,8 +1,6 @@
 """`trivet sentinel`: runs the driver on the real host, as a process with a log, a title, signals and a pid file."""
 
 import resource
-import signal
-import socket
 import sys
 from importlib.metadata import version
 from typing import Final
@@ -14,14 +12,13 @@ from trivet_sentinel.config.process_options import Config, ConfigError
 from trivet_sentinel.shell.driver import SentinelDriver
 from trivet_sentinel.shell.startup import SavedSentinel, listen_without_tls, read_sentinel
 from trivet_sentinel.system.scripts import Scripts
-from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError, TlsListener, client_context, server_context
+from trivet_wire.host.tls import TlsError, client_context
 from trivet_wire.process import linux, log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.pid_file import pid_file
-from trivet_wire.process.supervision import notify_systemd
+from trivet_wire.process.serving import listen_with_tls, log_failed_start, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title
 from trivet_wire.version import REDIS_VERSION
 
@@ -66,45 +63,24 @@ def _run_process(saved: SavedSentinel) -> int:
     host = SystemHost()
     try:
         driver = SentinelDriver(host, saved, client_context(config.tls) if config.tls_links else None, Scripts())
-        sockets = listen_without_tls(host, config) + _listen_with_tls(host, config)
+        sockets = listen_without_tls(host, config)
+        sockets += listen_with_tls(host, config.bind, config.tls_port, config.tcp_backlog, config.tls)
     except (TlsError, ListenError) as error:
-        what = "configure TLS:" if isinstance(error, TlsError) else "create server TCP listening socket"
-        _warn(f"Could not {what} {error}")
-        _warn(f"Failed listening on port {config.port} (TCP), aborting.")
+        log_failed_start(error, config.port)
         return 1
     driver.server.cpu_seconds = _cpu_seconds
     _warn(f"Running mode=sentinel, port={config.port}, pid={host.pid}.")
     if warning(config):
         _warn(warning(config))
     with pid_file(config.pidfile):
-        trio.run(_serve, driver, sockets, supervisor)
+        trio.run(serve_until_signal, driver, sockets, supervisor)
     return 0
-
-
-async def _serve(driver: SentinelDriver, sockets: list[socket.socket], supervisor: str) -> None:
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-
-        async def stop_on_signal() -> None:
-            if supervisor == "systemd":
-                notify_systemd("STATUS=Ready to accept connections\nREADY=1")
-            _warn(f"Received {signal.Signals(await anext(signals)).name}, shutting down")
-            driver.stop()
-
-        await driver.run(sockets, stop_on_signal)
 
 
 def _start_logging(config: Config) -> None:
     log.start_logging(config.logfile, config.loglevel, role="X")
     if config.syslog_enabled:
         log.log_to_syslog_as_well(config.syslog_ident, config.syslog_facility)
-
-
-def _listen_with_tls(host: Host, config: Config) -> list[socket.socket]:
-    """Return the listening sockets of `tls-port`. Raises ListenError or TlsError."""
-    if not config.tls_port:
-        return []
-    context = server_context(config.tls)
-    return [TlsListener(one, context) for one in host.listen(config.bind, config.tls_port, config.tcp_backlog)]
 
 
 def _cpu_seconds() -> dict[str, float]:

@@ -1,0 +1,49 @@
+"""What the processes of a sentinel and of a proxy have in common: their TLS port, and the end by a signal."""
+
+import signal
+import socket
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
+
+import trio
+
+from trivet_wire.host.host import Host
+from trivet_wire.host.sockets import ListenError
+from trivet_wire.host.tls import TlsError, TlsListener, TlsSettings, server_context
+from trivet_wire.process import log
+from trivet_wire.process.supervision import notify_systemd
+
+
+class Driver(Protocol):
+    async def run(self, sockets: list[socket.socket], /, *tasks: Callable[[], Awaitable[None]]) -> None:
+        """Serve clients of the listening `sockets` and run `tasks`, until stop()."""
+
+    def stop(self) -> None: ...
+
+
+def listen_with_tls(host: Host, bind: Sequence[str], port: int, backlog: int, tls: TlsSettings) -> list[socket.socket]:
+    """Return the listening sockets of `tls-port`, or none if that is 0. Raises ListenError or TlsError."""
+    if not port:
+        return []
+    context = server_context(tls)
+    return [TlsListener(one, context) for one in host.listen(bind, port, backlog)]
+
+
+def log_failed_start(error: TlsError | ListenError, port: int) -> None:
+    """Log the lines of Redis, for which tools wait."""
+    what = "configure TLS:" if isinstance(error, TlsError) else "create server TCP listening socket"
+    log.log("warning", f"Could not {what} {error}")
+    log.log("warning", f"Failed listening on port {port} (TCP), aborting.")
+
+
+async def serve_until_signal(driver: Driver, sockets: list[socket.socket], supervisor: str) -> None:
+    """Run the driver, and stop it at SIGTERM or SIGINT. `supervisor` is the result of supervisor_of()."""
+    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
+
+        async def stop_on_signal() -> None:
+            if supervisor == "systemd":
+                notify_systemd("STATUS=Ready to accept connections\nREADY=1")
+            log.log("warning", f"Received {signal.Signals(await anext(signals)).name}, shutting down")
+            driver.stop()
+
+        await driver.run(sockets, stop_on_signal)
