@@ -1,6 +1,12 @@
 """The decisions of a proxy, without I/O.
 
-relay.py         one client and its connection to the primary: what is sent when, and what a break does
+relay.py         the events of one client and of its connection to the primary, the link
+state.py         the state of a relay, and the three queues of its requests
+sending.py       which request is sent when, and which the proxy answers itself
+delivery.py      gives the client its replies
+handshake.py     the steps of a new link
+breaks.py        what a broken link does to the requests in flight
+hold.py          how long a client has waited for a primary
 proxy.py         what all relays share: the primary's address, limits and counters
 primary.py       which primary the reports of the sentinels name
 session.py       the numbers of requests, and receipts

@@ -36,7 +36,8 @@ OWN_RESUME: Final = 23
 OWN_CLOSE: Final = 24
 OWN_ROLE: Final = 25
 OWN_SCRIPTS: Final = 26
-OWN_REPLAY: Final = 27
+OWN_MULTI: Final = 27
+OWN_REPLAY: Final = 28
 
 
 def _names(text: str) -> list[bytes]:
@@ -61,7 +62,7 @@ _KINDS: Final = _kinds(
         (CACHING, "client|caching"),
         (ADMIN, "acl bgrewriteaof bgsave cluster config debug failover hotkeys latency module replicaof save script"),
         (ADMIN, "shutdown slaveof slowlog client|kill client|pause client|unpause client|unblock function|kill"),
-        (PLAIN, "function"),
+        (PLAIN, "function eval eval_ro"),
         (LOGIN, "auth"),
         (SUBSCRIPTION, "subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe"),
         (MONITOR, "monitor"),
@@ -88,6 +89,7 @@ READS: Final = frozenset(
         "zrevrank zscan zscore zunion"
     )
 )
+EVALS: Final = frozenset(_names("eval eval_ro"))
 BLOCKING: Final = frozenset(
     _names("blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin wait waitaof xread xreadgroup")
 )

@@ -91,10 +91,10 @@ class ReplyScanner:
         self.partial_bytes += len(data) - done
         return frames
 
-    def frame_end(self, frames: bytes, position: i64) -> i64:
-        """Return the end of the frame or element at `position`. Raises NotResp if it is not whole."""
+    def end_of(self, frames: bytes, position: i64, count: i64) -> i64:
+        """Return the end of `count` frames or elements from `position` on. Raises NotResp if they are not whole."""
         end: i64 = len(frames)
-        missing: i64 = 1
+        missing = count
         while missing > 0:
             position = self._element(frames, position, end)
             if position < 0 or position > end:
@@ -107,7 +107,7 @@ class ReplyScanner:
         position = self._element(frame, 0, len(frame))
         found: list[bytes] = []
         for _ in range(self._children):
-            stop = self.frame_end(frame, position)
+            stop = self.end_of(frame, position, 1)
             found.append(frame[position:stop])
             position = stop
         return found

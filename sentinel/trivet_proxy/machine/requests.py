@@ -10,7 +10,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine.commands import MALFORMED, MAY_BE_SPECIAL, PLAIN, fingerprint, is_special, kind_of
+from trivet_proxy.machine.commands import EVALS, MALFORMED, MAY_BE_SPECIAL, PLAIN, fingerprint, is_special, kind_of
 from trivet_wire import errors
 from trivet_wire.replies import encode_command
 from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
@@ -33,7 +33,7 @@ class Batch:
         self.kind: i64 = kind
         self.data: bytes = data
         self.count: i64 = count
-        # Empty for a PLAIN batch.
+        # Empty for a PLAIN batch, except for one EVAL, whose script the proxy remembers.
         self.arguments: list[bytes] = arguments
         self.answered: i64 = 0
         # CLIENT REPLY has switched its replies off.
@@ -130,7 +130,9 @@ class RequestSplitter:
             return None
         self._value = parser.buffered()
         kind = kind_of(arguments)
-        return Batch(kind, parser.raw(), 1, _NO_ARGUMENTS if kind == PLAIN else arguments)
+        if kind == PLAIN:
+            arguments = arguments[:2] if len(arguments) > 1 and arguments[0].lower() in EVALS else _NO_ARGUMENTS
+        return Batch(kind, parser.raw(), 1, arguments)
 
     def _scan(self, data: bytes, position: i64, end: i64) -> i64:
         """Return the end of the request at `position`, or -1 if it is incomplete or unusual. Set _is_special."""

@@ -1,4 +1,4 @@
-"""The scripts that clients have loaded. A new or restarted primary lacks them, and EVALSHA in MULTI cannot recover.
+"""The scripts of SCRIPT LOAD and EVAL. A new or restarted primary lacks them, and EVALSHA in MULTI cannot recover.
 
 Any break may mean such a primary, so it begins a new generation. One connection of each user then loads that user's
 scripts, and the user's other new connections wait for it. So no script is sent with the rights of another user.
@@ -12,6 +12,32 @@ from trivet_wire.replies import encode_command
 
 SCRIPTS_MAX: Final = 1000
 SCRIPTS_MAX_BYTES: Final = 8 * 1024 * 1024
+# After these errors of EVAL, the primary does not have the script.
+_NOT_LOADED: Final = (b"-NOAUTH", b"-NOPERM", b"-ERR Error compiling")
+
+
+@final
+class _Latest:
+    """The latest scripts, within the limits."""
+
+    def __init__(self) -> None:
+        # (user, script), the oldest first.
+        self.entries: dict[tuple[bytes, bytes], None] = {}
+        self._bytes: int = 0
+
+    def add(self, user: bytes, script: bytes) -> None:
+        entry = (user, script)
+        if entry in self.entries:
+            del self.entries[entry]
+        elif len(script) > SCRIPTS_MAX_BYTES:
+            return
+        else:
+            self._bytes += len(script)
+        self.entries[entry] = None
+        while len(self.entries) > SCRIPTS_MAX or self._bytes > SCRIPTS_MAX_BYTES:
+            oldest = next(iter(self.entries))
+            del self.entries[oldest]
+            self._bytes -= len(oldest[1])
 
 
 @final
@@ -20,9 +46,9 @@ class Scripts:
         self.generation: int = 0
         # The users whose scripts a connection is loading now.
         self.loading: set[bytes] = set()
-        # (user, script), the oldest first.
-        self._known: dict[tuple[bytes, bytes], None] = {}
-        self._bytes: int = 0
+        # Some applications send a new script with each EVAL. These must not displace those of SCRIPT LOAD.
+        self._of_load: _Latest = _Latest()
+        self._of_eval: _Latest = _Latest()
         # The generation in which each user's scripts were last known to be on the primary.
         self._loaded: dict[bytes, int] = {}
 
@@ -30,21 +56,15 @@ class Scripts:
         """Note a request that has succeeded."""
         command = [word.lower() for word in arguments[:2]]
         if command == [b"script", b"flush"]:
-            self._known, self._loaded, self._bytes = {}, {}, 0
-        elif command == [b"script", b"load"] and len(arguments[2]) <= SCRIPTS_MAX_BYTES:
-            self._remember((user, arguments[2]))
+            self._of_load, self._of_eval, self._loaded = _Latest(), _Latest(), {}
+        elif command == [b"script", b"load"]:
+            self._of_load.add(user, arguments[2])
             self._loaded.setdefault(user, self.generation)
 
-    def _remember(self, entry: tuple[bytes, bytes]) -> None:
-        if entry in self._known:
-            del self._known[entry]
-        else:
-            self._bytes += len(entry[1])
-        self._known[entry] = None
-        while len(self._known) > SCRIPTS_MAX or self._bytes > SCRIPTS_MAX_BYTES:
-            oldest = next(iter(self._known))
-            del self._known[oldest]
-            self._bytes -= len(oldest[1])
+    def note_eval(self, user: bytes, script: bytes, reply: bytes) -> None:
+        if not reply.startswith(_NOT_LOADED):
+            self._of_eval.add(user, script)
+            self._loaded.setdefault(user, self.generation)
 
     def are_loaded(self, user: bytes, generation: int) -> bool:
         """Return whether a connection that was made in `generation` finds the scripts of `user`."""
@@ -52,7 +72,8 @@ class Scripts:
 
     def begin_loading(self, user: bytes) -> Batch | None:
         """Return the requests that load the scripts of `user`, or None if there are none."""
-        requests = [encode_command([b"SCRIPT", b"LOAD", script]) for owner, script in self._known if owner == user]
+        known = self._of_load.entries | self._of_eval.entries
+        requests = [encode_command([b"SCRIPT", b"LOAD", script]) for owner, script in known if owner == user]
         if not requests:
             del self._loaded[user]
             return None

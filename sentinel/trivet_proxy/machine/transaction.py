@@ -16,7 +16,6 @@ from trivet_wire.replies import encode_command
 # No server knows this command, so it makes EXEC fail.
 SPOILER: Final = encode_command([b"refused-by-proxy"])
 DISCARD_REQUEST: Final = encode_command([b"DISCARD"])
-_MULTI_REQUEST: Final = encode_command([b"MULTI"])
 _QUEUED: Final = b"+QUEUED\r\n"
 
 
@@ -62,9 +61,8 @@ class Transaction:
         self.is_open = self.is_spoiled = self.is_watching = self.has_lost_watch = False
         self.queued, self.queued_bytes = [], 0
 
-    def replay(self) -> Batch:
-        """Return the requests that open this transaction on a new connection."""
+    def replay(self) -> list[Batch]:
+        """Return the requests that follow MULTI on a new connection."""
         if self.is_spoiled:
-            return Batch(OWN_REPLAY, _MULTI_REQUEST + SPOILER, 2, [])
-        data = b"".join([batch.data for batch in self.queued])
-        return Batch(OWN_REPLAY, _MULTI_REQUEST + data, 1 + sum([batch.count for batch in self.queued]), [])
+            return [Batch(OWN_REPLAY, SPOILER, 1, [])]
+        return [Batch(OWN_REPLAY, batch.data, batch.count, []) for batch in self.queued]

@@ -7,6 +7,7 @@ from typing import Any, Final, final
 from mypy_extensions import i64
 
 from trivet_wire.host.sockets import WRITABLE
+from trivet_wire.host.tls import HandshakeError
 
 # A buffer of 128 KB would cost system calls of the allocator.
 _READ_BYTES: Final = 64 * 1024
@@ -31,11 +32,16 @@ class Peer:
         self._offset: i64 = 0
 
     def receive(self) -> bytes | None:
-        """Return the next bytes, which are empty at the end of the connection, or None if there are none yet."""
+        """Return the next bytes, which are empty at the end of the connection, or None if there are none yet.
+
+        Raises HandshakeError for a client with which TLS fails.
+        """
         try:
             return self.sock.recv(_READ_BYTES)
         except BlockingIOError:
             return None
+        except HandshakeError:
+            raise
         except OSError:
             return b""
 

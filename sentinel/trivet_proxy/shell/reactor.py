@@ -1,7 +1,7 @@
 """The event loop of all client sockets and links.
 
 As in a node, one poller watches all sockets, and there is no task for a client. A burst reads each socket that is
-ready, and then writes. So a client that leaves in the burst in which its link becomes ready sends nothing.
+ready, and then writes.
 
 Back-pressure: the reactor stops reading one side of a relay while the other has a window of unsent output. Subscribers
 are the exception. The node would close the link of a slow one, and the proxy would hide that messages are lost.
@@ -18,12 +18,14 @@ from mypy_extensions import i64
 from trivet_proxy.config.settings import Config
 from trivet_proxy.machine.answers import error
 from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.machine.relay import CONNECTING, WANTED, Relay
+from trivet_proxy.machine.relay import Relay
+from trivet_proxy.machine.state import CONNECTING, WANTED
 from trivet_proxy.shell.peer import Peer
 from trivet_wire import errors
 from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import BROKEN, READABLE, set_keepalive, set_reset_on_close
+from trivet_wire.host.tls import HandshakeError
 
 # How long a burst waits for the next bytes, and how long bursts run before the other tasks do.
 _LINGER_S: Final = 0.001
@@ -148,6 +150,9 @@ class Reactor:
             if mask & _READ_EVENTS != 0:
                 try:
                     self._read(pair, fd)
+                except HandshakeError as failure:
+                    pair.relay.warn(f"TLS has failed ({failure})")
+                    pair.relay.close()
                 except Exception:
                     self._host.log_exception(f"Closing the connection of client {pair.relay.name} after an error")
                     pair.relay.close()
@@ -159,13 +164,15 @@ class Reactor:
     def _read(self, pair: Pair, fd: int) -> None:
         relay = pair.relay
         link = pair.link
-        if fd == pair.client.fd:
-            data = pair.client.receive() if relay.reads_client() else None
+        is_client = fd == pair.client.fd
+        # The link's next reply may end a hold. By then the relay must know whether its client has left.
+        if (is_client or relay.hold.is_on) and relay.reads_client():
+            data = pair.client.receive()
             if data:
                 relay.from_client(data)
             elif data is not None:
                 relay.client_left()
-        elif link is not None and not relay.drops_link:
+        if not is_client and link is not None and not relay.drops_link:
             data = link.receive()
             if data:
                 relay.from_primary(data)
@@ -204,7 +211,7 @@ class Reactor:
             reads_link = relay.state.is_subscribed or relay.state.is_monitor
             limit = self._subscriber_max_bytes if reads_link else self._proxy.reply_max_bytes + 2 * _WINDOW_BYTES
             if client.unsent_bytes > limit:
-                self._host.log("warning", f"Closing the connection of client {relay.name}: it reads too slowly.")
+                relay.warn(f"its unread output exceeds {'subscriber' if reads_link else 'reply'}-buffer-limit")
                 self._abandon(pair)
                 return
             # Many clients write a whole pipeline before they read, so only a stranger's own output stops it.

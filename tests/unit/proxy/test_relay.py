@@ -1,95 +1,241 @@
-"""A relay before a real engine."""
+"""A relay before a real engine: what a client sees of a broken link."""
+
+import hashlib
 
 import pytest
 
-from tests.support.node import TestNode, parse_replies
-from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.machine.relay import UP, WANTED, Relay
-from trivet_wire.addresses import Address
-from trivet_wire.replies import encode_command
-from trivet_wire.requests import RequestParser
+from tests.support.relays import NO_RECEIPTS, Scene
+from trivet_proxy.machine.breaks import BREAKS_MAX
+from trivet_proxy.machine.scripts import SCRIPTS_MAX
 
-
-class Scene:
-    """One client. The link breaks once, when `budget` bytes have passed in both directions."""
-
-    def __init__(self, budget=-1, has_receipts=True, is_outsider=False):
-        self.node, self.budget, self.has_receipts = TestNode(), budget, has_receipts
-        self.proxy = Proxy("1", "mymaster", 0)
-        self.proxy.follow(Address("127.0.0.1", 1))
-        self.relay = Relay(self.proxy, "client", is_outsider)
-
-    def send(self, lines):
-        relay = self.relay
-        relay.from_client(b"".join(encode_command(line.encode().split()) for line in lines.split(";")))
-        while relay.link == WANTED or (relay.link == UP and relay.to_primary):
-            if relay.link == WANTED:
-                self.link = self.node.connect()
-                relay.to_primary.clear()
-                relay.connected()
-            parser = RequestParser()
-            parser.feed(self._passed(b"".join(relay.to_primary)))
-            relay.to_primary.clear()
-            relay.from_primary(self._passed(b"".join(map(self._run, iter(parser.next, None)))))
-            if self.budget == 0:
-                self.budget = -1
-                relay.broken()
-        output = b"".join(relay.to_client)
-        relay.to_client.clear()
-        return parse_replies(output)
-
-    def _passed(self, data):
-        if self.budget >= 0:
-            data = data[: self.budget]
-            self.budget -= len(data)
-        return data
-
-    def _run(self, request):
-        if request[0] == b"RECEIPTS" and not self.has_receipts:
-            return b"-ERR unknown command\r\n"
-        return self.link.send_request(*request)
-
-
+SCRIPT = "return redis.call('INCR', 'n')"
+SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
+INVALIDATE_ALL = [b"invalidate", None]
 WORK = [
     "HELLO 3 SETNAME a;SELECT 1;GET n;INCR n;GET n;INCR n;RPUSH l x;BLPOP l 0;CLIENT GETNAME",
     "MULTI;INCR n;GET n;SELECT 2;INCR n;EXEC;GET n;MULTI;NOSUCH;INCR n;EXEC;GET n",
     "CLIENT REPLY SKIP;INCR n;INCR n;SUBSCRIBE a b;PING;UNSUBSCRIBE;INCR n;RESET;GET n",
+    f'INCR n;AUTH ann pw;EVAL "{SCRIPT}" 0;EVALSHA {SHA} 0;AUTH ann wrong;ACL WHOAMI;INCR n',
+    "HELLO 3 AUTH ann pw;SUBSCRIBE a;INCR n;PUBLISH b x;INCR n;ACL WHOAMI",
 ]
 
 
-def _without_id(replies):
+def scene_with_user(*arguments):
+    scene = Scene(*arguments)
+    scene.node.run("ACL SETUSER ann on >pw ~* &* +@all")
+    return scene
+
+
+def without_id(replies):
     return [reply | {b"id": 0} if isinstance(reply, dict) else reply for reply in replies]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("has_receipts", [True, False])
-@pytest.mark.parametrize("work", WORK)
-def test_a_break_at_any_byte_changes_no_reply(work, has_receipts):
-    whole = Scene(10**6, has_receipts)
-    expected = _without_id(whole.send(work))
-    for budget in range(1, 10**6 - whole.budget):
-        scene = Scene(budget, has_receipts)
-        replies = _without_id(scene.send(work))
-        assert not (has_receipts and scene.relay.is_closed), budget
-        assert replies == (expected[: len(replies)] if scene.relay.is_closed else expected), budget
+@pytest.mark.parametrize("step", [pytest.param(11, marks=pytest.mark.long), pytest.param(1, marks=pytest.mark.release)])
+@pytest.mark.parametrize("errors", [{}, NO_RECEIPTS], ids=["receipts", "none"])
+@pytest.mark.parametrize("work", WORK, ids=range(len(WORK)))
+def test_a_break_at_any_byte_changes_no_reply(work, errors, step):
+    whole = scene_with_user(10**6, errors)
+    expected = without_id(whole.connect().send(work))
+    for budget in range(1, 10**6 - whole.budget, step):
+        scene = scene_with_user(budget, errors)
+        client = scene.connect()
+        replies = without_id(client.send(work))
+        assert errors or not client.relay.is_closed, budget
+        assert replies == (expected[: len(replies)] if client.relay.is_closed else expected), budget
         assert scene.node.keyspace.dirty <= whole.node.keyspace.dirty, budget
 
 
-def test_a_break_after_watch_aborts_one_transaction():
+@pytest.mark.parametrize(("work", "is_closed"), [("GET n", False), ("INCR n", True), ("GET n;BLPOP l 0", True)])
+def test_without_receipts_only_reads_are_repeated(work, is_closed):
+    scene = Scene(errors=NO_RECEIPTS)
+    client = scene.connect()
+    client.send("PING")
+    client.write(work)
+    scene.break_links()
+    assert client.read() == ([] if is_closed else [None])
+    assert (client.relay.is_closed, scene.proxy.unknown_outcomes) == (is_closed, is_closed)
+
+
+def test_a_server_without_receipts_holds_requests_while_it_loads():
+    scene = Scene(errors=NO_RECEIPTS | {b"PING": b"-LOADING Redis is loading the dataset in memory\r\n"})
+    client = scene.connect()
+    assert client.send("INCR n") == []
+    del scene.errors[b"PING"]
+    scene.wait(100)
+    assert client.read() == [1]
+
+
+def test_a_refused_session_is_no_reason_to_go_without():
+    scene = Scene(errors={b"RECEIPTS": b"-OOM no memory\r\n"})
+    assert scene.connect().send("INCR n") == ["OOM no memory"]
+    assert scene.node.run("GET n") is None
+    assert "refuses it a session (OOM no memory)" in scene.proxy.warnings[0]
+
+
+def test_a_client_gets_a_session_once_the_primary_admits_it():
+    scene = Scene(errors={b"RECEIPTS": b"-NOAUTH no\r\n", b"INCR": b"-NOAUTH no\r\n"})
+    client = scene.connect()
+    assert client.send("INCR n") == ["NOAUTH no"]
+    scene.errors.clear()
+    assert client.send("INCR n") == [1]
+    client.write("INCR n")
+    scene.break_links()
+    assert client.read() == [2]
+
+
+def test_an_administrative_command_is_never_repeated():
     scene = Scene()
-    scene.send("WATCH n")
-    scene.relay.broken()
-    assert scene.send("MULTI;INCR n;EXEC;MULTI;INCR n;EXEC")[2::3] == [None, [1]]
+    client = scene.connect()
+    client.send("PING")
+    client.write("CONFIG SET timeout 1")
+    scene.break_links()
+    assert (client.read(), client.relay.is_closed) == ([], True)
 
 
-def test_held_requests_fail_after_the_hold_timeout():
+def test_a_request_that_always_breaks_the_link_fails():
     scene = Scene()
-    scene.proxy.primary = None
-    assert scene.send("INCR n;GET n") == []
-    scene.proxy.now_ms = scene.proxy.hold_timeout_ms
-    scene.relay.tick()
-    assert b"".join(scene.relay.to_client).count(b"-MASTERDOWN") == 2
+    client = scene.connect()
+    client.write("INCR n")
+    for _ in range(BREAKS_MAX):
+        while not client.relay.is_flying():
+            client.exchange()
+        scene.break_links()
+    client.relay.tick()
+    while not client.relay.is_closed:
+        client.exchange()
+    assert client.read()[0].startswith("ERR The primary closes the connection at this request")
 
 
-def test_an_outsider_is_refused_if_the_primary_has_no_password():
-    assert Scene(is_outsider=True).send("GET n")[0].startswith("DENIED")
+def test_a_login_that_the_new_primary_refuses_ends_the_connection():
+    scene = scene_with_user()
+    client = scene.connect()
+    client.send("AUTH ann pw;INCR n")
+    scene.break_links()
+    scene.node.run("ACL SETUSER ann resetpass >other")
+    assert client.send("INCR n")[0].startswith("WRONGPASS")
+    assert (client.relay.is_closed, scene.node.run("GET n")) == (True, b"1")
+
+
+def test_an_outsider_is_served_only_if_the_primary_has_a_password():
+    scene = Scene()
+    assert scene.connect(is_outsider=True).send("GET n")[0].startswith("DENIED")
+    scene.node.run("CONFIG SET requirepass pw")
+    replies = scene.connect(is_outsider=True).send("INCR n;AUTH pw;INCR n")
+    assert replies == ["NOAUTH Authentication required.", b"OK", 1]
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize("before", ["", "MULTI", "MULTI;INCR n"])
+def test_a_break_after_watch_aborts_one_transaction(protocol, before):
+    scene = Scene()
+    client = scene.connect()
+    client.send(f"HELLO {protocol};WATCH n;{before}".strip(";"))
+    scene.break_links()
+    assert client.send("MULTI;INCR n;EXEC".removeprefix(before).strip(";"))[-1] is None
+    assert client.send("WATCH n;MULTI;INCR n;EXEC")[-1] == [1]
+
+
+def test_queued_requests_do_not_run_if_the_new_primary_refuses_multi():
+    scene = scene_with_user()
+    client = scene.connect()
+    client.send("AUTH ann pw;MULTI;INCR n")
+    scene.break_links()
+    scene.node.run("ACL SETUSER ann -multi")
+    assert client.send("EXEC")[0].startswith("NOPERM")
+    assert scene.node.run("GET n") is None
+
+
+@pytest.mark.parametrize("request_", ["AUTH x", "HELLO 3", "SUBSCRIBE a", "MONITOR", "CLIENT REPLY OFF", "PSYNC ? -1"])
+def test_a_refused_request_fails_its_transaction(request_):
+    replies = Scene().connect().send(f"MULTI;INCR n;{request_};EXEC;GET n")
+    assert [str(reply).split()[0] for reply in replies[2:]] == ["ERR", "EXECABORT", "None"]
+
+
+@pytest.mark.parametrize("load", [f'SCRIPT LOAD "{SCRIPT}"', f'EVAL "{SCRIPT}" 0', f'MULTI;EVAL "{SCRIPT}" 0;EXEC'])
+def test_a_new_primary_gets_the_scripts(load):
+    scene = Scene()
+    loader, caller = scene.connect(), scene.connect()
+    loader.send(f"{load};DEL n")
+    scene.node.run("SCRIPT FLUSH")
+    scene.break_links()
+    assert caller.send(f"MULTI;EVALSHA {SHA} 0;EXEC")[-1] == [1]
+
+
+def test_scripts_of_eval_do_not_displace_loaded_ones():
+    scene = Scene()
+    client = scene.connect()
+    client.send(f'SCRIPT LOAD "{SCRIPT}";' + ";".join(f"EVAL 'return {n}' 0" for n in range(SCRIPTS_MAX + 1)))
+    scene.node.run("SCRIPT FLUSH")
+    scene.break_links()
+    first, second = (hashlib.sha1(b"return %d" % n).hexdigest() for n in range(2))
+    assert client.send(f"SCRIPT EXISTS {SHA} {first} {second}") == [[1, 0, 1]]
+
+
+@pytest.mark.parametrize("work", [f'EVAL "{SCRIPT}" 0', f'AUTH pw;SCRIPT LOAD "{SCRIPT}";SCRIPT FLUSH'])
+def test_refused_and_flushed_scripts_are_not_loaded(work):
+    scene = Scene()
+    scene.node.run("CONFIG SET requirepass pw")
+    scene.connect().send(work)
+    scene.break_links()
+    assert scene.connect().send(f"AUTH pw;SCRIPT EXISTS {SHA}")[-1] == [0]
+
+
+def test_a_blocked_client_is_served_once():
+    scene = Scene()
+    worker, producer = scene.connect(), scene.connect()
+    assert worker.send("BLPOP l 0") == []
+    for _ in range(BREAKS_MAX + 1):
+        scene.break_links()
+        assert worker.read() == []
+    # The reply is on its way when the link breaks.
+    scene.node.run("RPUSH l a b")
+    scene.break_links()
+    assert worker.read() == [[b"l", b"a"]]
+    assert producer.send("LRANGE l 0 -1") == [[b"b"]]
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_subscriptions_are_restored_before_a_held_message_is_published(protocol):
+    scene = Scene()
+    publisher, subscriber = scene.connect(), scene.connect()
+    publisher.send("PING")
+    subscriber.send(f"HELLO {protocol};SUBSCRIBE a b;PSUBSCRIBE p*;SSUBSCRIBE s;UNSUBSCRIBE b")
+    scene.break_links()
+    publisher.write("PUBLISH a 1;PUBLISH b 2;PUBLISH p 3;SPUBLISH s 4")
+    while publisher.exchange():
+        pass
+    scene.settle()
+    scene.wait(20)
+    assert publisher.read() == [1, 0, 1, 1]
+    assert [message[-1] for message in subscriber.read()] == [b"1", b"3", b"4"]
+
+
+def test_tracking_gets_a_full_invalidation_and_continues():
+    scene = Scene()
+    client = scene.connect()
+    client.send("HELLO 3;CLIENT TRACKING ON OPTIN;CLIENT CACHING YES")
+    scene.break_links()
+    assert client.send("GET n") == [INVALIDATE_ALL, INVALIDATE_ALL, None]
+    scene.node.run("INCR n")
+    assert client.read() == [[b"invalidate", [b"n"]]]
+
+
+def test_redirected_tracking_ends_with_its_link():
+    scene = Scene()
+    listener, client = scene.connect(), scene.connect()
+    listener_id, _ = listener.send("CLIENT ID;SUBSCRIBE __redis__:invalidate")
+    assert client.send(f"CLIENT TRACKING ON REDIRECT {listener_id};GET n;INCR n") == [b"OK", None, 1]
+    assert listener.read() == [[b"message", b"__redis__:invalidate", [b"n"]]]
+    scene.break_links()
+    assert listener.relay.is_closed
+    assert client.relay.is_closed
+
+
+def test_a_monitor_continues():
+    scene = Scene()
+    monitor = scene.connect()
+    assert monitor.send("INCR n;MONITOR") == [1, b"OK"]
+    scene.break_links()
+    assert monitor.read() == []
+    assert scene.connect().send("INCR n") == [2]
+    assert monitor.read()[-1].endswith(b'"INCR" "n"')

@@ -1,0 +1,84 @@
+"""What becomes of the requests in flight when a link breaks: they get their receipts, or are sent again."""
+
+from collections import deque
+from typing import Final
+
+from trivet_proxy.machine import answers
+from trivet_proxy.machine.delivery import deliver
+from trivet_proxy.machine.outcomes import can_repeat, may_block
+from trivet_proxy.machine.replies import ERROR, ReplyScanner
+from trivet_proxy.machine.state import UP, RelayState
+
+# A request can be the cause of a break, for example by exceeding a limit of the node.
+BREAKS_MAX: Final = 16
+
+
+def break_link(relay: RelayState) -> None:
+    """Give the link up, and decide what can be decided without a new one."""
+    if relay.link == UP:
+        relay.proxy.scripts.generation += 1
+        if relay.hold.failures == 0:
+            invalidate_keys(relay)
+    relay.session.detach(sum([batch.count - batch.answered for batch in relay.in_flight]))
+    if relay.is_flying():
+        relay.in_doubt, relay.in_flight = relay.in_flight, deque()
+        relay.breaks += 1
+    relay.end_link()
+    relay.to_primary.clear()
+    relay.hold.note_failure()
+    if relay.has_left:
+        relay.fail(answers.CLIENT_LEFT)
+    elif not relay.state.can_be_restored():
+        relay.warn("a new link cannot restore CLIENT TRACKING with REDIRECT")
+        relay.close()
+    elif not relay.session.id:
+        _repeat(relay, has_receipts=False)
+
+
+def invalidate_keys(relay: RelayState) -> None:
+    """Tell a client that tracks keys that all may have changed."""
+    if relay.state.tracking and relay.state.is_resp3:
+        relay.to_client.append(answers.INVALIDATE_ALL)
+
+
+def take_receipts(relay: RelayState, reply: bytes) -> None:
+    """Settle the requests in doubt by the reply to RECEIPTS RESUME."""
+    if reply[0] == ERROR:
+        relay.session.forget()
+        _repeat(relay, has_receipts=False)
+        return
+    relay.proxy.resumed_sessions += 1
+    relay.in_flight, relay.in_doubt = relay.in_doubt, relay.in_flight
+    for receipt in relay.session.receipts(reply):
+        if receipt is None:
+            relay.give_up()
+            return
+        relay.proxy.receipts_used += 1
+        scanner = ReplyScanner()
+        deliver(relay, scanner.whole(receipt), scanner.count, scanner.has_push)
+    relay.in_flight, relay.in_doubt = relay.in_doubt, relay.in_flight
+    relay.session.attach()
+    _repeat(relay, has_receipts=True)
+
+
+def _repeat(relay: RelayState, has_receipts: bool) -> None:
+    """Make the requests in doubt the next to send, unless one of them may have run."""
+    in_doubt, transaction = relay.in_doubt, relay.transaction
+    if not can_repeat(in_doubt, transaction, has_receipts):
+        relay.give_up()
+        return
+    transaction.has_lost_watch = transaction.is_watching
+    if not in_doubt:
+        return
+    if in_doubt[0].answered != 0:
+        answered = in_doubt[0].take_first(in_doubt[0].answered)
+        relay.kept_bytes -= len(answered.data)
+        if transaction.is_open:
+            transaction.add(answered)
+    is_hopeless = relay.breaks >= BREAKS_MAX and not may_block(in_doubt)
+    relay.proxy.repeated_requests += sum([batch.count for batch in in_doubt])
+    relay.unsent.extendleft(reversed(in_doubt))
+    in_doubt.clear()
+    if is_hopeless:
+        relay.warn(f"the primary has closed the connection {BREAKS_MAX} times at the same request")
+        relay.fail(answers.TOO_MANY_BREAKS)

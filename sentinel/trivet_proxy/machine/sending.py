@@ -1,0 +1,120 @@
+"""Sends a client's requests to the primary in their order, or answers them in the proxy."""
+
+from mypy_extensions import i64
+
+from trivet_proxy.machine import answers, commands, handshake
+from trivet_proxy.machine.client_state import ClientState
+from trivet_proxy.machine.commands import PLAIN
+from trivet_proxy.machine.requests import Batch
+from trivet_proxy.machine.state import RelayState
+from trivet_proxy.machine.transaction import DISCARD_REQUEST, SPOILER, Transaction
+from trivet_wire.http_requests import HTTP_WARNING
+
+
+def advance(relay: RelayState) -> None:
+    """Send or answer the requests that need not wait."""
+    while not relay.is_closed and not relay.is_alone:
+        if relay.is_ready:
+            if not relay.unsent:
+                break
+        elif relay.unsent and not relay.in_flight and not relay.in_doubt and _is_local(relay, relay.unsent[0].kind):
+            _start_alone(relay, _next_unsent(relay))
+            continue
+        elif relay.in_flight or not handshake.prepare(relay) or not relay.unsent:
+            break
+        kind = relay.unsent[0].kind
+        if kind == PLAIN or (kind <= commands.UNWATCH and not relay.transaction.has_lost_watch):
+            relay.send(_next_unsent(relay), b"")
+        elif relay.in_flight:
+            break
+        elif relay.session.is_attached and _ends_session(relay, kind):
+            relay.is_ready = False
+            relay.send_own(relay.session.close())
+        else:
+            _start_alone(relay, _next_unsent(relay))
+
+
+def _is_local(relay: RelayState, kind: i64) -> bool:
+    """Return whether the proxy answers a request without the primary."""
+    return kind >= commands.RESET or (kind >= commands.REPLY_MODE and not relay.transaction.is_open)
+
+
+def _ends_session(relay: RelayState, kind: i64) -> bool:
+    """A session belongs to one user. And a connection that only listens could not resume it."""
+    if relay.transaction.is_open:
+        return False
+    return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not relay.state.is_resp3)
+
+
+def _next_unsent(relay: RelayState) -> Batch:
+    batch: Batch = relay.unsent.popleft()
+    if relay.skips_reply and batch.count > 1:
+        relay.unsent.appendleft(batch)
+        batch = batch.take_first(1)
+    if relay.skips_reply or relay.replies_are_off:
+        batch.is_muted = True
+        relay.skips_reply = False
+    return batch
+
+
+def _start_alone(relay: RelayState, batch: Batch) -> None:
+    transaction = relay.transaction
+    kind = batch.kind
+    if _is_local(relay, kind):
+        relay.kept_bytes -= len(batch.data)
+        _answer(relay, batch)
+        return
+    instead = batch.substitute = b""
+    if transaction.is_open and (kind >= commands.LOGIN or batch.arguments[0].lower() == b"hello"):
+        instead, batch.substitute = SPOILER, answers.refusal(batch)
+    elif kind == commands.EXEC and len(batch.arguments) == 1 and transaction.is_open and not transaction.is_spoiled:
+        # EXEC is alone only after a lost WATCH.
+        instead, batch.substitute = DISCARD_REQUEST, b"_\r\n" if relay.state.is_resp3 else b"*-1\r\n"
+    relay.send(batch, instead)
+    relay.is_alone = True
+
+
+def _answer(relay: RelayState, batch: Batch) -> None:
+    kind = batch.kind
+    if kind == commands.REPLY_MODE:
+        _set_reply_mode(relay, batch)
+    elif kind == commands.PROXY:
+        relay.reply(batch, answers.proxy_command(relay.proxy, batch.arguments, relay.state.is_resp3))
+    elif kind == commands.REFUSED:
+        relay.reply(batch, answers.refusal(batch))
+    elif kind == commands.RESET:
+        _reset(relay, batch)
+    else:
+        if kind == commands.HTTP:
+            relay.proxy.warnings.append(HTTP_WARNING)
+        else:
+            relay.reply(batch, answers.OK if kind == commands.QUIT else answers.error(batch.arguments[0]))
+        relay.close()
+
+
+def _set_reply_mode(relay: RelayState, batch: Batch) -> None:
+    """The primary always replies, so that the proxy knows which requests have run."""
+    mode = batch.arguments[2].lower() if len(batch.arguments) == 3 else None
+    if mode is None:
+        relay.reply(batch, answers.error(b"ERR wrong number of arguments for 'client|reply' command"))
+    elif mode == b"on":
+        relay.replies_are_off = False
+        relay.to_client.append(answers.OK)
+    elif mode == b"off":
+        relay.replies_are_off = True
+    elif mode == b"skip":
+        relay.skips_reply = True
+    else:
+        relay.reply(batch, answers.error(b"ERR syntax error"))
+
+
+def _reset(relay: RelayState, batch: Batch) -> None:
+    """A new link is in the state that RESET asks for."""
+    if len(batch.arguments) != 1:
+        relay.reply(batch, answers.error(b"ERR wrong number of arguments for 'reset' command"))
+        return
+    relay.end_link()
+    relay.session.forget()
+    relay.state, relay.transaction, relay.caching = ClientState(), Transaction(), None
+    relay.replies_are_off = relay.is_admitted = False
+    relay.to_client.append(b"+RESET\r\n")

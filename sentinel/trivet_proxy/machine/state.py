@@ -1,0 +1,180 @@
+"""The state of a relay, and the small changes of which the other modules compose their work.
+
+A request is in one of three queues until the client has its reply:
+
+    unsent ---> in_flight --- the link breaks ---> in_doubt --- it has a receipt ---> the client gets that
+       ^                                              |
+       +------------------ it has not run ------------+--- nobody knows ---> the client's connection is closed
+
+All state is that of the last reply that the client has got. A request that changes the connection is alone on the link,
+so it is never in doubt together with others. The proxy's own requests are alone, too.
+"""
+
+from collections import deque
+from typing import Final
+
+from mypy_extensions import i64
+
+from trivet_proxy.machine import answers, commands
+from trivet_proxy.machine.client_state import ClientState
+from trivet_proxy.machine.hold import Hold
+from trivet_proxy.machine.outcomes import can_repeat
+from trivet_proxy.machine.proxy import Proxy
+from trivet_proxy.machine.replies import ReplyScanner
+from trivet_proxy.machine.requests import Batch, RequestSplitter
+from trivet_proxy.machine.session import Session
+from trivet_proxy.machine.transaction import DISCARD_REQUEST, Transaction
+
+# The states of the link. The driver changes WANTED to CONNECTING.
+DOWN: Final = 0
+WANTED: Final = 1
+CONNECTING: Final = 2
+UP: Final = 3
+
+# The proxy reads so much of a client before the primary has admitted it.
+STRANGER_MAX_BYTES: Final = 256 * 1024
+
+
+class RelayState:
+    def __init__(self, proxy: Proxy, name: str, is_outsider: bool) -> None:
+        proxy.clients += 1
+        proxy.connections_received += 1
+        self.proxy: Proxy = proxy
+        self.id: int = proxy.connections_received
+        self.name: str = name
+        self.hold: Hold = Hold(proxy, self.id)
+
+        # The client.
+        self.to_client: list[bytes] = []
+        self.is_closed: bool = False
+        self.is_outsider: bool = is_outsider
+        # Whether the primary knows who the client is, or needs no login.
+        self.is_admitted: bool = False
+        self.has_left: bool = False
+        self.state: ClientState = ClientState()
+        self.transaction: Transaction = Transaction()
+        # CLIENT CACHING, until the request to which it applies has its reply.
+        self.caching: Batch | None = None
+        self.replies_are_off: bool = False
+        self.skips_reply: bool = False
+
+        # Its requests.
+        self.splitter: RequestSplitter = RequestSplitter()
+        self.unsent: deque[Batch] = deque()
+        self.in_flight: deque[Batch] = deque()
+        self.in_doubt: deque[Batch] = deque()
+        self.kept_bytes: i64 = 0
+        self.session: Session = Session()
+        # The breaks since the client's last reply.
+        self.breaks: i64 = 0
+        # Unless this is empty, no further request is sent, and the unsent ones get this error.
+        self.refusal: bytes = b""
+        # When the client has left or was refused.
+        self.ending_since_ms: int = 0
+
+        # The link.
+        self.link: i64 = DOWN
+        self.drops_link: bool = False
+        self.to_primary: list[bytes] = []
+        self.scanner: ReplyScanner = ReplyScanner()
+        # Later requests wait for those in flight.
+        self.is_alone: bool = False
+        # The confirmations so far of a request such as SUBSCRIBE. The client gets all or none.
+        self.confirmations: list[bytes] = []
+        # The progress in handshake.py: all steps are done, step 4 is, and step 5 is.
+        self.is_ready: bool = False
+        self.has_waited: bool = False
+        self.has_replayed: bool = False
+        self.waits_until_ms: int | None = None
+        self.generation: int = 0
+
+    def size(self) -> i64:
+        """Return the bytes of all requests that the proxy keeps for this client."""
+        return self.kept_bytes + self.splitter.partial_bytes + self.transaction.queued_bytes
+
+    def is_flying(self) -> bool:
+        """Return whether a request of the client is on the link."""
+        return len(self.in_flight) != 0 and self.in_flight[0].kind < commands.OWN_PROBE
+
+    def send(self, batch: Batch, instead: bytes) -> None:
+        session = self.session
+        # A request between CLIENT CACHING and the next one could use it up.
+        if session.is_attached and session.received != session.acknowledged and self.caching is None:
+            self.to_primary.append(session.acknowledge())
+        self.to_primary.append(instead or batch.data)
+        self.in_flight.append(batch)
+
+    def send_own(self, batch: Batch) -> None:
+        self.hold.begin()
+        self.send(batch, b"")
+        self.is_alone = True
+
+    def reply(self, batch: Batch, frames: bytes) -> None:
+        if not batch.is_muted:
+            self.to_client.append(frames)
+
+    def count_replies(self, batch: Batch, count: i64) -> bool:
+        """Count replies to the first batch in flight. Return whether it has all."""
+        batch.answered += count
+        if self.session.is_attached:
+            self.session.received += count
+        is_own = batch.kind >= commands.OWN_PROBE
+        if not is_own:
+            self.breaks = 0
+        if batch.answered < batch.count:
+            return False
+        self.in_flight.popleft()
+        if not is_own:
+            self.kept_bytes -= len(batch.data)
+        if self.is_alone and not self.in_flight:
+            self.is_alone = False
+        return True
+
+    def end_link(self) -> None:
+        if self.session.is_attached:
+            self.to_primary += [DISCARD_REQUEST] if self.transaction.is_open else []
+            self.to_primary.append(self.session.close().data)
+        if self.in_flight and self.in_flight[0].kind == commands.OWN_SCRIPTS:
+            self.proxy.scripts.loading.discard(self.state.user)
+        self.in_flight.clear()
+        self.link, self.drops_link = DOWN, True
+        self.scanner, self.confirmations = ReplyScanner(), []
+        self.is_alone = self.is_ready = self.has_waited = self.has_replayed = False
+        self.waits_until_ms = None
+
+    def refuse(self, error: bytes) -> None:
+        """Send no further request. The relay fails with `error` once the requests in flight have their replies."""
+        self.refusal = self.refusal or error
+        self.ending_since_ms = self.proxy.now_ms
+        self.hold.keep_ticking()
+
+    def fail(self, error: bytes) -> None:
+        """Answer all waiting requests with an error, if none can have run, and close the client's connection."""
+        if self.is_flying() or not can_repeat(self.in_doubt, self.transaction, False):
+            self.give_up()
+            return
+        waiting = sum([batch.count - batch.answered for batch in self.in_doubt + self.unsent if not batch.is_muted])
+        if not self.replies_are_off:
+            self.to_client.append(answers.error(error) * (waiting + min(1, self.splitter.partial_bytes)))
+        self.close()
+
+    def give_up(self) -> None:
+        """Close the client's connection without an error, which the client could read as "has not run"."""
+        if not self.has_left:
+            self.proxy.unknown_outcomes += 1
+            self.warn("its request may have run, and the reply is lost")
+        self.close()
+
+    def close(self) -> None:
+        """End the client's connection. Its unsent requests never run."""
+        if self.is_closed:
+            return
+        self.is_closed = True
+        self.end_link()
+        self.unsent.clear()
+        self.in_doubt.clear()
+        self.hold.close()
+        self.proxy.clients -= 1
+
+    def warn(self, reason: str) -> None:
+        self.proxy.warnings.append(f"Closing the connection of client {self.name}: {reason}.")

@@ -1,0 +1,129 @@
+"""The limits of `trivet proxy` on real sockets: time, buffers, back-pressure, and clients that leave."""
+
+import contextlib
+import signal
+import socket
+
+import psutil
+import pytest
+import redis
+
+from tests.support.processes import free_port, start_trivet_node, wait_until
+from tests.support.proxies import start_proxy, start_sentinel_of
+from tests.support.relays import encoded
+from trivet_wire.reply_parsing import info_fields
+
+pytestmark = pytest.mark.long
+
+MB = 2**20
+LIMITS = ["--client-query-buffer-limit", "40mb", "--reply-buffer-limit", "2mb", "--subscriber-buffer-limit", "2mb"]
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("proxy")
+    with (
+        start_trivet_node(directory) as node,
+        start_sentinel_of(directory, node.port) as sentinel,
+        start_proxy(directory, [sentinel.port], *LIMITS) as proxy,
+    ):
+        assert proxy.call("PING") == b"PONG"
+        yield node, proxy
+
+
+@contextlib.contextmanager
+def paused(node):
+    node.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.send_signal(signal.SIGCONT)
+
+
+def test_without_a_primary_and_beyond_maxclients_clients_get_errors(tmp_path):
+    with start_proxy(tmp_path, [free_port()], "--hold-timeout", "100", "--maxclients", "2") as proxy:
+        with proxy.client() as client, pytest.raises(redis.RedisError, match="no primary within hold-timeout"):
+            client.incr("n")
+        wait_until(lambda: proxy.info()["connected_clients"] == "1", 10, "the other clients are gone")
+        with proxy.connect(), proxy.connect(), proxy.connect() as third:
+            assert "max number of clients" in str(next(third.replies))
+        assert "does not name the primary" in proxy.log()
+        assert proxy.stop() == 0
+
+
+def test_a_request_or_reply_beyond_its_limit_gets_an_error(servers):
+    node, proxy = servers
+    with proxy.client() as client, pytest.raises(redis.ResponseError, match="client-query-buffer-limit"):
+        client.set("large", bytes(60 * MB))
+    assert node.call("EXISTS", "large") == 0
+    with proxy.client() as client:
+        assert client.set("large", bytes(3 * MB))
+        with pytest.raises(redis.ResponseError, match="reply-buffer-limit"):
+            client.get("large")
+
+
+def test_the_replies_of_a_slow_reader_wait_in_the_node(servers):
+    node, proxy = servers
+    value, process = bytes(MB), psutil.Process(proxy.pid)
+    node.call("SET", "value", value)
+    before = process.memory_info().rss
+    with proxy.connect() as line:
+        line.write(";".join(["GET value"] * 100))
+        wait_until(lambda: b"cmd=get" in node.call("CLIENT", "LIST"), 30, "the node has the requests")
+        # The proxy serves others meanwhile, and each round would let it read more.
+        with proxy.connect() as other:
+            assert all(other.send("PING") for _ in range(1000))
+        assert process.memory_info().rss - before < 20 * MB
+        assert all(next(line.replies) == value for _ in range(100))
+
+
+def test_a_fast_writer_waits_for_a_slow_primary(servers):
+    node, proxy = servers
+    request, sent = encoded(f"APPEND log {'x' * 2**14}"), 0
+    with proxy.connect() as line:
+        line.send("PING")
+        line.sock.settimeout(0.5)
+        with paused(node), contextlib.suppress(TimeoutError):
+            while sent < 60 * MB:
+                sent += line.sock.send(request[sent % len(request) :])
+        line.sock.settimeout(60)
+        count = sent // len(request)
+        assert sent < 40 * MB
+        assert [next(line.replies) for _ in range(count)] == [2**14 * (n + 1) for n in range(count)]
+
+
+def test_a_slow_subscriber_is_closed(servers):
+    node, proxy = servers
+    with proxy.connect() as line:
+        line.send("SUBSCRIBE news")
+        wait_until(lambda: node.call("PUBLISH", "news", bytes(MB)) == 0, 30, "the subscriber is gone")
+    assert "subscriber-buffer-limit" in proxy.log()
+
+
+def test_a_client_that_closes_its_side_gets_its_replies_and_ends_its_session(servers):
+    node, proxy = servers
+    with proxy.connect() as line:
+        # The end then arrives together with the requests.
+        with paused(proxy):
+            line.sock.sendall(b"INCR half\r\nSELECT 1\r\nINCR half\r\n")
+            line.sock.shutdown(socket.SHUT_WR)
+        assert list(line.replies) == [1, b"OK", 1]
+    wait_until(lambda: info_fields(node.call("INFO", "receipts"))["receipt_sessions"] == "0", 10, "no session is left")
+
+
+def test_a_held_request_is_not_sent_if_its_client_leaves_as_the_primary_answers(servers):
+    node, proxy = servers
+    with proxy.connect() as line:
+        with paused(node):
+            line.write("INCR held")
+            wait_until(lambda: proxy.info()["held_clients"] == "1", 10, "the request is held")
+            line.sock.settimeout(0.1)
+            with pytest.raises(TimeoutError):
+                line.sock.recv(1)
+            proxy.send_signal(signal.SIGSTOP)
+        node.call("PING")
+        line.sock.shutdown(socket.SHUT_WR)
+        line.sock.settimeout(60)
+        proxy.send_signal(signal.SIGCONT)
+        assert [str(reply).endswith("The request has not run.") for reply in line.replies] == [True]
+    assert node.call("GET", "held") is None
