@@ -135,7 +135,7 @@ def test_tls_and_logins_on_both_sides_last_through_a_failover(tmp_path, stack):
     wait_until(lambda: "TLS has failed" in proxy.log(), 10, "the proxy logs the client without a certificate")
     wait_until(lambda: ann.wait(1, 100) and "+slave" in sentinel.log(), 30, "the replica has the data")
     primary.kill()
-    assert (ann.get("a") == large, ann.acl_whoami(), ann.client_getname()) == (True, "ann", "x")
+    assert (ann.get("a") == large, ann.acl_whoami(), ann.client_getname()) == (True, b"ann", b"x")
     with pytest.raises(redis.exceptions.NoPermissionError):
         ann.get("b")
     assert (default.get("a"), default.acl_whoami()) == (None, "default")
