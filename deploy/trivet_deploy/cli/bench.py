@@ -27,6 +27,7 @@ from trivet_deploy.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, me
 from trivet_deploy.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
 from trivet_deploy.bench.measure import Sample, measure, prepare
 from trivet_deploy.bench.memory import CACHED_STRING, COUNT, EXPIRING_FIELD, KINDS, QUICK_COUNT, Kind, measure_growth
+from trivet_deploy.bench.proxy import bench_proxy
 from trivet_deploy.bench.receipts import bench_receipts
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
 from trivet_deploy.bench.servers import (
@@ -75,6 +76,7 @@ class _Program:
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--clients", is_flag=True, help="Compare the CPU time of trivet_client with other client libraries.")
 @click.option("--embedded", is_flag=True, help="Measure the start and the commands of embedded servers, and fakeredis.")
+@click.option("--proxy", is_flag=True, help="Compare trivet proxy with HAProxy, and let it hold many connections.")
 @click.option("--large", is_flag=True, help="Measure the start, the idle cost and failovers of large clusters.")
 @click.option("--nodes", default=REAL_SIZES, show_default=True, metavar="N,...", help="With --large: the real sizes.")
 @click.option(
@@ -127,6 +129,7 @@ def bench(
     budget_s: int = BUDGET_S,
     clients: bool,
     embedded: bool,
+    proxy: bool = False,
     sync: bool,
     peers: Sequence[str],
     leading: bool,
@@ -158,6 +161,7 @@ def bench(
                 _bench_receipts: receipts,
                 _bench_hit_rates: hit_rates,
                 _bench_memory: memory,
+                _bench_proxy: proxy,
             }
             measurement = next((each for each, is_wanted in wanted.items() if is_wanted), _bench_speed)
             figures = measurement(options, programs, console)
@@ -238,6 +242,10 @@ def _bench_growth(options: Options, programs: list[_Program], console: Console) 
     console.print(growth_table(rows, _title(programs)))
     verdicts = ("growth", "ratio", "grows_too_fast", "is_listed")
     return {"growth": [attrs.asdict(row) | {name: getattr(row, name) for name in verdicts} for row in rows]}
+
+
+def _bench_proxy(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    return bench_proxy(options.python, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
 
 
 def _bench_delays(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

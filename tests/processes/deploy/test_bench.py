@@ -19,6 +19,7 @@ from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.hit_rates import measure_hit_rates
 from trivet_deploy.bench.measure import Sample, measure, prepare
 from trivet_deploy.bench.memory import KINDS, Kind, measure_growth
+from trivet_deploy.bench.proxy import HAPROXY, bench_proxy
 from trivet_deploy.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
 from trivet_deploy.bench.servers import Server, node_command, redis_server_command, require_compiled, running
@@ -63,6 +64,14 @@ def test_synchronous_replication_is_compared_with_asynchronous_and_with_wait() -
     samples = measure_replication(replication_cases(0.004), sys.executable, {"redis": redis_server_command()}, 1)
     assert [row.peer for row in summarize(samples, SYNC, ASYNC, "redis")] == [ASYNC] * 4 + ["redis"]
     assert all(each.keys > 0 for each in samples)
+
+
+@needs_redis
+@pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is not installed")
+def test_the_proxy_is_compared_with_haproxy_and_holds_its_connections() -> None:
+    figures = bench_proxy(sys.executable, 1, 0.004, "", Console(quiet=True))
+    assert [row["peer"] for row in figures["summary"]] == [HAPROXY] * 4
+    assert figures["connections"]["recovery_s"] > 0
 
 
 def test_each_case_is_compared_with_its_fastest_peer() -> None:
