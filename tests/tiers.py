@@ -128,7 +128,7 @@ RELEASE: Final = {
     "client/recipes/test_data_under_faults.py::test_200_callers_cause_one_load[blocking-primary_paused]",
     "manual/test_development.py::test_more_random_cases",
     "manual/test_drills.py::test_the_first_drill_writes_a_report",
-    "manual/test_frameworks.py::test_rq_survives_an_outage_in_which_its_defaults_give_up",
+    "manual/test_frameworks.py::test_celery_needs_only_the_url",
     "manual/test_operation.py::test_a_fourth_shard_is_added_and_removed",
     "manual/test_sync.py",
     "operation/test_backup.py::test_a_change_during_a_restore",

@@ -1,4 +1,4 @@
-# The image for nodes, sentinels, whole clusters (`up`) and `form`. Build it from the project's folder:
+# The image for nodes, sentinels, proxies, whole clusters (`up`) and `form`. Build it from the project's folder:
 #
 #     docker build -f deploy/image/Dockerfile -t trivet .
 #

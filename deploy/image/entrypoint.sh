@@ -26,6 +26,11 @@ up)
     set -- --dir /data/cluster --bind '*' --password "$password" "$@"
     ;;
 node)
+    # Without a cluster, a node saves its role in its configuration file. So its first start copies the file to the volume.
+    if [ "${1:-}" = /data/node.conf ] && ! [ -e "$1" ]; then
+        { cat /etc/trivet/node.conf && echo "${TRIVET_REPLICA_OF:+replicaof $TRIVET_REPLICA_OF}"; } >"$1.new"
+        mv "$1.new" "$1"
+    fi
     [ -z "$password" ] || set -- "$@" --requirepass "$password" --masterauth "$password"
     [ -z "${TRIVET_REPLICATION_MODE:-}" ] || set -- "$@" --replication-mode "$TRIVET_REPLICATION_MODE"
     [ -z "${TRIVET_HOST_ID:-}" ] || set -- "$@" --host-id "$TRIVET_HOST_ID"
@@ -44,6 +49,9 @@ sentinel)
     # A sentinel saves its state in its configuration file. So its first start copies the file of the image to the volume.
     [ "${1:-}" != /data/sentinel.conf ] || [ -e "$1" ] || cp /etc/trivet/sentinel.conf "$1"
     [ -z "$password" ] || set -- "$@" --requirepass "$password" --sentinel auth-pass trivet "$password"
+    ;;
+proxy)
+    [ -z "$password" ] || set -- "$@" --sentinel-pass "$password"
     ;;
 esac
 exec trivet "$command" "$@"

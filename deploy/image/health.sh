@@ -41,5 +41,6 @@ fi
 case " $(tr '\0' ' ' </proc/1/cmdline)" in
 *" sentinel "* | *" trivet-sentinel "*) replies 26379 '^master[0-9]*:.*status=ok' info sentinel ;;
 *" up "*) cluster_serves ;;
+*" proxy "* | *" trivet-proxy "*) replies 6379 '^primary_address:.*:[0-9]' proxy info ;;
 *) node_serves 6379 ;;
 esac

@@ -45,3 +45,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} rejects connections. Look at CLIENT LIST, or raise maxclients."
+      - alert: TrivetProxyDown
+        expr: trivet_proxy_up == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The proxy {{ $labels.proxy }} does not answer, so its applications have no store. Start it again."
+      - alert: TrivetProxyGaveUp
+        expr: increase(trivet_proxy_unknown_outcomes_total[5m]) > 0 or increase(trivet_proxy_hold_timeouts_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The proxy {{ $labels.proxy }} could not hide a fault from its clients. Its log has the reason."

@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 from contextlib import ExitStack, contextmanager, suppress
+from urllib.parse import urlsplit
 
 import httpx
 import pytest
@@ -48,7 +49,7 @@ class Project:
 
     def start_worker(self, command, *options):
         assert f"`{command}`" in PAGE
-        return self.start("worker", "-m", *command.replace("rq worker", "rq.cli worker").split(), *options)
+        return self.start("worker", "-m", *command.split(), *options)
 
     @contextmanager
     def serving(self, command):
@@ -87,26 +88,8 @@ def cluster():
         yield servers
 
 
-@pytest.fixture
-def sentinels():
-    """They replace the primary only after `allow_failover`, so that the test decides how long an outage lasts."""
-    servers = LocalSentinels(sync=True, down_after_ms=600_000)
-    servers.uses_links = False
-    with servers:
-        yield servers
-
-
-def allow_failover(sentinels):
-    for _, port in sentinels.sentinels:
-        assert call(port, "SENTINEL", "SET", sentinels.service_name, "down-after-milliseconds", 2000) == b"OK"
-
-
 def node_ports(cluster):
     return {7000 + number: node.port for number, node in enumerate(cluster.nodes)}
-
-
-def sentinel_ports(sentinels):
-    return {26379 + number: port for number, (_, port) in enumerate(sentinels.sentinels)}
 
 
 DJANGO_SETTINGS = """
@@ -175,95 +158,39 @@ def test_fastapi_keeps_its_carts(project, cluster):
         assert browser.get("/carts/ada").status_code == 503
 
 
-# A job that runs when the primary is killed, and ends during the outage.
-SLOW_JOB = """
+# A task that runs when the primary is killed, and ends afterwards.
+SLOW_TASK = """
+@app.task
 def slow():
     import pathlib, time
-    print("the slow job runs", flush=True)
+    print("the slow task runs", flush=True)
     while not pathlib.Path("killed").exists():
         time.sleep(0.05)
-    print("the slow job ends", flush=True)
-    return "slow"
 """
-# Both callers have used their connections before the kill. The one with the page's settings begins first.
 CALLER = """
-import threading
-{setup}
-print("ready")
+from tasks import add, slow
+slow.delay()
+add.delay(1, 2)
+print("sent")
 input()
-sent = []
-patient = threading.Thread(target=lambda: sent.append({send}))
-patient.start()
-try:
-    {send_by_default}
-except Exception as error:
-    print("the defaults give up:", type(error).__name__)
-patient.join()
-print("results:", [result_of(job) for job in (first, running, waiting, *sent)])
+add.delay(2, 3)
 """
-CELERY_CALLER = CALLER.format(
-    setup="""
-import celery
-from tasks import SENTINELS, add, slow
-default = celery.Celery(broker=SENTINELS, set_as_current=False)
-default.conf.broker_transport_options = {"master_name": "mymaster"}
-default.send_task("tasks.add", (0, 0))
-result_of = lambda job: job.get()
-first = add.delay(1, 1)
-first.get()
-running = slow.delay()
-waiting = add.delay(1, 2)
-""",
-    send="add.delay(2, 3)",
-    send_by_default='default.send_task("tasks.add", (0, 0))',
-)
-RQ_CALLER = CALLER.format(
-    setup="""
-import time
-from jobs import Queue, add, queue, sentinels, slow
-default = Queue(connection=sentinels.master_for("mymaster"))
-default.enqueue(add, 0, 0)
-def result_of(job):
-    while job.return_value(refresh=True) is None:
-        time.sleep(0.1)
-    return job.return_value()
-first = queue.enqueue(add, 1, 1)
-running = queue.enqueue(slow)
-waiting = queue.enqueue(add, 1, 2)
-""",
-    send="queue.enqueue(add, 2, 3)",
-    send_by_default="default.enqueue(add, 0, 0)",
-)
 
 
-def check_jobs_outlast_the_defaults(project, sentinels, source, error):
-    """Kill the primary, and allow the failover only when a caller with the default retries has given up."""
-    caller = project.start("caller", "-c", source, stdin=subprocess.PIPE)
-    project.wait_for("caller", "ready\n")
-    project.wait_for("worker", "the slow job runs")
-    # The page names this limit: a worker of Celery can exit if it has a task that it has not acknowledged yet.
-    wait_until(lambda: not call(sentinels.primary.port, "EXISTS", "unacked"), PATIENCE_S, "the job is acknowledged")
+def test_celery_needs_only_the_url(project):
+    with LocalSentinels(sync=True, proxy=True) as servers:
+        assert examples("docs/frameworks.md", "text")[0].strip() == "redis://127.0.0.1:6379"
+        port = urlsplit(servers.proxy_url).port
+        project.save(examples("docs/frameworks.md", "python")[:1], {6379: port})
+        project.append("tasks.py", SLOW_TASK)
+        project.start_worker("celery -A tasks worker", "--concurrency", "1", "--loglevel", "info")
+        caller = project.start("caller", "-c", CALLER, stdin=subprocess.PIPE)
+        project.wait_for("caller", "sent\n")
+        project.wait_for("worker", "the slow task runs")
 
-    sentinels.kill(sentinels.primary)
-    project.append("killed", "")
-    project.wait_for("worker", "the slow job ends")
-    with caller.stdin:
-        caller.stdin.write(b"\n")
-    project.wait_for("caller", f"the defaults give up: {error}")
-
-    allow_failover(sentinels)
-    project.wait_for("caller", "results: [2, 'slow', 3, 5]")
-
-
-def test_celery_survives_an_outage_in_which_its_defaults_give_up(project, sentinels):
-    project.save(examples("docs/frameworks.md", "python", "Celery"), sentinel_ports(sentinels))
-    project.append("tasks.py", "@app.task" + SLOW_JOB)
-    project.start_worker("celery -A tasks worker", "--concurrency", "1")
-    check_jobs_outlast_the_defaults(project, sentinels, CELERY_CALLER, "OperationalError")
-
-
-def test_rq_survives_an_outage_in_which_its_defaults_give_up(project, sentinels):
-    project.save(examples("docs/frameworks.md", "python", "rq"), sentinel_ports(sentinels))
-    project.append("jobs.py", SLOW_JOB)
-    project.start_worker("rq worker -c rq_settings")
-    check_jobs_outlast_the_defaults(project, sentinels, RQ_CALLER, "ConnectionError")
+        servers.kill(servers.primary)
+        project.append("killed", "")
+        caller.communicate(b"\n", PATIENCE_S)
+        assert caller.returncode == 0
+        project.wait_for("worker", "s: 5\n")
+    assert re.findall(r"succeeded in .*s: (\w+)", (project.folder / "worker.log").read_text()) == ["None", "3", "5"]

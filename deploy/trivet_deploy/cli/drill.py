@@ -23,6 +23,7 @@ import trio
 from rich.console import Console
 from rich.padding import Padding
 
+from trivet_deploy.cli import drill_frameworks
 from trivet_deploy.cli.application_options import application_options, make_application
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.drill import DrillOptions, run_drill
@@ -52,14 +53,21 @@ def _show_list(ctx: click.Context, _parameter: click.Parameter, wanted: bool) ->
     if not wanted:
         return
     console = Terminal()
-    for scenario in SCENARIOS.values():
-        console.print(scenario.name, style="bold")
-        console.print(Padding(scenario.explanation, (0, 0, 0, 2)))
+    explanations = {scenario.name: scenario.explanation for scenario in SCENARIOS.values()}
+    for name, explanation in {**explanations, drill_frameworks.NAME: drill_frameworks.EXPLANATION}.items():
+        console.print(name, style="bold")
+        console.print(Padding(explanation, (0, 0, 0, 2)))
     ctx.exit()
 
 
 @click.command("drill")
-@click.argument("scenarios", metavar="SCENARIO...", nargs=-1, type=click.Choice([*SCENARIOS, _ALL]), required=True)
+@click.argument(
+    "scenarios",
+    metavar="SCENARIO...",
+    nargs=-1,
+    type=click.Choice([*SCENARIOS, drill_frameworks.NAME, _ALL]),
+    required=True,
+)
 @click.option(
     "--list", is_flag=True, is_eager=True, expose_value=False, callback=_show_list, help="List the scenarios."
 )
@@ -88,6 +96,7 @@ def _show_list(ctx: click.Context, _parameter: click.Parameter, wanted: bool) ->
 )
 @click.option("--junit", type=click.Path(dir_okay=False, path_type=Path), help="File for the results as JUnit XML.")
 @click.option("--key", metavar="KEY", help="Break the shard of this key, instead of a random one.")
+@drill_frameworks.framework_options
 @application_options
 def drill(
     *,
@@ -101,12 +110,18 @@ def drill(
     report: Path | None,
     junit: Path | None,
     key: str | None,
+    faults: int,
+    frameworks: tuple[str, ...],
     **application: Any,
 ) -> None:
     """Break servers on purpose, and see what an application notices.
 
-    All servers are temporary and use free ports. Name one or more scenarios, or `all`, which leaves out `random`.
+    All servers are temporary and use free ports. Name one or more scenarios, or `all`, which leaves out `random` and
+    `frameworks`.
     """
+    drill_frameworks.check_options(click.get_current_context(), scenarios)
+    if drill_frameworks.NAME in scenarios:
+        raise SystemExit(0 if drill_frameworks.run(target, frameworks, faults, _first_seed(seed)) else 1)
     named = _named(scenarios)
     _check_options(named, target, sync, duration_s)
     shard_key = None if key is None else os.fsencode(key)

@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+import attrs
 import click
 import trio
 
@@ -28,13 +29,17 @@ _RETRY_S: Final = 1.0
     "--listen", default=_DEFAULT_ADDRESS, show_default=True, metavar="HOST:PORT", help="Where to serve the metrics."
 )
 @click.option("--hotkeys", is_flag=True, help="Show the most used keys on the page, and alone at /hotkeys.")
+@click.option(
+    "--proxy", "proxies", multiple=True, metavar="HOST:PORT", help="Also serve the metrics of this proxy. Repeatable."
+)
 @ignore_option
-def metrics(*, listen: str, hotkeys: bool, ignored: tuple[str, ...], **common: Any) -> None:
+def metrics(*, listen: str, hotkeys: bool, proxies: tuple[str, ...], ignored: tuple[str, ...], **common: Any) -> None:
     """Serve metrics of a whole cluster for Prometheus, and a page for people, until Ctrl-C.
 
     HOST:PORT is any node or sentinel of the cluster. Without it, serve those of a cluster of `trivet up`.
     """
     target, address = choose_target(**common), address_of(listen)
+    target = attrs.evolve(target, proxies=tuple(dict.fromkeys((*target.proxies, *map(address_of, proxies)))))
     try:
         trio.run(_run_until_signal, target, address, hotkeys, ignored)
     except SERVER_ERRORS as error:
@@ -45,7 +50,7 @@ async def _run_until_signal(target: Target, address: Address, hotkeys: bool, ign
     with unwrap_group(*SERVER_ERRORS):
         async with (
             until_signal(),
-            open_monitor(target.entries, target.options) as monitor,
+            open_monitor(target.entries, target.options, target.proxies) as monitor,
             trio.open_nursery() as nursery,
         ):
             sample = await _first_sample(monitor)

@@ -26,6 +26,8 @@ class Target:
 
     entries: tuple[Address, ...]
     options: Options
+    # No other server knows the proxies.
+    proxies: tuple[Address, ...] = ()
 
 
 def target_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -48,7 +50,8 @@ def choose_target(*, server: str | None, port: int | None, folder: Path | None, 
     """
     if server is None:
         cluster = find_cluster(port, folder, connection["tls"])
-        return _target_in(cluster, cluster.state.plan.servers, cluster.state.plan.options.client_options())
+        plan = cluster.state.plan
+        return _target_in(cluster, (*plan.nodes, *plan.sentinels), plan.options.client_options())
     return target_at(address_of(server), client_options(**connection))
 
 
@@ -73,7 +76,8 @@ def _target_in(cluster: KnownCluster, servers: Sequence[ServerPlan], options: Op
     if plan.options.sentinel_tls:
         with errors_shown():
             options = attrs.evolve(options, tls=client_context(cluster.folder))
-    return Target(tuple(Address(LOOPBACK, plan.link_port(each)) for each in servers), options)
+    entries = tuple(Address(LOOPBACK, plan.link_port(each)) for each in servers)
+    return Target(entries, options, tuple(Address(LOOPBACK, plan.link_port(each)) for each in plan.proxies))
 
 
 def find_cluster(port: int | None, folder: Path | None, tls: bool) -> KnownCluster:

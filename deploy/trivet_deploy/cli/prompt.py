@@ -29,7 +29,8 @@ def prompt(command: tuple[str, ...], port: int | None, folder: Path | None) -> N
     """
     with errors_shown():
         cluster = find(port, folder)
-        running = [node.port for node in cluster.state.plan.nodes if node.name in cluster.running]
+        plan = cluster.state.plan
+        running = [server.port for server in (*plan.proxies, *plan.nodes) if server.name in cluster.running]
         if not running:
             raise click.ClickException("no node runs: `trivet up` starts them")
     port = port if port in running else running[0]

@@ -6,6 +6,7 @@ import shlex
 import signal
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import attrs
 import click
@@ -33,10 +34,19 @@ from trivet_deploy.local.launcher.plan import (
     Shape,
     check_ports,
     make_plan,
+    proxy_obstacle,
     setting_options,
     sync_obstacle,
 )
-from trivet_deploy.local.launcher.ports import FIRST_PORT, choose_ports, is_in_use, moved_plan, other_first_port
+from trivet_deploy.local.launcher.ports import (
+    FIRST_PORT,
+    PROXY_PORT,
+    choose_ports,
+    is_in_use,
+    moved_plan,
+    other_first_port,
+    with_proxy,
+)
 from trivet_deploy.local.launcher.reconfiguration import reconfigure
 from trivet_deploy.local.launcher.session import Cluster, LaunchError, launch, make_ready, prepare, stop, watch, wipe
 from trivet_deploy.local.launcher.state import ClusterState
@@ -50,6 +60,7 @@ from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import Terminal, echo
 from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.system.installation import interpreted_notice
+from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
 
 _ADVICE = "\nWith --detach, the servers keep running, and `trivet cluster check` says what they wait for"
@@ -57,6 +68,9 @@ _SYNC_ADVICE = (
     ". If the files of all members of a shard are lost or copied, "
     "send FAILOVER ACCEPT-LOSS to the node with the best data"
 )
+_PROXY_HINT = "for one address that outlasts failovers, as Celery and rq need it: trivet up --no-cluster --proxy --sync"
+# redis-py gives up on a reply after 5 s, and repeats the request. A failover behind the proxy must end well before.
+_DOWN_AFTER_WITH_PROXY_MS = 1000
 
 
 class _Incomplete(click.ClickException):
@@ -68,6 +82,7 @@ class _Incomplete(click.ClickException):
 @click.option("--replicas", default=1, show_default=True, help="Replicas of each primary.")
 @click.option("--sentinels", default=3, show_default=True, help="Number of sentinels.")
 @click.option("--no-cluster", is_flag=True, help="One primary with replicas, for clients without support for clusters.")
+@click.option("--proxy", is_flag=True, help="With --no-cluster: also start a proxy, whose URL outlasts failovers.")
 @click.option(
     "--sync/--no-sync",
     default=None,
@@ -78,6 +93,9 @@ class _Incomplete(click.ClickException):
 )
 @click.option(
     "--sentinel-port", type=int, help="Port of the first sentinel. 0: free ports.  [default: 26379, or free ports]"
+)
+@click.option(
+    "--proxy-port", type=int, help=f"Port of the proxy. 0: a free port.  [default: {PROXY_PORT}, or a free port]"
 )
 @click.option("--bind", default=LOOPBACK, show_default=True, help="Addresses to listen on, or * for all.")
 @click.option("--announce", default="", metavar="HOST", help="Name or address of this machine for clients.")
@@ -94,9 +112,9 @@ class _Incomplete(click.ClickException):
 )
 @click.option(
     "--down-after-ms",
-    default=2000,
-    show_default=True,
-    help="Milliseconds without an answer after which a node counts as down.",
+    type=int,
+    help="Milliseconds without an answer after which a node counts as down.  "
+    f"[default: {Shape().down_after_ms}, or {_DOWN_AFTER_WITH_PROXY_MS} with --proxy]",
 )
 @click.option(
     "--dir",
@@ -128,8 +146,10 @@ def up(
             with state_file.locked(folder):
                 renames.finish(folder)
         state = None if folder is None else members.load(folder)
+        existing = None if fresh or state is None else state.plan
+        _check_proxy(existing, options)
         if sync:
-            _check_sync(folder, None if fresh or state is None else state.plan, options)
+            _check_sync(folder, existing, options)
         if fresh and folder is not None and state is not None:
             stop(state.plan, state.running())
             wipe(folder, state.plan)
@@ -142,6 +162,7 @@ def up(
             state = ClusterState(_new_plan(options), formed=False, processes={})
         else:
             state = attrs.evolve(state, plan=_same_plan(folder, state, options, given))
+        state = attrs.evolve(state, plan=_plan_with_proxy(state, options))
         check_ports(state.plan)
         mode = {None: "", True: SYNC, False: ASYNC}[sync]
         _start_or_undo(folder or folder_of(state.plan.nodes[0].port), state, detach, mode)
@@ -163,14 +184,37 @@ def _check_sync(folder: Path | None, existing: ClusterPlan | None, options: dict
         raise PlanError(obstacle)
 
 
+def _check_proxy(existing: ClusterPlan | None, options: dict[str, Any]) -> None:
+    """Raise PlanError if the options ask for a proxy that the servers cannot have."""
+    if options["proxy"]:
+        if obstacle := proxy_obstacle(existing.shape if existing else _new_shape(options)):
+            beside = ". These servers exist already; --port and --dir start others beside them" if existing else ""
+            raise PlanError(obstacle + beside)
+    elif options["proxy_port"] is not None and not (existing and existing.proxies):
+        raise PlanError("--proxy-port needs --proxy")
+
+
+def _plan_with_proxy(state: ClusterState, options: dict[str, Any]) -> ClusterPlan:
+    """Return the plan with the proxy that it has, or that the options add. Raises PlanError."""
+    plan, port = state.plan, options["proxy_port"]
+    if plan.proxies and state.running():
+        if port and port != plan.proxies[0].port:
+            raise PlanError("--proxy-port cannot change while the cluster runs: end it with `trivet down` first")
+        return plan
+    if not plan.proxies and not options["proxy"]:
+        return plan
+    return with_proxy(plan, 0 if port is None and options["port"] == 0 else port)
+
+
 def _new_shape(options: dict[str, Any]) -> Shape:
     is_cluster = not options["no_cluster"]
     default_primaries = Shape().primaries if is_cluster else 1
+    default_down_after_ms = _DOWN_AFTER_WITH_PROXY_MS if options["proxy"] else Shape().down_after_ms
     return Shape(
         default_primaries if options["primaries"] is None else options["primaries"],
         options["replicas"],
         options["sentinels"],
-        options["down_after_ms"],
+        default_down_after_ms if options["down_after_ms"] is None else options["down_after_ms"],
         is_cluster=is_cluster,
     )
 
@@ -373,9 +417,27 @@ async def _show_status(cluster: Cluster, ready_s: float, absent: list[AddedNode]
         echo(notice)
     if cluster.mode:
         echo(promise(cluster.mode))
-    own = rows[: len(cluster.plan.nodes)]
-    port = next((row for row in own if row.role == "primary"), own[0]).port
+    if cluster.plan.proxies:
+        port = cluster.plan.proxies[0].port
+        echo(f"URL for applications: {_proxy_url(cluster)}")
+    else:
+        own = rows[: len(cluster.plan.nodes)]
+        port = next((row for row in own if row.role == "primary"), own[0]).port
+        echo(_PROXY_HINT)
     console.print(f"ready in {ready_s:.1f} s: {_client_command(cluster, port)}", highlight=False, soft_wrap=True)
+
+
+def _proxy_url(cluster: Cluster) -> str:
+    """Return the URL in the form of redis-py. The word PASSWORD stands for the password, which logs must not get."""
+    plan = cluster.plan
+    (proxy,) = plan.proxies
+    place = (":PASSWORD@" if plan.options.password else "") + str(
+        Address(plan.options.announce or LOOPBACK, plan.link_port(proxy))
+    )
+    if not plan.has_tls(proxy):
+        return f"redis://{place}"
+    authority = cluster.folder.resolve() / CERTIFICATE_FOLDER / AUTHORITY
+    return f"rediss://{place}?ssl_cert_reqs=required&ssl_ca_certs={quote(str(authority))}"
 
 
 def _client_command(cluster: Cluster, port: int) -> str:

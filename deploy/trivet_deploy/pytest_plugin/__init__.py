@@ -54,6 +54,9 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     text = "replicate synchronously in trivet_cluster and trivet_sentinels"
     group.addoption("--trivet-sync", action="store_true", help=text)
     parser.addini("trivet_sync", text, type="bool")
+    text = "start a proxy in front of trivet_sentinels, at its `proxy_url`"
+    group.addoption("--trivet-proxy", action="store_true", help=text)
+    parser.addini("trivet_proxy", text, type="bool")
     parser.addini("trivet_settings", "settings for all nodes, as lines of redis.conf", type="linelist")
     group.addoption("--trivet-seed", metavar="SEED", help="run only this seed: a number, or the value in a report")
     group.addoption("--trivet-seeds", type=int, metavar="N", help="number of seeds for the tests with trivet_seeds")

@@ -344,6 +344,8 @@ class Servers:
                 arguments[option] = int(value)
         if name != "trivet_server" and (self._option("trivet_sync") or self.config.getini("trivet_sync")):
             arguments["sync"] = True
+        if name == "trivet_sentinels" and (self._option("trivet_proxy") or self.config.getini("trivet_proxy")):
+            arguments["proxy"] = True
         if lines := self.config.getini("trivet_settings"):
             # If a value is missing, the log of the node names the line.
             arguments["settings"] = {name: value for name, _, value in (line.partition(" ") for line in lines)}

@@ -28,8 +28,11 @@ from trivet_deploy.local.launcher.plan import (
     Shape,
     make_plan,
     node_config,
+    proxy_config,
+    proxy_on,
     sentinel_config,
     sync_obstacle,
+    upstream_lines,
 )
 from trivet_deploy.local.supervisor.processes import ProcessId
 from trivet_deploy.network import LOOPBACK
@@ -99,6 +102,9 @@ class ServerGroup(ABC):
             self._settings += config_lines(("requirepass", password), ("masterauth", password))
         # The servers by port, in the order of their start.
         self._servers: dict[int, Server] = {}
+        # Whether a `trivet proxy` starts in front of them. It is none of `_servers`, because faults stay behind it.
+        self._has_proxy = False
+        self._front: Server | None = None
 
     def __enter__(self) -> Self:
         return self.start()
@@ -127,7 +133,7 @@ class ServerGroup(ABC):
                 self._launch()
             self.wait_healthy()
         except BaseException as error:
-            ended = [server for server in self._servers.values() if server.state == "dead"]
+            ended = [server for server in self._processes() if server.state == "dead"]
             log = ended[0].log_tail() if ended else ""
             self.close()
             if ended and isinstance(error, LocalServerError):
@@ -142,6 +148,7 @@ class ServerGroup(ABC):
             self._links = None
         self.backend.close()
         self._servers.clear()
+        self._front = None
         self._delays = {}
         self.environment.close()
 
@@ -251,6 +258,9 @@ class ServerGroup(ABC):
             if server.state == "paused":
                 self.resume(server.address.port)
         self._start_again([server for server in self._servers.values() if server.state == "dead"])
+        if self._front is not None and self._front.state == "dead":
+            with self.environment.uninterrupted():
+                (self._front.process,) = self.backend.start([self._front.spec])
         self.wait_healthy()
 
     def wait_healthy(self, timeout_s: float | None = None) -> None:
@@ -260,7 +270,7 @@ class ServerGroup(ABC):
         """
         if not self._servers:
             raise LocalServerError("there are no servers; start() starts them")
-        self._wait_until(lambda: self._problem() or self._sync_problem(), list(self._servers.values()), timeout_s)
+        self._wait_until(lambda: self._problem() or self._sync_problem(), self._processes(), timeout_s)
 
     def flush(self) -> None:
         """Delete all keys and functions."""
@@ -270,7 +280,7 @@ class ServerGroup(ABC):
 
     def new_logs(self) -> dict[str, str]:
         """Return what each server has logged since the last call, by name. Silent servers are left out."""
-        logs = {server.name: server.new_log() for server in self._servers.values()}
+        logs = {server.name: server.new_log() for server in self._processes()}
         return {name: text for name, text in logs.items() if text}
 
     def log(self, node: Node | int | None = None) -> str:
@@ -285,11 +295,14 @@ class ServerGroup(ABC):
         """Let the servers take consecutive ports. With None, they take free ones. Raises LocalServerError."""
         if first is None:
             return
-        count = self._shape.node_count + self._shape.sentinels
+        count = self._port_count()
         highest = _PORT_MAX + 1 - count - (BUS_PORT_OFFSET if self._shape.is_cluster else 0)
         if type(first) is not int or not 1 <= first <= highest:
             raise LocalServerError(f"port is a number from 1 to {highest}, or None for free ports, not {first!r}")
         self._chosen_ports = list(range(first, first + count))
+
+    def _port_count(self) -> int:
+        return self._shape.node_count + self._shape.sentinels + self._has_proxy
 
     def _use_sync(self, settings: Mapping[str, str | int] | None) -> None:
         """Let the nodes start with synchronous replication. Raises LocalServerError if they cannot."""
@@ -373,14 +386,24 @@ class ServerGroup(ABC):
         if ports := self._chosen_ports:
             self.environment.claim_ports(ports, shape.is_cluster)
         else:
-            ports = self.environment.reserve_ports(shape.node_count + shape.sentinels)
-        plan = make_plan(shape, ports[: shape.node_count], ports[shape.node_count :])
+            ports = self.environment.reserve_ports(self._port_count())
+        plan = make_plan(shape, ports[: shape.node_count], ports[shape.node_count :][: shape.sentinels])
         if self.uses_links and not self.backend.has_own_network:
             self._links = self.environment.open_links()
         for name, files in self._node_files(plan).items():
             for file, text in files.items():
                 self.environment.write(self.environment.folder() / name / file, text)
         self._add_servers(plan, plan.servers)
+        if self._has_proxy:
+            self._add_front(plan, proxy_on(ports[-1]))
+
+    def _add_front(self, plan: ClusterPlan, proxy: ServerPlan) -> None:
+        """Start `trivet proxy`. It reaches the servers as any client does, and so meets the faults of clients."""
+        config = self.environment.folder() / proxy.name / "server.conf"
+        self.environment.write(config, proxy_config(proxy, config.parent) + config_lines(*upstream_lines(plan)))
+        spec = ServerSpec(proxy.name, proxy.port, is_sentinel=False, config_path=config, is_proxy=True)
+        (process,) = self.backend.start([spec])
+        self._front = Server(spec, self.backend, self.environment, process, self._password)
 
     def _add_servers(self, plan: ClusterPlan, servers: Sequence[ServerPlan]) -> None:
         """Write the configuration files of new servers, and start them."""
@@ -460,6 +483,10 @@ class ServerGroup(ABC):
     def _url(self, server: Server) -> str:
         login = f":{quote(self._password, safe='')}@" if self._password else ""
         return f"redis://{login}{server.address}"
+
+    def _processes(self) -> list[Server]:
+        """Return all servers, and `trivet proxy` if there is one."""
+        return [*self._servers.values(), *([] if self._front is None else [self._front])]
 
     def _nodes(self) -> list[Server]:
         """Return all servers except the sentinels."""

@@ -4,14 +4,16 @@ import contextlib
 from collections import Counter
 from collections.abc import Mapping
 
+from trivet_deploy.admin.queries.proxy_view import primary_of
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.launcher.plan import PRIMARY_NAME, Shape
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind
-from trivet_deploy.testing.servers import Node, Server
+from trivet_deploy.testing.servers import Node, Server, failing_as
 from trivet_wire.connection import ErrorReply
+from trivet_wire.reply_parsing import info_fields
 
 
 class LocalServer(BreakableGroup):
@@ -50,6 +52,7 @@ class LocalSentinels(BreakableGroup):
     """A primary with replicas, and sentinels that replace it when it fails, without a cluster.
 
     The arguments are as for `LocalCluster`. `settings` apply to the primary and its replicas.
+    With `proxy`, a `trivet proxy` stands before them, at `proxy_url`. All faults happen behind it.
     """
 
     # The name by which clients ask the sentinels for the primary.
@@ -67,12 +70,14 @@ class LocalSentinels(BreakableGroup):
         sync: bool = False,
         seed: int | None = None,
         port: int | None = None,
+        proxy: bool = False,
     ) -> None:
         if sentinels < 1:
             raise LocalServerError("at least one sentinel is needed to replace the primary")
         super().__init__(
             Shape(1, replicas, sentinels, down_after_ms, is_cluster=False), settings, password, server, seed
         )
+        self._has_proxy = bool(proxy)
         self._use_ports_from(port)
         if sync:
             self._use_sync(settings)
@@ -81,6 +86,17 @@ class LocalSentinels(BreakableGroup):
     def url(self) -> str:
         """`redis://host:port` of the current primary."""
         return self._url(self._server(self.primary))
+
+    @property
+    def proxy_url(self) -> str:
+        """`redis://host:port` of the proxy, which stays the same through failovers. It needs `proxy=True`."""
+        return self._url(self._started_front())
+
+    def proxy_info(self) -> dict[str, str]:
+        """Return the fields of the proxy's PROXY INFO, such as `total_receipts_used`."""
+        front = self._started_front()
+        with failing_as(f"{front.name} does not answer"):
+            return info_fields(front.call("PROXY", "INFO"))
 
     @property
     def sentinels(self) -> list[tuple[str, int]]:
@@ -151,7 +167,25 @@ class LocalSentinels(BreakableGroup):
             return f"a server does not answer: {error}"
         if connected < self._shape.replicas:
             return f"only {connected} of {self._shape.replicas} replicas are connected"
-        return self._sentinel_problem(self._shape.replicas)
+        return self._sentinel_problem(self._shape.replicas) or self._front_problem(primary)
+
+    def _front_problem(self, primary: int) -> str:
+        try:
+            if self._front is not None and not primary_of(self.proxy_info()).endswith(f":{primary}"):
+                return f"{self._front.name} does not follow the primary yet"
+        except LocalServerError as error:
+            return str(error)
+        return ""
+
+    def _started_front(self) -> Server:
+        if not self._has_proxy:
+            raise LocalServerError(
+                "these servers have no proxy. Use LocalSentinels(proxy=True), the marker trivet_sentinels(proxy=True) "
+                "or --trivet-proxy"
+            )
+        if self._front is None:
+            raise LocalServerError("there are no servers; start() starts them")
+        return self._front
 
     def _primary_port(self) -> int:
         """Return the port of the primary that most of the running sentinels name."""

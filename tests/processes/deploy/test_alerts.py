@@ -40,6 +40,11 @@ CASES = {
         {"trivet_rejected_connections_total": "0+1x10"},
         {"trivet_rejected_connections_total": "7+0x10"},
     ),
+    "TrivetProxyDown": ({"trivet_proxy_up": "1 0+0x9"}, {"trivet_proxy_up": "1 0 1+0x8"}),
+    "TrivetProxyGaveUp": (
+        {"trivet_proxy_hold_timeouts_total": "0+1x10"},
+        {"trivet_proxy_hold_timeouts_total": "7+0x10"},
+    ),
 }
 
 

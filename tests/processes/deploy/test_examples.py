@@ -57,6 +57,13 @@ def test_the_examples_of_faults_pass_after_a_test_that_leaves_no_memory(project:
     )
 
 
+def test_the_example_of_the_proxy_passes(project: PytestProject) -> None:
+    (test,) = examples("docs/testing.md", "python", "Behind the proxy")
+    assert "1 passed" in project.run(test, "--trivet-server", "simulated")
+    unmarked = "def test_url(trivet_sentinels): assert trivet_sentinels.proxy_url"
+    assert "1 passed" in project.run(unmarked, "--trivet-server", "simulated", "--trivet-proxy")
+
+
 @pytest.mark.long
 def test_the_examples_of_markers_pass(project: PytestProject) -> None:
     tests = examples("docs/testing.md", "python", "Fixtures", "Embedded servers")

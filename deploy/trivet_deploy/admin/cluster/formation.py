@@ -28,6 +28,7 @@ from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.locations import internal_address, meeting_addresses
+from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.admin.queries.sync_view import sync_problem
@@ -65,7 +66,7 @@ class Member:
 
 @attrs.frozen
 class Layout:
-    """The nodes and sentinels of a cluster. `sentinels` are (name, address) pairs.
+    """The nodes and sentinels of a cluster. `sentinels` and `proxies` are (name, address) pairs.
 
     Without `is_cluster`, they are one primary and its replicas. `options` are for the connections to all servers.
     """
@@ -80,6 +81,7 @@ class Layout:
     others: tuple[Member, ...] = ()
     progress: Progress = attrs.field(factory=Progress, eq=False)
     runtime: Runtime = TRIO
+    proxies: tuple[tuple[str, Address], ...] = ()
 
     @property
     def primaries(self) -> list[Member]:
@@ -210,6 +212,13 @@ async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
         check = partial(_ask_sentinel, shards, replicas, len(sentinels))
         await steps.run("sentinels know all shards", [(sentinel, check) for sentinel in sentinels])
         await steps.run("nodes replicate in their mode", [(node, _ask_sync) for node in nodes])
+    if layout.proxies:
+        async with server_connections(layout.proxies, layout.options, layout.runtime) as proxies:
+            await steps.run("proxies reach the primary", [(proxy, _ask_proxy) for proxy in proxies])
+
+
+async def _ask_proxy(proxy: ServerConnection) -> str:
+    return await _ping(proxy) if primary_of(await ask_proxy(proxy)) else "knows no primary"
 
 
 async def wait_until_answering(layout: Layout, timeout_s: float) -> None:

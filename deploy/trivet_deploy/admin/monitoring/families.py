@@ -13,6 +13,7 @@ from prometheus_client.metrics_core import Metric
 from trivet_deploy.admin.monitoring.health.rules import RULES, check
 from trivet_deploy.admin.monitoring.load import operation_counts
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample
+from trivet_deploy.admin.queries.proxy_view import primary_of
 from trivet_wire.units import US_PER_S
 
 # The ends of the histogram's buckets in microseconds: every second one of LATENCY HISTOGRAM, except the shortest.
@@ -27,7 +28,7 @@ _Family = TypeVar("_Family", GaugeMetricFamily, CounterMetricFamily)
 
 @attrs.frozen
 class _Field:
-    """A metric with the value of one field of INFO or CLUSTER INFO."""
+    """A metric with the value of one field of INFO, CLUSTER INFO or PROXY INFO."""
 
     name: str
     help: str
@@ -85,6 +86,20 @@ _COMMAND_COUNTERS: Final = (
     _Field("failed_commands", "Commands that have run and returned an error.", "failed_calls"),
     _Field("rejected_commands", "Commands refused before they ran.", "rejected_calls"),
 )
+_PROXY_GAUGES: Final = (
+    _Field("proxy_uptime_seconds", "Time since the proxy started.", "uptime_in_seconds"),
+    _Field("proxy_connected_clients", "Connections of clients to the proxy.", "connected_clients"),
+    _Field("proxy_held_clients", "Clients whose requests wait for a primary.", "held_clients"),
+)
+_PROXY_COUNTERS: Final = (
+    _Field("proxy_connections", "Connections that the proxy has accepted.", "total_connections_received"),
+    _Field("proxy_failovers", "Changes of the primary that the proxy has followed.", "total_failovers"),
+    _Field("proxy_resumed_sessions", "Sessions resumed after a broken connection.", "total_resumed_sessions"),
+    _Field("proxy_receipts_used", "Lost replies that a receipt has replaced.", "total_receipts_used"),
+    _Field("proxy_repeated_requests", "Requests that the proxy has sent again.", "total_repeated_requests"),
+    _Field("proxy_unknown_outcomes", "Times that a request may or may not have run.", "total_unknown_outcomes"),
+    _Field("proxy_hold_timeouts", "Times that no primary came within hold-timeout.", "total_hold_timeouts"),
+)
 
 
 def families(sample: FleetSample, ignored: Collection[str] = ()) -> Iterator[Metric]:
@@ -93,6 +108,7 @@ def families(sample: FleetSample, ignored: Collection[str] = ()) -> Iterator[Met
     yield from _replication_families(sample)
     yield from _command_families(sample)
     yield from _sentinel_families(sample)
+    yield from _proxy_families(sample)
     yield _problems(sample, ignored)
 
 
@@ -209,6 +225,23 @@ def _sentinel_families(sample: FleetSample) -> Iterator[Metric]:
             replicas.add_metric([name, shard["name"]], int(shard["slaves"]))
             others.add_metric([name, shard["name"]], int(shard["sentinels"]))
     yield from (up, tilt, epoch, primary_up, replicas, others)
+
+
+def _proxy_families(sample: FleetSample) -> Iterator[Metric]:
+    up = _gauge("proxy_up", "Whether the proxy answers.", "proxy")
+    primary = _gauge("proxy_primary", "1 for the primary to which the proxy sends requests.", "proxy", "primary")
+    for proxy in sample.proxies:
+        up.add_metric([str(proxy.address)], not proxy.problem)
+        if address := primary_of(proxy.info):
+            primary.add_metric([str(proxy.address), address], 1)
+    yield from (up, primary)
+    for create, fields in ((_gauge, _PROXY_GAUGES), (_counter, _PROXY_COUNTERS)):
+        for field in fields:
+            family = create(field.name, field.help, "proxy")
+            for proxy in sample.proxies:
+                if field.field in proxy.info:
+                    family.add_metric([str(proxy.address)], _number(proxy.info[field.field]))
+            yield family
 
 
 def _gauge(name: str, text: str, *labels: str) -> GaugeMetricFamily:

@@ -8,8 +8,8 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.monitoring.reach import with_reach
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, SentinelSample
-from trivet_deploy.admin.monitoring.sampling import sample_node, sample_sentinel
+from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample, SentinelSample
+from trivet_deploy.admin.monitoring.sampling import sample_node, sample_proxy, sample_sentinel
 from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, Servers, find_servers
 from trivet_deploy.admin.queries.connection import ConnectionPool
 from trivet_wire.addresses import Address
@@ -22,10 +22,11 @@ _RATE_INTERVAL_MAX_S: Final = 30.0
 
 
 class Monitor:
-    """All servers that belong to one of the `entries`. It keeps one connection to each."""
+    """All servers that belong to one of the `entries`, and the `proxies`. It keeps one connection to each."""
 
-    def __init__(self, entries: Sequence[Address], options: Options) -> None:
+    def __init__(self, entries: Sequence[Address], options: Options, proxies: Sequence[Address] = ()) -> None:
         self._entries = entries
+        self._proxies = proxies
         self._options = options
         self._servers = Servers()
         self._answering: list[Address] = []
@@ -42,7 +43,7 @@ class Monitor:
 
     def copy(self) -> "Monitor":
         """Return a monitor of the same servers with connections of its own, so that neither waits for the other."""
-        other = Monitor(self._entries, self._options)
+        other = Monitor(self._entries, self._options, self._proxies)
         other._servers, other._answering, other._searched_at = self._servers, self._answering, self._searched_at
         return other
 
@@ -54,6 +55,7 @@ class Monitor:
             time_s = trio.current_time()
             nodes: dict[Address, NodeSample] = {}
             sentinels: dict[Address, SentinelSample] = {}
+            proxies: dict[Address, Sample] = {}
 
             async def add_node(address: Address) -> None:
                 nodes[address] = await sample_node(self._connections.get(address))
@@ -61,7 +63,12 @@ class Monitor:
             async def add_sentinel(address: Address) -> None:
                 sentinels[address] = await sample_sentinel(self._connections.get(address))
 
+            async def add_proxy(address: Address) -> None:
+                proxies[address] = await sample_proxy(self._connections.get(address))
+
             async with trio.open_nursery() as nursery:
+                for address in self._proxies:
+                    nursery.start_soon(add_proxy, address)
                 for address in self._servers.nodes:
                     nursery.start_soon(add_node, address)
                 for address in self._servers.sentinels:
@@ -71,6 +78,7 @@ class Monitor:
                 time_s,
                 [nodes[address] for address in self._servers.nodes],
                 [sentinels[address] for address in self._servers.sentinels],
+                [proxies[address] for address in self._proxies],
             )
             return await with_reach(sample, self._connections.get)
 
@@ -99,16 +107,18 @@ class Monitor:
             if not self._servers.nodes:
                 raise failures[-1]
         self._searched_at = trio.current_time()
-        await self._connections.close(keep=(*self._servers.nodes, *self._servers.sentinels))
+        await self._connections.close(keep=(*self._servers.nodes, *self._servers.sentinels, *self._proxies))
 
     async def close(self) -> None:
         await self._connections.close()
 
 
 @asynccontextmanager
-async def open_monitor(entries: Sequence[Address], options: Options) -> AsyncIterator[Monitor]:
+async def open_monitor(
+    entries: Sequence[Address], options: Options, proxies: Sequence[Address] = ()
+) -> AsyncIterator[Monitor]:
     """Provide a monitor, and close its connections at the end."""
-    monitor = Monitor(entries, options)
+    monitor = Monitor(entries, options, proxies)
     try:
         yield monitor
     finally:

@@ -1,4 +1,4 @@
-"""What a node or a sentinel says about itself at one moment."""
+"""What a node, a sentinel or a proxy says about itself at one moment."""
 
 from collections.abc import Mapping, Sequence
 from typing import Final
@@ -101,6 +101,8 @@ class FleetSample:
     time_s: float
     nodes: Sequence[NodeSample]
     sentinels: Sequence[SentinelSample]
+    # Their `info` is that of PROXY INFO.
+    proxies: Sequence[Sample] = ()
 
     @property
     def owners(self) -> list[NodeSample]:

@@ -1,13 +1,14 @@
-"""Asks one node or sentinel for its sample. One that tables and metrics could not use becomes a `problem`."""
+"""Asks one server for its sample. One that tables and metrics could not use becomes a `problem`."""
 
 from collections.abc import Iterable, Mapping
 from typing import Final
 
 from trivet_deploy.admin.monitoring.failovers import Failover, parse_timeline
-from trivet_deploy.admin.monitoring.samples import NO_ANSWER, SETTINGS, NodeSample, SentinelSample
+from trivet_deploy.admin.monitoring.samples import NO_ANSWER, SETTINGS, NodeSample, Sample, SentinelSample
 from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, UnexpectedReply, parsing_replies
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
+from trivet_deploy.admin.queries.proxy_view import ask_proxy
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -42,6 +43,15 @@ async def sample_sentinel(server: ServerConnection) -> SentinelSample:
             return _checked_sentinel(await _ask_sentinel(server))
     except SERVER_ERRORS as error:
         return SentinelSample(server.address, problem=_problem(error))
+
+
+async def sample_proxy(server: ServerConnection) -> Sample:
+    """Ask a proxy. If it does not answer, the sample contains the reason."""
+    try:
+        with parsing_replies():
+            return Sample(server.address, await ask_proxy(server))
+    except SERVER_ERRORS as error:
+        return Sample(server.address, problem=_problem(error))
 
 
 def _checked_node(sample: NodeSample) -> NodeSample:

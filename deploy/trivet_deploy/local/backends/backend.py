@@ -23,6 +23,7 @@ class ServerSpec:
     config_path: Path
     options: tuple[str, ...] = ()
     environment: Mapping[str, str] = attrs.field(factory=dict)
+    is_proxy: bool = False
 
     @property
     def log_path(self) -> Path:

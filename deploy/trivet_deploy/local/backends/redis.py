@@ -7,6 +7,7 @@ import subprocess
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.backend import ProcessBackend, ServerSpec
+from trivet_deploy.local.backends.trivet import TrivetBackend
 from trivet_deploy.local.supervisor.programs import COMMAND, Program
 
 _OLDEST = (7, 0)
@@ -34,6 +35,8 @@ class RedisBackend(ProcessBackend):
             raise LocalServerError(f"{path} has version {self.version[0]}.{self.version[1]}; install 7.0 or later")
 
     def program(self, server: ServerSpec) -> Program:
+        if server.is_proxy:
+            return TrivetBackend().program(server)
         mode = ("--sentinel",) if server.is_sentinel else ()
         argv = (self._path, str(server.config_path), *mode, *server.options)
         return Program(server.name, COMMAND, argv, server.log_path, environment=server.environment)

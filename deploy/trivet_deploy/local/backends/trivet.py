@@ -1,4 +1,4 @@
-"""Nodes and sentinels of Trivet, as forks of a process that has imported their code."""
+"""Nodes, sentinels and proxies of Trivet, as forks of a process that has imported their code."""
 
 import sys
 
@@ -8,13 +8,14 @@ from trivet_deploy.local.supervisor.programs import COMMAND, Program
 # The mains of the servers, for `Program.entry`.
 NODE_ENTRY = "trivet_node.__main__:main"
 SENTINEL_ENTRY = "trivet_sentinel.system.process:main"
+PROXY_ENTRY = "trivet_proxy.system.process:main"
 
 
 class TrivetBackend(ProcessBackend):
     name = "trivet"
 
     def program(self, server: ServerSpec) -> Program:
-        entry = SENTINEL_ENTRY if server.is_sentinel else NODE_ENTRY
+        entry = PROXY_ENTRY if server.is_proxy else SENTINEL_ENTRY if server.is_sentinel else NODE_ENTRY
         argv = (str(server.config_path), *server.options)
         # Only a new program can preload a library.
         if "LD_PRELOAD" in server.environment:

@@ -7,7 +7,15 @@ from pathlib import Path
 
 from trivet_deploy.admin.queries.sync_view import ASYNC, MODE_SETTING
 from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.plan import ClusterPlan, NodePlan, ServerPlan, node_config, sentinel_config
+from trivet_deploy.local.launcher.plan import (
+    ClusterPlan,
+    NodePlan,
+    ProxyPlan,
+    ServerPlan,
+    node_config,
+    proxy_config,
+    sentinel_config,
+)
 from trivet_wire.config_text import config_line, config_lines, file_text, lines_of, to_bytes, words_of
 from trivet_wire.process.files import replace_file, temporary_path
 
@@ -15,6 +23,8 @@ _SECRET = "cluster-secret"
 
 
 def config_path(folder: Path, server: ServerPlan) -> Path:
+    if isinstance(server, ProxyPlan):
+        return folder / server.name / "proxy.conf"
     return folder / server.name / ("redis.conf" if isinstance(server, NodePlan) else "sentinel.conf")
 
 
@@ -44,6 +54,8 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
     if isinstance(server, NodePlan):
         text = node_config(server, plan, path.parent) + config_lines(*_bus_secrets(folder, plan).items())
         text += _mode_line(saved_mode(folder, plan))
+    elif isinstance(server, ProxyPlan):
+        text = proxy_config(server, path.parent)
     else:
         text = sentinel_config(server, plan, path.parent)
     path.parent.mkdir(exist_ok=True)

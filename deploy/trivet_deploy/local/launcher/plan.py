@@ -137,6 +137,15 @@ class SentinelPlan(ServerPlan):
 
 
 @attrs.frozen
+class ProxyPlan(ServerPlan):
+    """A `trivet proxy` in front of the sentinels' primary."""
+
+
+def proxy_on(port: int) -> ProxyPlan:
+    return ProxyPlan(f"proxy-{port}", port)
+
+
+@attrs.frozen
 class AddedNode(ServerPlan):
     """A member that the launcher has not started. Its name is its address."""
 
@@ -151,7 +160,7 @@ class AddedNode(ServerPlan):
 
 @attrs.frozen
 class ClusterPlan:
-    """The whole cluster: its first shape, its nodes (primaries first) and its sentinels.
+    """The whole cluster: its first shape, its nodes (primaries first), its sentinels, and at most one proxy.
 
     `removed` nodes have left the cluster. They keep their folders, and start only on request.
     `saved_settings` are the `options.settings` of earlier starts (settings.py).
@@ -166,6 +175,7 @@ class ClusterPlan:
     added: tuple[AddedNode, ...] = ()
     saved_settings: tuple[Setting, ...] = ()
     has_saved_password: bool = False
+    proxies: tuple[ProxyPlan, ...] = ()
 
     @property
     def own_nodes(self) -> tuple[NodePlan, ...]:
@@ -174,12 +184,12 @@ class ClusterPlan:
 
     @property
     def own_servers(self) -> tuple[ServerPlan, ...]:
-        return (*self.own_nodes, *self.sentinels)
+        return (*self.own_nodes, *self.sentinels, *self.proxies)
 
     @property
     def servers(self) -> tuple[ServerPlan, ...]:
         """Return all processes of the cluster, in the order of their start."""
-        return (*self.nodes, *self.sentinels)
+        return (*self.nodes, *self.sentinels, *self.proxies)
 
     def find_server(self, text: str) -> ServerPlan | None:
         """Return the server with a name, port or address; None if there is none."""
@@ -223,6 +233,15 @@ def sync_obstacle(shape: Shape, settings: Iterable[tuple[str, object]]) -> str:
         return "synchronous replication needs a replica for each primary"
     if {name.lower(): str(value).lower() for name, value in settings}.get("appendonly") == "no":
         return "synchronous replication needs appendonly yes, so that a node keeps its writes through a restart"
+    return ""
+
+
+def proxy_obstacle(shape: Shape) -> str:
+    """Return why such servers cannot have a proxy, or an empty text."""
+    if shape.is_cluster:
+        return "the proxy stands before one primary, not before a cluster: --proxy needs --no-cluster"
+    if not shape.sentinels:
+        return "the proxy needs at least one sentinel, which tells it the primary"
     return ""
 
 
@@ -315,6 +334,18 @@ def sentinel_config(sentinel: ServerPlan, plan: ClusterPlan, folder: Path) -> st
     return config_lines(*lines)
 
 
+def proxy_config(proxy: ServerPlan, folder: Path) -> str:
+    """Return a proxy's configuration file. Its sentinels can move, so upstream_lines() are not part of it."""
+    return config_lines(("port", proxy.port), ("bind", LOOPBACK), ("dir", folder))
+
+
+def upstream_lines(plan: ClusterPlan) -> list[Line]:
+    """Return the settings with which a proxy finds the primary."""
+    addresses = " ".join(f"{LOOPBACK}:{plan.link_port(sentinel)}" for sentinel in plan.sentinels)
+    login = [("sentinel-pass", plan.options.password)] if plan.options.password else []
+    return [("sentinels", addresses), ("primary-name", plan.monitored_name), *login]
+
+
 def default_settings(plan: ClusterPlan) -> list[Setting]:
     """Return what `--bind` and `--tls` need unless the user has chosen otherwise. Paths start at a server's folder."""
     settings = []
@@ -331,7 +362,7 @@ def default_settings(plan: ClusterPlan) -> list[Setting]:
 def start_options(
     server: ServerPlan, plan: ClusterPlan, gateway: str, set_by_user: Collection[str] = ()
 ) -> tuple[str, ...]:
-    """Return the command line options of a node or sentinel. They override its configuration file.
+    """Return the command line options of a server. They override its configuration file.
 
     `gateway` is that of this machine or container, or empty. The settings `set_by_user` are left to the file.
     """
@@ -340,13 +371,18 @@ def start_options(
     if LOOPBACK not in addresses and not {"*", "0.0.0.0"}.intersection(addresses):
         # The servers of the cluster find each other there.
         addresses.append(LOOPBACK)
-    lines: list[Line] = [("bind", *addresses), ("requirepass", options.password)]
-    if not all(map(is_loopback, addresses)):
-        lines.append(("nat-gateway", gateway))
+    lines: list[Line] = [("bind", *addresses)]
+    if not isinstance(server, ProxyPlan):
+        lines.append(("requirepass", options.password))
+        if not all(map(is_loopback, addresses)):
+            lines.append(("nat-gateway", gateway))
     if plan.has_tls(server):
         lines += _tls_lines(server, plan)
-    if isinstance(server, SentinelPlan):
+    if not isinstance(server, NodePlan):
         lines += [pair for pair in default_settings(plan) if plan.has_tls(server) or not pair[0].startswith("tls-")]
+    if isinstance(server, ProxyPlan):
+        lines += upstream_lines(plan)
+    elif isinstance(server, SentinelPlan):
         if options.announce:
             lines += [("sentinel", "resolve-hostnames", "yes"), ("sentinel", "announce-hostnames", "yes")]
             lines.append(("sentinel", "announce-ip", options.announce))
@@ -387,4 +423,5 @@ def plan_from_document(document: dict[str, Any]) -> ClusterPlan:
         tuple(AddedNode(**node) for node in document.get("added", ())),
         tuple((name, value) for name, value in document.get("saved_settings", ())),
         document.get("has_saved_password", False),
+        tuple(ProxyPlan(**proxy) for proxy in document.get("proxies", ())),
     )

@@ -13,12 +13,15 @@ from trivet_deploy.local.launcher.plan import (
     Shape,
     consecutive_ports,
     on_ports,
+    proxy_on,
 )
 from trivet_deploy.network import LOOPBACK, can_listen, free_port, reserve_port, reserve_ports
 from trivet_wire.addresses import BUS_PORT_OFFSET
 
 FIRST_PORT = 7000
 FIRST_SENTINEL_PORT = 26379
+# Most frameworks connect there by default.
+PROXY_PORT = 6379
 # If the default port is in use, the next attempt begins this much higher. That leaves room for the ports for TLS.
 _OTHER_PORTS_STEP = 2 * TLS_PORT_OFFSET
 _OTHER_PORTS_ATTEMPTS = 10
@@ -77,6 +80,24 @@ def moved_plan(plan: ClusterPlan, port: int | None, sentinel_port: int | None) -
     moved = on_ports(plan, nodes, sentinels)
     # If the nodes cannot start, the sentinels need not move.
     return plan if port is None and not _are_free(plan, plan.nodes) else moved
+
+
+def with_proxy(plan: ClusterPlan, port: int | None) -> ClusterPlan:
+    """Return a cluster whose proxy does not run yet, with the proxy on this port. Raises PlanError.
+
+    With None, a proxy keeps its port because clients know it, and a new one gets the usual port if that is free.
+    With 0, it keeps its port if that is free. In the remaining cases it gets a free one.
+    """
+    if port is not None and port < 0:
+        raise PlanError("ports must not be negative")
+    if plan.proxies and (port is None or (port == 0 and _are_free(plan, plan.proxies))):
+        return plan
+    taken = plan.listening_ports(plan.own_servers)
+    if port is None:
+        usual = plan.listening_ports([proxy_on(PROXY_PORT)])
+        port = 0 if any(each in taken or is_in_use(each) for each in usual) else PROXY_PORT
+    port = port or _free_ports(1, set(taken), plan.options.tls)[0]
+    return attrs.evolve(plan, proxies=(proxy_on(port),))
 
 
 def _moved_ports(plan: ClusterPlan, servers: Sequence[ServerPlan], first: int | None) -> Sequence[int]:

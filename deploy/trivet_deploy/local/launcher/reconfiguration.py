@@ -76,8 +76,8 @@ class _Change:
 
     @property
     def servers(self) -> dict[ServerPlan, ServerPlan]:
-        """What each server becomes."""
-        return dict(zip(self.old.own_servers, self.new.own_servers, strict=True))
+        """What each server becomes. The proxy comes last, and only one of the plans may have it."""
+        return dict(zip(self.old.own_servers, self.new.own_servers, strict=False))
 
     @property
     def host(self) -> str:

@@ -4,7 +4,7 @@ prepare()       creates the folder
 launch()        checks the ports, writes the configuration files and starts the processes that do not run
 make_ready()    forms the cluster, unless that has been done, and waits until it is ready
 watch()         reports processes that end
-stop()          ends all processes, sentinels first
+stop()          ends all processes, the nodes last
 wipe()          deletes the files
 """
 
@@ -34,7 +34,8 @@ from trivet_deploy.local.launcher.plan import (
     CERTIFICATE_FOLDER,
     AddedNode,
     ClusterPlan,
-    NodePlan,
+    ProxyPlan,
+    SentinelPlan,
     ServerPlan,
     start_options,
 )
@@ -236,9 +237,9 @@ async def _next_process(folder: Path, name: str, former: ProcessId) -> ProcessId
 
 
 def stop(plan: ClusterPlan, processes: dict[str, ProcessId]) -> None:
-    """End all processes. Sentinels end first, so that they do not start a failover."""
-    stop_all([processes[each.name] for each in plan.sentinels if each.name in processes], _STOP_TIMEOUT_S)
-    stop_all([processes[each.name] for each in plan.own_nodes if each.name in processes], _STOP_TIMEOUT_S)
+    """End all processes. Sentinels end before the nodes, so that they do not start a failover."""
+    for servers in ((*plan.proxies, *plan.sentinels), plan.own_nodes):
+        stop_all([processes[each.name] for each in servers if each.name in processes], _STOP_TIMEOUT_S)
 
 
 def wipe(folder: Path, plan: ClusterPlan) -> None:
@@ -274,9 +275,10 @@ def _programs(folder: Path, plan: ClusterPlan, servers: Iterable[ServerPlan]) ->
         ServerSpec(
             server.name,
             server.port,
-            not isinstance(server, NodePlan),
+            isinstance(server, SentinelPlan),
             config_path(folder, server),
             start_options(server, plan, gateway, settings.set_by_user(folder, plan, server)),
+            is_proxy=isinstance(server, ProxyPlan),
         )
         for server in servers
     ]
@@ -304,4 +306,5 @@ def _layout_of(plan: ClusterPlan) -> Layout:
         plan.options.client_options(),
         may_have_moved=False,
         progress=Progress(partial(echo, err=True)),
+        proxies=tuple((proxy.name, proxy.address) for proxy in plan.proxies),
     )

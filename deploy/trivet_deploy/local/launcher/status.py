@@ -9,6 +9,7 @@ from rich.table import Table
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
+from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_addresses, sync_state
 from trivet_deploy.admin.queries.waits import ReportedWait, waits_of_node, waits_of_sentinel
@@ -26,7 +27,7 @@ PAUSED = "paused"
 
 @attrs.frozen
 class ServerStatus:
-    """One server. `serves` is the slots of a primary, the primary of a replica, or the shards of a sentinel."""
+    """One server. `serves` is a primary's slots, the primary of a replica or proxy, or a sentinel's shards."""
 
     name: str
     port: int
@@ -42,12 +43,12 @@ class ServerStatus:
 
 
 async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[ServerStatus]:
-    """Return the status of every member and sentinel, as it answers on its port, and of removed nodes that still run.
+    """Return the status of every server, as it answers on its port, and of removed nodes that still run.
 
     `running` are the processes that the launcher has started. Other processes can also hold the ports.
     """
     rows: dict[str, ServerStatus] = {}
-    members = (*plan.nodes, *plan.added, *plan.sentinels)
+    members = (*plan.nodes, *plan.added, *plan.sentinels, *plan.proxies)
     # The search blocks, so it must end before the timeout of any request begins.
     holders = {
         server.name: holder_of(server.address.port)
@@ -117,7 +118,7 @@ async def _add_status(
             role, serves, state = await _role_of(server, plan)
             if role == "sentinel":
                 waits = waits_of_sentinel(server.address, map(pairs, await server.call("SENTINEL", "MASTERS")))
-            else:
+            elif role != "proxy":
                 info = info_fields(await server.call("INFO", "replication"))
                 waits = waits_of_node(server.address, info)
             if holder is not None:
@@ -139,6 +140,8 @@ async def _role_of(server: ServerConnection, plan: ClusterPlan) -> tuple[str, st
     """Return the role of a server, what it serves, and its state."""
     if any(sentinel.name == server.name for sentinel in plan.sentinels):
         return await _sentinel(server)
+    if any(proxy.name == server.name for proxy in plan.proxies):
+        return await _proxy(server)
     return await (_cluster_node(server) if plan.shape.is_cluster else _plain_node(server))
 
 
@@ -158,6 +161,14 @@ async def _plain_node(server: ServerConnection) -> tuple[str, str, str]:
         return "primary", "all keys", OK
     state = OK if info.get("master_link_status") == "up" else "not in sync"
     return "replica", f"of {info['master_host']}:{info['master_port']}", state
+
+
+async def _proxy(server: ServerConnection) -> tuple[str, str, str]:
+    fields = await ask_proxy(server)
+    if not (primary := primary_of(fields)):
+        return "proxy", "-", "knows no primary"
+    held = int(fields["held_clients"])
+    return "proxy", f"for {primary}", f"holds {held} of its clients" if held else OK
 
 
 async def _sentinel(server: ServerConnection) -> tuple[str, str, str]:

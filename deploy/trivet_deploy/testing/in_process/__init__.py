@@ -5,7 +5,8 @@ embedded/       runs the servers by the real clock, in a helper process, behind 
 simulated       runs them in the test's process, in virtual time, whenever the application waits
 runner          what both have in common: a world, and a way to act in it
 clients         the connections of the application, from its real sockets into the world
-machines        a node or a sentinel of a group
+proxy_interface the connections of `trivet proxy` to the servers, which get the same faults
+machines        a node, a sentinel or the proxy of a group
 host            its host: what it cannot do, its memory, and how long work lets the others run
 fingerprints    whether a node is as it was, which saves most requests of a group
 answers         the earlier answers of nodes, by fingerprint

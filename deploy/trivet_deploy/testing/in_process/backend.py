@@ -19,6 +19,7 @@ from trivet_deploy.testing.in_process.answers import Answers
 from trivet_deploy.testing.in_process.fingerprints import fingerprint
 from trivet_deploy.testing.in_process.loopback import InProcessLinks, LoopbackInterface
 from trivet_deploy.testing.in_process.machines import GroupMachine, new_machine
+from trivet_deploy.testing.in_process.proxy_interface import ProxyInterface
 from trivet_deploy.testing.in_process.runner import Runner
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Connection, Reply, encode_request
@@ -99,7 +100,10 @@ class InProcessBackend(Backend, Environment):
         folder = spec.config_path.parent
         if folder not in self._machines:
             self._machines[folder] = machine = self.new_machine(spec)
-            machine.interface = LoopbackInterface(self.runner.loopback, spec.port, self._links)
+            if spec.is_proxy:
+                machine.interface = ProxyInterface(self.runner.loopback, spec.port)
+            else:
+                machine.interface = LoopbackInterface(self.runner.loopback, spec.port, self._links)
             machine.storage = self._storages[folder]
             self.runner.adopt(machine)
         machine = self._machines[folder]

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final
 
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.simulation.host.sockets import Socket
 from trivet_deploy.testing.faults.conversation import Conversation
 from trivet_deploy.testing.faults.rules import CLIENTS
 from trivet_deploy.testing.faults.tap import Tap
@@ -51,7 +52,9 @@ class ClientSockets:
         self, sock: socket.socket, port: int, source_port: int = 0, *, reads_at_once: bool = True
     ) -> "ClientConnection":
         """Join `sock`, whose peer is the application, to the server that listens on a port."""
-        return ClientConnection(self, sock, port, source_port, reads_at_once)
+        return ClientConnection(
+            self.loopback, sock, partial(self.watch, sock), port, source_port, reads_at_once=reads_at_once
+        )
 
     def close(self) -> None:
         for sock in self._watched:
@@ -60,17 +63,28 @@ class ClientSockets:
 
 
 class ClientConnection:
-    """Moves bytes both ways. It reads from one side only when the other has taken all earlier bytes."""
+    """Moves bytes both ways. It reads from one side only when the other has taken all earlier bytes.
+
+    `watch` is like ClientSockets.watch() for the socket `near`, whose peer is the client.
+    """
 
     def __init__(
-        self, sockets: ClientSockets, near: socket.socket, port: int, source_port: int, reads_at_once: bool
+        self,
+        loopback: Loopback,
+        near: socket.socket | Socket,
+        watch: Callable[[int, Callable[[], None]], None],
+        port: int,
+        source_port: int,
+        *,
+        reads_at_once: bool,
     ) -> None:
-        owner = sockets.loopback.owners.get(port)
+        owner = loopback.owners.get(port)
         self.port = port
         self._links: InProcessLinks | None = None if owner is None else owner.links
-        self._sockets = sockets
+        self._scheduler = loopback.network.scheduler
+        self._watch = watch
         self._near = near
-        self._far = LoopbackInterface(sockets.loopback, CLIENTS, self._links).connect((LOOPBACK, port), source_port)
+        self._far = LoopbackInterface(loopback, CLIENTS, self._links).connect((LOOPBACK, port), source_port)
         self._conversation = Conversation(self._links.loses if self._links else lambda *_: False)
         self._tap = Tap(port, self._conversation, self.wake)
         self._tap.connection = self._far.getsockname()[1]
@@ -88,7 +102,7 @@ class ClientConnection:
         """The simulated socket has changed, or the tap has released bytes."""
         if not self._is_awake:
             self._is_awake = True
-            self._sockets.loopback.network.scheduler.call_soon(partial(self._move, reads_client=False))
+            self._scheduler.call_soon(partial(self._move, reads_client=False))
 
     def _apply_rules(self) -> None:
         assert self._links is not None
@@ -111,7 +125,7 @@ class ClientConnection:
             self.close()
             return
         reads = 0 if self._to_server or self._has_client_ended else selectors.EVENT_READ
-        self._sockets.watch(self._near, reads | (selectors.EVENT_WRITE if self._to_client else 0), self._move)
+        self._watch(reads | (selectors.EVENT_WRITE if self._to_client else 0), self._move)
 
     def _move_requests(self, reads_client: bool) -> None:
         tap = self._tap
@@ -153,7 +167,7 @@ class ClientConnection:
         self._tap.ended(by_client=False)
         if self._links is not None:
             del self._links.watchers[self._apply_rules]
-        self._sockets.watch(self._near, 0, self._move)
+        self._watch(0, self._move)
         if resets:
             with contextlib.suppress(OSError):
                 self._near.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)

@@ -1,10 +1,12 @@
-"""The nodes and sentinels of a group, on simulated machines. They behave as their processes would."""
+"""The nodes, sentinels and the proxy of a group, on simulated machines. They behave as their processes would."""
 
 import datetime
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from random import Random
 from typing import Final
+
+from trivet_proxy.shell.driver import ProxyDriver, run_proxy
 
 from trivet_deploy.local.backends.backend import ServerSpec
 from trivet_deploy.network import LOOPBACK
@@ -140,9 +142,33 @@ class GroupSentinel(GroupMachine, SimulatedSentinel):
     pass
 
 
+class GroupProxy(GroupMachine):
+    _driver: ProxyDriver | None = None
+
+    async def main(self, host: SimulatedHost) -> int:
+        await run_proxy(host, self.arguments(), self._started)
+        return 0
+
+    def _started(self, started: ProxyDriver) -> None:
+        self._driver = started
+
+    @property
+    def holds_clients(self) -> bool:
+        return self.is_running and self._driver is not None and bool(self._driver.proxy.held)
+
+    def terminate(self) -> None:
+        self.kill()
+
+
 def new_machine(world: World, spec: ServerSpec) -> GroupMachine:
     """Return the machine of a server. Its process has not started."""
     name = spec.name
-    machine = GroupSentinel(world, name, LOOPBACK, ()) if spec.is_sentinel else GroupNode(world, name, LOOPBACK, {})
+    machine: GroupMachine
+    if spec.is_proxy:
+        machine = GroupProxy(world, name, LOOPBACK)
+    elif spec.is_sentinel:
+        machine = GroupSentinel(world, name, LOOPBACK, ())
+    else:
+        machine = GroupNode(world, name, LOOPBACK, {})
     machine.set_up(spec)
     return machine

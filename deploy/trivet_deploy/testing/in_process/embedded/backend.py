@@ -144,7 +144,10 @@ class EmbeddedBackend(Backend, Environment):
     # The back end.
 
     def start(self, servers: Sequence[ServerSpec]) -> Sequence[Instance]:
-        specs = [(each.name, each.port, each.is_sentinel, str(each.config_path), each.options) for each in servers]
+        specs = [
+            (each.name, each.port, each.is_sentinel, str(each.config_path), each.options, each.is_proxy)
+            for each in servers
+        ]
         return [_Process(self.group, number) for number in self.group.call("start", specs)] if specs else []
 
     def log(self, server: ServerSpec, offset: int = 0) -> bytes:

@@ -14,7 +14,7 @@ from trivet_deploy.simulation.host.machine import World
 from trivet_deploy.simulation.host.scheduler import Scheduler
 from trivet_deploy.simulation.servers import SimulatedNode, SimulatedSentinel
 from trivet_deploy.testing.in_process.loopback import InProcessLinks, Loopback
-from trivet_deploy.testing.in_process.machines import GroupMachine
+from trivet_deploy.testing.in_process.machines import GroupMachine, GroupProxy
 from trivet_node.clients.blocking import KeyWait
 from trivet_node.keyspace.keyspace import EXPIRE_DELETES
 from trivet_node.server.state import Server
@@ -76,7 +76,10 @@ class Quiet:
         return now_us >= self._settled_at_us
 
     def is_busy(self) -> bool:
-        """Return whether a server is in the middle of a command, or a slow link is about to deliver."""
+        """Return whether a server is in the middle of a command, a proxy holds one, or a link is about to deliver."""
+        # The time for which a proxy holds requests is monotonic, and does not pass in a skip.
+        if any(isinstance(each, GroupProxy) and each.holds_clients for each in self._servers()):
+            return True
         is_blocked = any(each.host and each.is_running and each.host.is_blocked for each in self._servers())
         return is_blocked or any(links.is_delaying() for links in self._links())
 

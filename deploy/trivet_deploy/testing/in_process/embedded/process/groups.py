@@ -78,10 +78,11 @@ class Group:
         with self._lock:
             self.backend.claim_ports(ports, has_bus)
 
-    def start(self, servers: Sequence[tuple[str, int, bool, str, tuple[str, ...]]]) -> list[int]:
+    def start(self, servers: Sequence[tuple[str, int, bool, str, tuple[str, ...], bool]]) -> list[int]:
         """Return a number for each process."""
         specs = [
-            ServerSpec(name, port, sentinel, Path(path), options) for name, port, sentinel, path, options in servers
+            ServerSpec(name, port, sentinel, Path(path), options, is_proxy=proxy)
+            for name, port, sentinel, path, options, proxy in servers
         ]
         with self._lock:
             self._specs |= {spec.port: spec for spec in specs}

@@ -1,0 +1,65 @@
+# A primary, a replica and three sentinels with synchronous replication, behind one address. docs/containers.md explains it.
+#
+#     docker-compose -f deploy/proxy/docker-compose.yml up -d
+#     redis://127.0.0.1:6379        from this machine; other containers of the network use redis://proxy:6379
+#
+# Variables or a file .env can set PROXY_PORT, TRIVET_BIND, TRIVET_PASSWORD and TRIVET_IMAGE.
+
+x-environment: &environment
+  TRIVET_HOST_ID: docker
+  TRIVET_PASSWORD: ${TRIVET_PASSWORD:-}
+
+x-server: &server
+  image: ${TRIVET_IMAGE:-trivet:latest}
+  pull_policy: never
+  restart: unless-stopped
+  environment: *environment
+
+services:
+  proxy:
+    <<: *server
+    command: >-
+      proxy --bind * --protected-mode no --primary-name trivet
+      --sentinels "sentinel-1:26379 sentinel-2:26379 sentinel-3:26379"
+    ports: ["${TRIVET_BIND:-127.0.0.1}:${PROXY_PORT:-6379}:6379"]
+    depends_on: [sentinel-1, sentinel-2, sentinel-3]
+
+  node-1:
+    <<: *server
+    command: node /data/node.conf --replica-announce-ip node-1
+    volumes: ["node-1:/data", "./node.conf:/etc/trivet/node.conf:ro"]
+
+  node-2:
+    <<: *server
+    command: node /data/node.conf --replica-announce-ip node-2
+    environment:
+      <<: *environment
+      # Only for its first start. Afterwards the sentinels decide.
+      TRIVET_REPLICA_OF: node-1 6379
+    volumes: ["node-2:/data", "./node.conf:/etc/trivet/node.conf:ro"]
+    depends_on: [node-1]
+
+  sentinel-1:
+    <<: *server
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1
+    volumes: ["sentinel-1:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
+    depends_on: [node-2]
+
+  sentinel-2:
+    <<: *server
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2
+    volumes: ["sentinel-2:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
+    depends_on: [node-2]
+
+  sentinel-3:
+    <<: *server
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3
+    volumes: ["sentinel-3:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
+    depends_on: [node-2]
+
+volumes:
+  node-1:
+  node-2:
+  sentinel-1:
+  sentinel-2:
+  sentinel-3:

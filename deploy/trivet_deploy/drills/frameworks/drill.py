@@ -1,0 +1,191 @@
+"""Runs the programs of some frameworks on one kind of servers, through failovers and lost replies."""
+
+import itertools
+import random
+import re
+import shlex
+import sys
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import attrs
+import trio
+
+from trivet_deploy.drills.application.shell import run_in_shell
+from trivet_deploy.drills.frameworks import ledger, strikes
+from trivet_deploy.drills.frameworks.catalog import PROGRAMS, Framework
+from trivet_deploy.errors import LocalServerError
+from trivet_deploy.testing.standalone import LocalSentinels
+from trivet_wire.failures import unwrap_group
+
+REPLIES_PER_FAULT: Final = 5
+_START_TIMEOUT_S: Final = 120.0
+_STOP_TIMEOUT_S: Final = 60.0
+# A job counts as lost when no other has run for so long. A job that runs twice gets the shorter time to show.
+_DRAINED_S: Final = 10.0
+_SETTLED_S: Final = 2.0
+_POLL_INTERVAL_S: Final = 0.2
+_LINES_IN_ERROR: Final = 20
+_COMPLAINT: Final = re.compile(r"Error\b|\b(?:ERROR|CRITICAL)\b|(?i:connection.* lost|could not connect)")
+
+
+@attrs.frozen
+class Setup:
+    """Servers with a primary, a replica and three sentinels. Without a proxy, programs ask the sentinels."""
+
+    title: str
+    server: str
+    has_proxy: bool
+
+    def new_servers(self) -> LocalSentinels:
+        return LocalSentinels(server=self.server, sync=self.server == "trivet", proxy=self.has_proxy)
+
+
+# By the names of the targets of other drills.
+SETUPS: Final = {
+    "no-cluster": Setup("Trivet with sync and its proxy; the programs have only a URL", "trivet", has_proxy=True),
+    "redis": Setup("Redis with its sentinels; the programs retry for 30 s", "redis-server", has_proxy=False),
+}
+
+
+@attrs.frozen
+class Result:
+    """What one framework has noticed. `complaints` are the lines about errors in its worker's log, and its exits."""
+
+    framework: str
+    tally: ledger.Tally
+    complaints: Sequence[str]
+
+    @property
+    def passed(self) -> bool:
+        return not (self.tally.errors or self.tally.lost or self.tally.repeated or self.complaints)
+
+
+@attrs.frozen
+class Outcome:
+    """`failovers_s` has the time from each fault until most sentinels named a new primary."""
+
+    setup: Setup
+    results: Sequence[Result]
+    failovers_s: Sequence[float]
+    lost_replies: int
+    proxy_info: Mapping[str, str]
+
+    @property
+    def passed(self) -> bool:
+        return all(result.passed for result in self.results)
+
+
+class _Application:
+    """The caller and the worker of one framework."""
+
+    def __init__(self, framework: Framework, folder: Path, variables: Mapping[str, str]) -> None:
+        self.framework = framework
+        self._ledger = folder / f"{framework.name}.ledger"
+        self._ledger.touch()
+        self._variables = {**variables, ledger.VARIABLE: str(self._ledger)}
+        self._output: list[str] = []
+        self._exits: list[str] = []
+        self._has_stopped = trio.Event()
+
+    def tally(self) -> ledger.Tally:
+        return ledger.read(self._ledger)
+
+    def result(self) -> Result:
+        return Result(self.framework.name, self.tally(), [*self._exits, *filter(_COMPLAINT.search, self._output)])
+
+    async def run_worker(self) -> None:
+        """Start the worker again whenever it exits, as a supervisor would."""
+        while self.framework.worker:
+            status = await self._run(self.framework.worker.format(self.framework.program))
+            self._exits.append(f"the worker has exited with status {status}")
+            await trio.sleep(_POLL_INTERVAL_S)
+
+    async def run_caller(self) -> None:
+        if status := await self._run(f"{PROGRAMS}.caller {self.framework.program}"):
+            raise self._failure(f"has ended with status {status}")
+        self._has_stopped.set()
+
+    async def wait_until_working(self) -> None:
+        with trio.move_on_after(_START_TIMEOUT_S):
+            while not self.tally().runs:  # noqa: ASYNC110 (other processes write the file)
+                await trio.sleep(_POLL_INTERVAL_S)
+            return
+        raise self._failure(f"has run no job within {_START_TIMEOUT_S:g} s")
+
+    async def finish(self) -> None:
+        """Stop the caller, and wait until the worker has nothing more to do."""
+        self._ledger.with_suffix(ledger.STOP).touch()
+        with trio.move_on_after(_STOP_TIMEOUT_S):
+            await self._has_stopped.wait()
+        if not self._has_stopped.is_set():
+            self._exits.append(f"the last call has not returned within {_STOP_TIMEOUT_S:g} s")
+        tally, changed_s = self.tally(), trio.current_time()
+        while trio.current_time() - changed_s < (_DRAINED_S if tally.lost else _SETTLED_S):
+            await trio.sleep(_POLL_INTERVAL_S)
+            if (latest := self.tally()) != tally:
+                tally, changed_s = latest, trio.current_time()
+
+    async def _run(self, arguments: str) -> int:
+        command = f"{shlex.quote(sys.executable)} -m {arguments}"
+        async with run_in_shell(command, self._variables, self._output.append) as running:
+            return await running.wait()
+
+    def _failure(self, what: str) -> LocalServerError:
+        lines = [*self.tally().errors[-1:], *self._output[-_LINES_IN_ERROR:]]
+        return LocalServerError("\n".join([f"the program for {self.framework.name} {what}", *lines]))
+
+
+async def run_drill(
+    setup: Setup, frameworks: Sequence[Framework], faults: int, seed: int, show: Callable[[str], None]
+) -> Outcome:
+    """Let the primary fail `faults` times, and lose some replies after each. Raises LocalServerError."""
+    with tempfile.TemporaryDirectory(prefix="trivet-frameworks-") as folder, unwrap_group(LocalServerError):
+        async with setup.new_servers() as servers, trio.open_nursery() as programs:
+            applications = [
+                _Application(framework, Path(folder), _variables(setup, servers, database))
+                for database, framework in enumerate(frameworks)
+            ]
+            for application in applications:
+                programs.start_soon(application.run_worker)
+                programs.start_soon(application.run_caller)
+            for application in applications:
+                await application.wait_until_working()
+            failovers_s = await _strike(servers, frameworks, faults, random.Random(seed), show)
+            async with trio.open_nursery() as finishing:
+                for application in applications:
+                    finishing.start_soon(application.finish)
+            info = await trio.to_thread.run_sync(servers.proxy_info) if setup.has_proxy else {}
+            results = [application.result() for application in applications]
+            programs.cancel_scope.cancel()
+    return Outcome(setup, results, failovers_s, faults * REPLIES_PER_FAULT, info)
+
+
+async def _strike(
+    servers: LocalSentinels,
+    frameworks: Sequence[Framework],
+    faults: int,
+    rng: random.Random,
+    show: Callable[[str], None],
+) -> list[float]:
+    """Return how long each failover took. All kinds of faults, and all commands, take turns."""
+    names = sorted({command for framework in frameworks for command in framework.commands})
+    commands = itertools.cycle(rng.sample(names, len(names)))
+    kinds = itertools.cycle(rng.sample(strikes.KINDS, len(strikes.KINDS)))
+    failovers_s = []
+    for number, kind in enumerate(itertools.islice(kinds, faults), 1):
+        failovers_s.append(await trio.to_thread.run_sync(strikes.replace_primary, servers, kind))
+        for _ in range(REPLIES_PER_FAULT):
+            await trio.to_thread.run_sync(strikes.lose_reply, servers, commands)
+        show(f"{number} of {faults}: {kind}, a new primary after {failovers_s[-1]:.1f} s")
+    return failovers_s
+
+
+def _variables(setup: Setup, servers: LocalSentinels, database: int) -> dict[str, str]:
+    """Return what programs/servers.py reads."""
+    if setup.has_proxy:
+        return {"REDIS_URL": f"{servers.proxy_url}/{database}", "SENTINELS": "", "DATABASE": str(database)}
+    sentinels = " ".join(f"{host}:{port}" for host, port in servers.sentinels)
+    return {"REDIS_URL": "", "SENTINELS": sentinels, "PRIMARY_NAME": servers.service_name, "DATABASE": str(database)}

@@ -1,0 +1,40 @@
+"""Shows the outcome of the drill in a terminal."""
+
+from statistics import median
+from typing import Final
+
+from rich.console import Console
+from rich.table import Table
+
+from trivet_deploy.drills.frameworks.drill import Outcome
+from trivet_deploy.tables import print_table, styled
+
+_HEADINGS: Final = ("jobs", "failed calls", "worker errors", "lost", "ran twice", "longest call")
+_ERROR_CHARACTERS_MAX: Final = 160
+
+
+def print_outcome(console: Console, outcome: Outcome) -> None:
+    table = Table("framework", title=outcome.setup.title, title_justify="left")
+    for heading in _HEADINGS:
+        table.add_column(heading, justify="right")
+    for result in outcome.results:
+        tally = result.tally
+        counts = (len(tally.errors), len(result.complaints), tally.lost, tally.repeated)
+        cells = (styled(str(count), "red" if count else "green") for count in counts)
+        jobs = len(tally.sent) + len(tally.errors)
+        table.add_row(result.framework, str(jobs), *cells, f"{tally.longest_call_s:.1f} s")
+    print_table(console, table)
+    times_s = outcome.failovers_s
+    lines = [
+        f"failovers: {len(times_s)}, median {median(times_s):.1f} s, longest {max(times_s):.1f} s; "
+        f"lost replies: {outcome.lost_replies}"
+    ]
+    if info := outcome.proxy_info:
+        lines.append(
+            f"the proxy's receipts used: {info['total_receipts_used']}; requests sent again: "
+            f"{info['total_repeated_requests']}; unknown outcomes: {info['total_unknown_outcomes']}"
+        )
+    for result in outcome.results:
+        for first in (*result.tally.errors[:1], *result.complaints[:1]):
+            lines.append(f"{result.framework}: {first[:_ERROR_CHARACTERS_MAX]}")
+    console.print("\n".join(lines), highlight=False, soft_wrap=True)

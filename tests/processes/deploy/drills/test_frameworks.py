@@ -1,0 +1,73 @@
+"""`trivet drill frameworks`: with only the proxy's URL, no framework has an error, loses a job or runs one twice."""
+
+import re
+
+import pytest
+from click.testing import CliRunner
+
+from tests.support.processes import require_redis_server
+from trivet_deploy.cli.drill import drill
+from trivet_deploy.drills.frameworks import ledger
+from trivet_deploy.drills.frameworks.drill import Result
+from trivet_deploy.drills.frameworks.ledger import Entry
+
+NAMES = ["celery", "rq", "dramatiq", "huey", "django"]
+
+
+def run(options):
+    """Return the result, and by framework: jobs, failed calls, errors of the worker, lost jobs, and repeated ones."""
+    result = CliRunner().invoke(drill, ["frameworks", *options.split()], catch_exceptions=False)
+    rows = re.findall(r"(?m)^│ (\w+) +│((?: +\d+ │){5})", result.output)
+    return result, {name: [int(cell) for cell in re.findall(r"\d+", cells)] for name, cells in rows}
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize(
+    "faults", [pytest.param(3, marks=pytest.mark.long), pytest.param(20, marks=pytest.mark.release)]
+)
+def test_a_url_is_enough(faults):
+    result, rows = run(f"--target no-cluster --faults {faults}")
+    assert {name: counts[1:] for name, counts in rows.items()} == dict.fromkeys(NAMES, [0] * 4), result.output
+    assert min(counts[0] for counts in rows.values()) >= 5 * faults
+    assert int(re.findall(r"receipts used: (\d+)", result.output)[0]) > 0
+    assert result.exit_code == 0
+
+
+@pytest.mark.release
+def test_lost_replies_show_on_redis():
+    require_redis_server()
+    result, rows = run("--target redis --faults 2 --framework huey")
+    assert sum(rows["huey"][3:]) > 0, result.output
+    assert result.exit_code == 1
+
+
+@pytest.mark.parametrize(
+    ("entries", "passed"),
+    [
+        ([(Entry.RAN, 1), (Entry.SENT, 1, 0.5)], True),
+        ([(Entry.SENT, 1, 0.5)], False),
+        ([(Entry.SENT, 1, 0.5), (Entry.RAN, 1), (Entry.RAN, 1)], False),
+        ([(Entry.FAILED, 1, 0.5, "Error: two\nlines"), (Entry.RAN, 1)], False),
+    ],
+    ids=["once", "lost", "twice", "error"],
+)
+def test_the_verdict_on_a_ledger(tmp_path, monkeypatch, entries, passed):
+    monkeypatch.setenv(ledger.VARIABLE, str(tmp_path / "ledger"))
+    for entry in entries:
+        ledger.note(*entry)
+    assert Result("any", ledger.read(tmp_path / "ledger"), complaints=[]).passed == passed
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("frameworks kill-primary", "runs alone"),
+        ("frameworks --rounds 2", "does not take --rounds"),
+        ("frameworks --target docker", "no-cluster and redis"),
+        ("frameworks --target redis --sync", "only Trivet"),
+        ("kill-primary --faults 3", "--faults is only for"),
+    ],
+)
+def test_options_that_do_not_fit(arguments, message):
+    result = CliRunner().invoke(drill, arguments.split())
+    assert (result.exit_code, message in result.output) == (2, True), result.output
