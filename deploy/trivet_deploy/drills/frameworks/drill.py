@@ -65,12 +65,9 @@ class Result:
 
 @attrs.frozen
 class Outcome:
-    """`failovers_s` has the time from each fault until most sentinels named a new primary."""
-
     setup: Setup
     results: Sequence[Result]
-    failovers_s: Sequence[float]
-    lost_replies: int
+    struck: strikes.Struck
     proxy_info: Mapping[str, str]
 
     @property
@@ -153,14 +150,14 @@ async def run_drill(
                 programs.start_soon(application.run_caller)
             for application in applications:
                 await application.wait_until_working()
-            failovers_s = await _strike(servers, frameworks, faults, random.Random(seed), show)
+            struck = await _strike(servers, frameworks, faults, random.Random(seed), show)
             async with trio.open_nursery() as finishing:
                 for application in applications:
                     finishing.start_soon(application.finish)
             info = await trio.to_thread.run_sync(servers.proxy_info) if setup.has_proxy else {}
             results = [application.result() for application in applications]
             programs.cancel_scope.cancel()
-    return Outcome(setup, results, failovers_s, faults * REPLIES_PER_FAULT, info)
+    return Outcome(setup, results, struck, info)
 
 
 async def _strike(
@@ -169,18 +166,19 @@ async def _strike(
     faults: int,
     rng: random.Random,
     show: Callable[[str], None],
-) -> list[float]:
-    """Return how long each failover took. All kinds of faults, and all commands, take turns."""
+) -> strikes.Struck:
+    """All kinds of faults, and all commands, take turns."""
     names = sorted({command for framework in frameworks for command in framework.commands})
     commands = itertools.cycle(rng.sample(names, len(names)))
     kinds = itertools.cycle(rng.sample(strikes.KINDS, len(strikes.KINDS)))
-    failovers_s = []
+    struck = strikes.Struck()
     for number, kind in enumerate(itertools.islice(kinds, faults), 1):
-        failovers_s.append(await trio.to_thread.run_sync(strikes.replace_primary, servers, kind))
+        struck.failovers_s.append(await trio.to_thread.run_sync(strikes.replace_primary, servers, kind))
+        struck.failovers[kind] += 1
         for _ in range(REPLIES_PER_FAULT):
-            await trio.to_thread.run_sync(strikes.lose_reply, servers, commands)
-        show(f"{number} of {faults}: {kind}, a new primary after {failovers_s[-1]:.1f} s")
-    return failovers_s
+            struck.lost_replies[await trio.to_thread.run_sync(strikes.lose_reply, servers, commands)] += 1
+        show(f"{number} of {faults}: {kind}, a new primary after {struck.failovers_s[-1]:.1f} s")
+    return struck
 
 
 def _variables(setup: Setup, servers: LocalSentinels, database: int) -> dict[str, str]:

@@ -1,5 +1,6 @@
 """Shows the outcome of the drill in a terminal."""
 
+from collections import Counter
 from statistics import median
 from typing import Final
 
@@ -24,17 +25,23 @@ def print_outcome(console: Console, outcome: Outcome) -> None:
         jobs = len(tally.sent) + len(tally.errors)
         table.add_row(result.framework, str(jobs), *cells, f"{tally.longest_call_s:.1f} s")
     print_table(console, table)
-    times_s = outcome.failovers_s
+    struck = outcome.struck
+    times_s = struck.failovers_s
     lines = [
-        f"failovers: {len(times_s)}, median {median(times_s):.1f} s, longest {max(times_s):.1f} s; "
-        f"lost replies: {outcome.lost_replies}"
+        f"failovers: {_counted(struck.failovers)}, median {median(times_s):.1f} s, longest {max(times_s):.1f} s",
+        f"lost replies: {_counted(struck.lost_replies)}",
     ]
     if info := outcome.proxy_info:
         lines.append(
-            f"the proxy's receipts used: {info['total_receipts_used']}; requests sent again: "
-            f"{info['total_repeated_requests']}; unknown outcomes: {info['total_unknown_outcomes']}"
+            f"the proxy counts failovers: {info['total_failovers']}, receipts used: {info['total_receipts_used']}, "
+            f"requests sent again: {info['total_repeated_requests']}, "
+            f"unknown outcomes: {info['total_unknown_outcomes']}"
         )
     for result in outcome.results:
         for first in (*result.tally.errors[:1], *result.complaints[:1]):
             lines.append(f"{result.framework}: {first[:_ERROR_CHARACTERS_MAX]}")
     console.print("\n".join(lines), highlight=False, soft_wrap=True)
+
+
+def _counted(counts: Counter[str]) -> str:
+    return f"{counts.total()} ({', '.join(f'{name} {count}' for name, count in sorted(counts.items()))})"

@@ -1,9 +1,13 @@
 """The faults of the drill. The functions block, and raise LocalServerError."""
 
 import contextlib
+import itertools
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
+
+import attrs
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.standalone import LocalSentinels
@@ -22,6 +26,20 @@ _LOSS_WINDOW_S: Final = 0.4
 _LOSS_ATTEMPTS: Final = 150
 
 
+@attrs.define
+class Struck:
+    """The faults that have taken effect.
+
+    failovers     by kind of fault, how often the sentinels have replaced the primary
+    failovers_s   the time from each fault until most sentinels named a new primary
+    lost_replies  by command, how often it has run and its reply was dropped
+    """
+
+    failovers: Counter[str] = attrs.field(factory=Counter)
+    failovers_s: list[float] = attrs.field(factory=list)
+    lost_replies: Counter[str] = attrs.field(factory=Counter)
+
+
 def replace_primary(servers: LocalSentinels, kind: str) -> float:
     """Let the primary fail until the sentinels name another, then heal all. Return the seconds until they did."""
     former = servers.primary.port
@@ -36,11 +54,11 @@ def replace_primary(servers: LocalSentinels, kind: str) -> float:
     return taken_s
 
 
-def lose_reply(servers: LocalSentinels, commands: Iterator[str]) -> None:
-    """Lose one reply to the next of the `commands`. If no client sends that for a moment, try the one after it."""
-    for _ in range(_LOSS_ATTEMPTS):
+def lose_reply(servers: LocalSentinels, commands: Iterator[str]) -> str:
+    """Lose one reply to the first of the `commands` that a client runs within a moment. Return that command."""
+    for command in itertools.islice(commands, _LOSS_ATTEMPTS):
         with contextlib.suppress(LocalServerError):
-            with servers.reply_lost(next(commands)):
+            with servers.reply_lost(command):
                 time.sleep(_LOSS_WINDOW_S)
-            return
+            return command
     raise LocalServerError("no reply could be lost, because the programs send no more jobs")

@@ -6,8 +6,6 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from trivet_proxy.shell.driver import ProxyDriver, run_proxy
-
 from trivet_deploy.local.backends.backend import ServerSpec
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.simulation.host.machine import World
@@ -19,6 +17,7 @@ from trivet_node.config.loading import load_config
 from trivet_node.config.settings import Config
 from trivet_node.shell.node import Node
 from trivet_node.values.progress import PROGRESS
+from trivet_proxy.shell.driver import ProxyDriver, run_proxy
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import file_text
 from trivet_wire.units import US_PER_S

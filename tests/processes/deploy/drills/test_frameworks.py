@@ -29,7 +29,11 @@ def test_a_url_is_enough(faults):
     result, rows = run(f"--target no-cluster --faults {faults}")
     assert {name: counts[1:] for name, counts in rows.items()} == dict.fromkeys(NAMES, [0] * 4), result.output
     assert min(counts[0] for counts in rows.values()) >= 5 * faults
-    assert int(re.findall(r"receipts used: (\d+)", result.output)[0]) > 0
+    assert re.search(rf"(?m)^failovers: {faults} \(kill \d+, partition \d+, pause \d+\)", result.output)
+    assert f"lost replies: {5 * faults} (" in result.output
+    (seen,) = re.findall(r"the proxy counts failovers: (\d+), receipts used: (\d+)", result.output)
+    assert int(seen[0]) >= faults
+    assert int(seen[1]) >= faults
     assert result.exit_code == 0
 
 
