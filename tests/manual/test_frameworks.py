@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 import httpx
 import pytest
+from redis import Redis, TimeoutError
 
 from tests.support.manual import ROOT, examples
 from tests.support.processes import HOST, call, wait_until
@@ -194,3 +195,12 @@ def test_celery_needs_only_the_url(project):
         assert caller.returncode == 0
         project.wait_for("worker", "s: 5\n")
     assert re.findall(r"succeeded in .*s: (\w+)", (project.folder / "worker.log").read_text()) == ["None", "3", "5"]
+
+
+def test_a_slow_failover_needs_the_timeout_of_the_page():
+    (option,) = re.findall(r"`(\?socket_timeout=\d+)`", PAGE)
+    with LocalSentinels(proxy=True, sync=True, down_after_ms=8000, server="simulated") as servers:
+        with Redis.from_url(servers.proxy_url + option) as patient, servers.primary_paused():
+            assert patient.incr("count") == 1
+        with Redis.from_url(servers.proxy_url) as default, servers.primary_paused(), pytest.raises(TimeoutError):
+            default.incr("count")
