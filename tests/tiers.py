@@ -98,6 +98,7 @@ RELEASE: Final = {
     "docker/test_compose.py::test_ten_kills_with_immediate_restart_lose_nothing_that_reached_a_replica",
     "docker/test_compose.py::test_the_tools_work_from_this_machine_as_from_inside",
     "docker/test_compose_build.py",
+    "docker/test_compose_proxy.py",
     "docker/test_drills.py",
     "docker/test_hosts.py",
     "docker/test_one_container.py::test_a_container_with_a_password_becomes_healthy",
