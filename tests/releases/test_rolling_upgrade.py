@@ -91,15 +91,16 @@ def test_a_cluster_is_upgraded_under_writes(release, tmp_path):
 
 
 def test_a_session_is_unknown_after_a_release_has_been_the_primary(release, tmp_path):
-    # 0.1 has only snapshots.
-    lines = [] if release.root.name == "0.1" else ["appendonly yes"]
+    # 0.1 has only snapshots, and cannot ask a newer primary to pause.
+    lines, options = ([], ["FORCE"]) if release.root.name == "0.1" else (["appendonly yes"], [])
     with cluster_of(release, tmp_path, 1, 1, *lines) as (old, new):
         upgrade(new)
         wait_until_follows(new, old)
         fail_over(new, old)
         # The release gets a transaction across slots, with a record.
         resume = ("RECEIPTS", "RESUME", write_in_session(new, "b"), 0, 2)
-        fail_over(old, new)
+        wait_until(lambda: caught_up(new, old), TIMEOUT_S, "the release has the writes")
+        fail_over(old, new, *options)
         assert [old.call("INCR", key) for key in "ab"] == [2, 2]
         assert "unknown command" in str(old.call(*resume))
         # Its files have the writes without their receipts.

@@ -4,7 +4,7 @@ open_session() resume_session() close_session()    the commands RECEIPTS
 store()                                            propagate a client's writes together with their receipts
 apply_record() load()                              receipts from the primary or from a file
 tick()                                             end the sessions that nobody resumes
-refusal() closes_instead()                         requests that a session must not run now
+closes_instead()                                   the option ORDERED
 step_down() end_all()                              this primary becomes a replica, or is reset
 """
 
@@ -13,7 +13,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, SESSION_ENDED, Client
-from trivet_node.command import MAY_REPLICATE, WRITE, CommandError
+from trivet_node.command import CommandError
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.records import ALL_CLOSED, CLOSED, MARK, Record, decode, encode_ping
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
@@ -30,7 +30,6 @@ _ID_BYTES: Final = 16
 # With maxmemory, sessions and receipts each get at most this part of it.
 _MAXMEMORY_SHARE: Final = 16
 _ENDED_EACH_TICK: Final = 500
-_ENDED: Final = b"READONLY The session of this connection has ended, because the node has left its shard"
 
 
 def apply_settings(server: Server) -> None:
@@ -120,17 +119,6 @@ def apply_record(server: Server, encoded: bytes) -> None:
 def load(server: Server, aux_fields: dict[bytes, bytes]) -> None:
     """Replace all sessions by those of a snapshot, which has none if another server has written it."""
     server.sessions.load(aux_fields.get(MARK, b""), _now_ms(server))
-
-
-def refusal(server: Server, client: Client, numbering: Numbering, flags: i64) -> bytes | None:
-    """Return the error for a command with these flags if it may write, and could get no receipt."""
-    if flags & (WRITE | MAY_REPLICATE) == 0:
-        return None
-    if client.flags & SESSION_ENDED != 0:
-        numbering.must_close = True
-        return _ENDED
-    # Other clients may PUBLISH while a command loads data.
-    return errors.LOADING if server.checks & CHECK_LOADING != 0 else None
 
 
 def closes_instead(server: Server, client: Client, error: bytes) -> bool:

@@ -14,6 +14,7 @@ from trivet_node.clients.client import (
     PRIMARY,
     REPLICA,
     RESTRICTED,
+    SESSION_ENDED,
     SPECIAL,
     SUBSCRIBED,
     UNAUTHENTICATED,
@@ -32,8 +33,8 @@ from trivet_node.command import (
     WRITE,
     Command,
 )
+from trivet_node.receipts.numbering import Numbering
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_WRITES, UNDECLARED
-from trivet_node.server.execution import receipts
 from trivet_node.server.sessions import acl
 from trivet_node.server.state import (
     CHECK_AOF,
@@ -58,6 +59,7 @@ _SUBSCRIBER_COMMANDS: Final = frozenset(
 
 # Commands that a transaction may contain although it must not grow.
 _NEVER_QUEUED: Final = frozenset(["exec", "discard", "quit", "reset"])
+_ENDED: Final = b"READONLY The session of this connection has ended, because the node has left its shard"
 
 
 def refusal(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bytes | None:
@@ -82,7 +84,7 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
         or _refused_while_busy(server, flags)
         or _refused_to_replica(client, flags)
         or (_refused_while_suspended(server, client, command, arguments) if checks & CHECK_SUSPENDED != 0 else None)
-        or (None if client.numbering is None else receipts.refusal(server, client, client.numbering, flags))
+        or (None if client.numbering is None else _refused_without_receipt(checks, client, client.numbering, flags))
     )
 
 
@@ -201,6 +203,17 @@ def _refused_while_suspended(server: Server, client: Client, command: Command, a
     if not reason or is_dataless(client, command, arguments):
         return None
     return (b"MASTERDOWN " if server.cluster is None else b"CLUSTERDOWN ") + reason.encode()
+
+
+def _refused_without_receipt(checks: i64, client: Client, numbering: Numbering, flags: i64) -> bytes | None:
+    """Refuse a command of a session if it may write, and could get no receipt."""
+    if flags & (WRITE | MAY_REPLICATE) == 0:
+        return None
+    if client.flags & SESSION_ENDED != 0:
+        numbering.must_close = True
+        return _ENDED
+    # Other clients may PUBLISH while a command loads data.
+    return errors.LOADING if checks & CHECK_LOADING != 0 else None
 
 
 def _refused_while_busy(server: Server, flags: i64) -> bytes | None:
