@@ -48,15 +48,17 @@ def number_or_none(value: object) -> float | int | None:
 
 
 def parse_number(text: bytes) -> float | None:
-    """Parse a decimal or hexadecimal number, with spaces around it. Return None if `text` is none."""
-    text = text.strip(_SPACES)
+    """Parse a decimal or hexadecimal number, with spaces around it. A zero byte ends it. None: there is none."""
+    text = text.partition(b"\0")[0].strip(_SPACES)
     if b"_" in text or not text.isascii():
         return None
     try:
         if b"x" in text or b"X" in text:
             return float.fromhex(text.decode())
         return float(text)
-    except (ValueError, OverflowError):
+    except OverflowError:
+        return -math.inf if text.startswith(b"-") else math.inf
+    except ValueError:
         return None
 
 
@@ -107,7 +109,8 @@ def text_or_none(value: object) -> bytes | None:
         return value
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         return None
-    return b"%.14g" % value
+    # Unlike C, Python prints no sign of a NaN.
+    return b"-nan" if math.isnan(value) and math.copysign(1, value) < 0 else b"%.14g" % value
 
 
 def truncate(value: float | int) -> int:

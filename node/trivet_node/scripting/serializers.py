@@ -9,7 +9,7 @@ import struct
 from collections.abc import Callable
 from typing import Any, Final, final
 
-from trivet_node.scripting.arguments import integer, low_bits, optional_integer, parse_number, text
+from trivet_node.scripting.arguments import NOTHING, integer, low_bits, optional_integer, parse_number, text
 from trivet_node.scripting.errors import PLAIN, ScriptError, argument_error
 
 _INT_MAX: Final = 2**31 - 1
@@ -86,10 +86,10 @@ class Json:
     def _set_sparse_array(self, *arguments: object) -> tuple[object, ...]:
         _check_count(arguments, 3)
         self._sparse_convert = _choice(arguments, 0, self._sparse_convert, _OFF_ON)
-        self._sparse_ratio = _bounded(arguments, 1, self._sparse_ratio, 0, _INT_MAX)
-        self._sparse_safe = _bounded(arguments, 2, self._sparse_safe, 0, _INT_MAX)
         self._store(self.number, b"converts", self._sparse_convert != 0)
+        self._sparse_ratio = _bounded(arguments, 1, self._sparse_ratio, 0, _INT_MAX)
         self._store(self.number, b"ratio", self._sparse_ratio)
+        self._sparse_safe = _bounded(arguments, 2, self._sparse_safe, 0, _INT_MAX)
         self._store(self.number, b"safe", self._sparse_safe)
         return self._sparse_convert != 0, self._sparse_ratio, self._sparse_safe
 
@@ -170,7 +170,7 @@ class MessagePack:
         if count > _RESULTS_MAX:
             raise ScriptError(_TOO_MANY_RESULTS)
         if takes_all:
-            return self._spread(result, count, None)
+            return self._spread(result, count, None) if count else NOTHING
         return self._spread(result, count, -1 if position > len(data) else position - 1)
 
 
@@ -199,7 +199,7 @@ def parse_prefix(data: bytes, begin: int) -> tuple[object, ...]:
     match = _NUMBER.match(data, begin - 1)
     if match is None:
         return False, begin
-    return parse_number(match.group()), match.end() + 1
+    return parse_number(match.group().partition(b"(")[0]), match.end() + 1
 
 
 def _check_count(arguments: tuple[object, ...], most: int) -> None:

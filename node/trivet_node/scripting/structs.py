@@ -184,7 +184,8 @@ def _unpack(*arguments: object) -> tuple[object, ...]:
             options.apply_option(option)
         position += size
         option = options.next()
-    found.append(position + 1)
+    # A negative offset is returned as it is, if the format is empty.
+    found.append(position + 1 if position < 2**63 - 1 else position - _SIZE_MAX)
     return tuple(found)
 
 
@@ -223,7 +224,7 @@ def _size(*arguments: object) -> int:
             raise argument_error(1, b"option 's' has no fixed size")
         if option == _C and size == 0:
             raise argument_error(1, b"option 'c0' has no fixed size")
-        if not chr(option).isalnum():
+        if not bytes([option]).isalnum():
             options.apply_option(option)
         position += size
         option = options.next()

@@ -37,6 +37,7 @@ return redis.error_reply()
 return redis.sha1hex()
 return redis.sha1hex('a')
 return redis.sha1hex(1)
+return redis.sha1hex(0/0)
 syntax error
 if true then
 return 'a
@@ -288,6 +289,9 @@ return tostring(cjson.decode('0x1F'))
 return tostring(cjson.decode('inf'))
 return tostring(cjson.decode('-Infinity'))
 return tostring(cjson.decode('NaN'))
+return tostring(cjson.decode('nan(a)'))
+return tostring(cjson.decode('-0x1p9999'))
+local j = cjson.new() pcall(j.encode_sparse_array, true, -1) return j.encode({[100]=1})
 return tostring(cjson.decode('+1'))
 return tostring(cjson.decode('01'))
 return tostring(cjson.decode('1.5.2'))
@@ -315,6 +319,7 @@ MESSAGE_PACK: Final = r"""
 return cmsgpack.pack()
 return cmsgpack.unpack()
 return {cmsgpack.unpack('')}
+return select('#', cmsgpack.unpack(''))
 return cmsgpack.unpack('\145')
 return cmsgpack.unpack('\196\1a')
 return cmsgpack.unpack('\193')
@@ -396,6 +401,8 @@ return struct.size('s')
 return struct.size('c0')
 return struct.size('!8 b d i')
 return struct.size('y')
+return {pcall(struct.size, '\230')}
+return {struct.unpack('', 'abc', -2)}
 return struct.size('?')
 return {struct.unpack('>i16', string.rep('\255',16))}
 return struct.pack('>i16', -2)
@@ -408,6 +415,7 @@ BIT: Final = r"""
 return bit.band()
 return bit.band('x')
 return bit.band('12', 6)
+return bit.band('12\0x', 6)
 return bit.tobit(2^32+5)
 return bit.tobit(0.5) .. bit.tobit(1.5) .. bit.tobit(-1.5)
 return bit.tohex(255) .. bit.tohex(255,-4) .. bit.tohex(255, 0) .. bit.tohex(255,100)
