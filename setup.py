@@ -105,7 +105,9 @@ def extensions() -> list[Extension]:
         if extension.name.removesuffix("__mypyc") in MOSTLY_CALLS:
             options.append("-O1")
         extension.extra_compile_args = options
-    made.append(Extension("trivet_node.scripting.bridge", ["node/trivet_node/scripting/bridge.c"]))
+    sources, headers = (sorted(glob(f"node/trivet_node/scripting/*.{ending}")) for ending in "ch")
+    options = ["-fvisibility=hidden", "-fno-plt"]
+    made.append(Extension("trivet_node.scripting.bridge", sources, depends=headers, extra_compile_args=options))
     # Compile the largest ones first, so that all processors are busy until the end.
     return sorted(made, key=lambda extension: -Path(extension.sources[0]).stat().st_size)
 

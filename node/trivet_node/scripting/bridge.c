@@ -2,62 +2,16 @@
 
    They do the same as interface.run() in sandbox.lua and as RedisApi.call() and RedisApi.pcall() in api.py, several times
    faster: arguments and replies need no conversion by lupa. This file is only compiled together with the other compiled
-   modules. lupa contains the Lua library and exports its functions, but has no header for them. */
+   modules. */
 
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
 #include <math.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-/* From lua.h of Lua 5.1. */
-typedef struct lua_State lua_State;
-typedef int (*lua_CFunction)(lua_State *);
-typedef void (*lua_Hook)(lua_State *, void *);
-#define LUA_TNIL 0
-#define LUA_TBOOLEAN 1
-#define LUA_TNUMBER 3
-#define LUA_TSTRING 4
-#define LUA_TTABLE 5
-#define LUAI_MAXCSTACK 8000
-#define LUA_REGISTRYINDEX (-10000)
-#define FIRST_UPVALUE (-10003)
-#define LUA_ERRMEM 4
-#define LUA_MASKCOUNT 8
-extern int lua_gettop(lua_State *);
-extern int lua_checkstack(lua_State *, int);
-extern int lua_type(lua_State *, int);
-extern double lua_tonumber(lua_State *, int);
-extern const char *lua_tolstring(lua_State *, int, size_t *);
-extern void *lua_touserdata(lua_State *, int);
-extern lua_CFunction lua_tocfunction(lua_State *, int);
-extern void lua_pushvalue(lua_State *, int);
-extern void lua_pushnil(lua_State *);
-extern void lua_pushnumber(lua_State *, double);
-extern void lua_pushlstring(lua_State *, const char *, size_t);
-extern void lua_pushboolean(lua_State *, int);
-extern void lua_pushlightuserdata(lua_State *, void *);
-extern void lua_pushcclosure(lua_State *, lua_CFunction, int);
-extern void lua_createtable(lua_State *, int, int);
-extern void lua_setfield(lua_State *, int, const char *);
-extern void lua_rawset(lua_State *, int);
-extern void lua_rawseti(lua_State *, int, int);
-extern void lua_settop(lua_State *, int);
-extern void lua_rawget(lua_State *, int);
-extern void lua_call(lua_State *, int, int);
-extern int lua_pcall(lua_State *, int, int, int);
-extern int lua_toboolean(lua_State *, int);
-extern int lua_getmetatable(lua_State *, int);
-extern int lua_next(lua_State *, int);
-extern int lua_error(lua_State *);
-extern int luaL_error(lua_State *, const char *, ...);
-extern ptrdiff_t luaL_optinteger(lua_State *, int, ptrdiff_t);
-extern size_t lua_objlen(lua_State *, int);
-extern int lua_sethook(lua_State *, lua_Hook, int, int);
-extern lua_Hook lua_gethook(lua_State *);
-extern int lua_gethookcount(lua_State *);
+#include "library.h"
 
 /* Short texts that have lately passed between Python and Lua, by the address that they have in Lua. Scripts pass on their
    keys, and use the same commands again. An object that is used again keeps its hash, and the database knows its row. */
@@ -86,18 +40,6 @@ static PyObject *text_argument(const char *text, size_t size, int is_command)
     if (created != NULL)
         Py_XSETREF(*place, Py_NewRef(created));
     return created;
-}
-
-/* Writes a number in front of `end`, and returns where it begins. This is several times faster than snprintf(). */
-static char *write_integer(char *end, long long number)
-{
-    unsigned long long rest = number < 0 ? -(unsigned long long)number : (unsigned long long)number;
-    do
-        *--end = '0' + (char)(rest % 10);
-    while ((rest /= 10) != 0);
-    if (number < 0)
-        *--end = '-';
-    return end;
 }
 
 static PyObject *number_argument(double number)
@@ -162,14 +104,6 @@ static PyObject *arguments_of(lua_State *L)
             Py_XSETREF(PyList_GET_ITEM(words, i), word);
     }
     return words;
-}
-
-/* The table gets its fields one by one, as in Redis: the order of pairs() depends on it. */
-static void push_tagged(lua_State *L, const char *name, const char *text, size_t size)
-{
-    lua_createtable(L, 0, 1);
-    lua_pushlstring(L, text, size);
-    lua_setfield(L, -2, name);
 }
 
 static void push_error(lua_State *L, const char *text, size_t size, int is_counted)
@@ -322,8 +256,7 @@ static void check_clock(lua_State *L, void *activation)
     lua_call(L, 0, 0);
 }
 
-/* Makes Lua read the clock after the next instruction if the C function that now ends may have been slow. */
-static void end_slow_call(lua_State *L)
+void end_slow_call(lua_State *L)
 {
     if (clock_ms() != interrupted_ms && lua_gethook(L) == check_clock)
         lua_sethook(L, check_clock, LUA_MASKCOUNT, 1);
@@ -544,7 +477,6 @@ static void store_arguments(lua_State *L, PyObject *arguments, Py_ssize_t start,
 
 /* The upvalues of run_protected(): the arguments of attach() in sandbox.lua. */
 enum { GLOBALS, KEYS_NAME, ARGV_NAME, HOST, RUNNING_NAME, KILLED_NAME, BODIES, FAIL, AID_COLLECTOR, KEEP_OUTCOME, UPVALUE_COUNT };
-#define UPVALUE(number) (FIRST_UPVALUE - (number))
 
 static void set_field(lua_State *L, int table, int name, int index)
 {

@@ -191,6 +191,8 @@ add_to_libraries(base, host.functions(decode_json, store, new_json, unpack_from,
 if host.bridge then base.redis.call, base.redis.pcall = redis_call, redis_pcall end
 json_instance(base.cjson, 1)
 base.cmsgpack.pack = pack
+-- The C forms replace the functions in Lua and Python.
+if host.bridge then package.loadlib(host.bridge, 'open_libraries')(base, real_table, null, host.stop_if_killed) end
 base.os = {clock = os.clock}
 fill(globals, base)
 -- Valkey's name for `redis`.

@@ -1,0 +1,264 @@
+"""Compare the C forms of the libraries of scripts with their forms in Lua and Python, on random and damaged input.
+
+    python -m tests.fuzz.lua_libraries [--seconds 60] [--seed 0] [LIBRARY ...]
+
+The command compiles the C files with gcc, AddressSanitizer and UBSan, so it needs no compiled installation.
+"""
+
+import argparse
+import os
+import random
+import subprocess
+import sys
+import sysconfig
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from tests.support import lua_inputs
+from tests.support.node import TestNode
+from trivet_node import scripting
+
+# Runs each of ARGV, and describes its results or its error. A table shows its length and the order of pairs().
+# The forms in Python lose the sign of a zero, so only a zero in a table shows it.
+_SCRIPT: Final = """
+local function describe(value, depth)
+  if type(value) == 'number' then return value == 0 and depth == 0 and '0' or string.format('%.17g', value) end
+  if type(value) == 'string' then return string.format('%q', value) end
+  if type(value) ~= 'table' or depth > 40 then return type(value) == 'boolean' and tostring(value) or type(value) end
+  local parts = {}
+  for key, element in pairs(value) do
+    parts[#parts + 1] = describe(key, depth + 1) .. '=' .. describe(element, depth + 1)
+    -- The place of such a key depends on its address.
+    if type(key) == 'table' then return 'a table with a table as a key' end
+  end
+  return '{' .. table.concat(parts, ',') .. '}' .. #value
+end
+local function described(...)
+  local parts = {}
+  for index = 1, select('#', ...) do parts[index] = describe((select(index, ...)), 0) end
+  return table.concat(parts, ' ')
+end
+local out = {}
+for index, code in ipairs(ARGV) do out[index] = described(pcall(assert(loadstring(code, '=case')))) end
+return out
+"""
+_ODD_VALUES: Final = ("nil", "true", "{}", "'x'", "''", "'12'", "' 0x1f '", "'1e2'", "type", "cjson.null", "0/0")
+_SANITIZERS: Final = ("-fsanitize=address,undefined,float-cast-overflow", "-fno-sanitize-recover=all")
+_BATCH: Final = 200
+
+
+def quoted(data: bytes) -> str:
+    """Return a Lua expression for a string."""
+    return "'" + "".join([chr(byte) if 40 <= byte < 92 or 92 < byte < 127 else f"\\{byte:03}" for byte in data]) + "'"
+
+
+def damaged(rng: random.Random, data: bytes) -> bytes:
+    """Return the data as it is, or with a few bytes changed, removed or repeated."""
+    for _ in range(rng.choice((0, 0, 1, 1, 3))):
+        start = rng.randint(0, len(data))
+        end = rng.choice((start, start + 1, start + 4, len(data)))
+        data = data[:start] + rng.choice((b"", rng.randbytes(1), data[start:end] * 2)) + data[end:]
+    return data
+
+
+def call(rng: random.Random, function: str, *arguments: str) -> str:
+    """Return code that calls a function, not in tail position. Sometimes an argument is odd, missing or too many."""
+    given = list(arguments)
+    if rng.random() < 0.1:
+        place = rng.randint(0, len(given))
+        given[place : place + rng.choice((0, 1, 9))] = rng.choice(([], [rng.choice(_ODD_VALUES)]))
+    return f"return select(1, {function}({', '.join(given)}))"
+
+
+def text(rng: random.Random) -> str:
+    """Return an expression for a string, whose length is often at a limit of a format or a buffer."""
+    size = max(0, rng.choice((0, 3, 32, 56, 64, 120, 256, 340, 2048, 65536 if rng.random() < 0.1 else 9)) + small(rng))
+    return f"({quoted(rng.randbytes(7))}):rep({size // 7 + 1}):sub(1, {size})"
+
+
+def small(rng: random.Random) -> int:
+    return rng.randint(-2, 4)
+
+
+def value(rng: random.Random) -> str:
+    """Return an expression for any value."""
+    count = rng.choice((15, 16, 17, 700, 65535 + rng.randrange(2) if rng.random() < 0.01 else 1))
+    growth = rng.choice(("t[i] = i", "t[-i] = true", "t[2 * i] = 0.5", "t['k' .. i] = ''"))
+    return rng.choice(
+        (
+            *[lua_inputs.literal(rng, 2)] * 6,
+            lua_inputs.number(rng),
+            f"{{{text(rng)}, {text(rng)}, [{text(rng)}] = -tonumber('0')}}",
+            f"{{[{rng.choice(('true', '2^31', '1/0', '0', '1e15'))}] = 1}}",
+            f"(function() local t = {{}} for i = 1, {count} do {growth} end return t end)()",
+            f"(function() local t = {{}} for i = 1, {rng.randrange(20)} do t = {{t}} end return t end)()",
+            rng.choice((*_ODD_VALUES, "{os}", "setmetatable({1, nil, 3}, {__index = function() return 2 end})")),
+        )
+    )
+
+
+def json_tokens(rng: random.Random) -> bytes:
+    """Return a number, a word or a string in an array. It is often nearly right."""
+    digits = [str(rng.randrange(10 ** rng.randint(1, 18))) for _ in range(2)]
+    numbers = (
+        *digits,
+        *digits,
+        *"-+..eExp0",
+        "0x",
+        "0x1p",
+        "inf",
+        "Infinity",
+        "NaN",
+        "nan(a)",
+        "(",
+        "true",
+        "false",
+        "null",
+        " ",
+    )
+    letters = (*'ab"\\/', "\\n", "\\\\", "\\u00e9", "\\u0000", "\\u20AC", "\\ud83d", "\\ude00", "\\u", "x" * 1000)
+    parts, form = rng.choice(((numbers, "[%s]"), (numbers, "[-%s]"), (letters, '["%s"]')))
+    return (form % "".join(rng.choices(parts, k=rng.randint(1, 5)))).encode()
+
+
+def json_setting(rng: random.Random) -> str:
+    """Return a call that reads or changes a setting of the instance `json`."""
+    choice = rng.choice(("true", "false", "'on'", "'off'", "'null'"))
+    name, *arguments = rng.choice(
+        (
+            ("encode_sparse_array", choice, str(rng.choice((-1, 1, 3, 50))), str(small(rng))),
+            ("encode_number_precision", str(rng.randrange(16))),
+            (rng.choice(("encode_max_depth", "decode_max_depth")), str(small(rng))),
+            (rng.choice(("encode_keep_buffer", "encode_invalid_numbers", "decode_invalid_numbers")), choice),
+        )
+    )
+    return call(rng, f"json.{name}", *arguments)
+
+
+def cjson_case(rng: random.Random) -> str:
+    settings = "".join(f"pcall(function() {json_setting(rng)} end) " for _ in range(rng.randrange(4)))
+    kind = rng.randrange(8)
+    if kind == 0:
+        last = json_setting(rng)
+    elif kind < 4:
+        last = call(rng, "json.encode", value(rng))
+    else:
+        last = call(rng, "json.decode", quoted(damaged(rng, rng.choice((lua_inputs.json_text, json_tokens))(rng))))
+    return f"local json = cjson.new() {settings}{last}"
+
+
+def bit_case(rng: random.Random) -> str:
+    operands = [rng.choice((lua_inputs.number(rng), str(rng.randint(-40, 40)))) for _ in range(rng.randint(2, 4))]
+    return call(rng, f"bit.{rng.choice(lua_inputs.BIT_OPERATIONS)}", *operands)
+
+
+def cmsgpack_case(rng: random.Random) -> str:
+    kind = rng.randrange(4)
+    if kind == 0:
+        return call(rng, "cmsgpack.pack", *[value(rng) for _ in range(rng.randint(1, 3))])
+    data = quoted(damaged(rng, lua_inputs.packed_bytes(rng)))
+    if kind > 1:
+        place, change = rng.randrange(30), quoted(rng.randbytes(rng.randrange(2)))
+        damage = f"s = s:sub(1, {place}) .. {change} .. s:sub({place + 2})" if kind == 2 else ""
+        data = f"(function(s) {damage} return s end)(cmsgpack.pack({value(rng)}, 1))"
+    name, count = rng.choice((("unpack", 0), ("unpack", 0), ("unpack_one", 1), ("unpack_limit", 2)))
+    numbers = [str(small(rng)) if rng.random() < 0.9 else lua_inputs.number(rng) for _ in range(count)]
+    return call(rng, f"cmsgpack.{name}", data, *numbers)
+
+
+def struct_case(rng: random.Random) -> str:
+    options = quoted(damaged(rng, lua_inputs.struct_format(rng).encode()))
+    values = [lua_inputs.number(rng) if rng.random() < 0.9 else text(rng) for _ in range(6)]
+    data = bytes(rng.choice((0, 1, 3, 50, 127, 128, 255, rng.randrange(256))) for _ in range(rng.randrange(70)))
+    return rng.choice(
+        (
+            call(rng, "struct.size", options),
+            call(rng, "struct.pack", options, *values),
+            call(rng, "struct.unpack", options, quoted(data), str(rng.choice((1, 1, small(rng), len(data) + 1)))),
+        )
+    )
+
+
+def redis_case(rng: random.Random) -> str:
+    message = quoted(bytes(rng.choices(b"-- \r\n\0ab", k=rng.randrange(8))))
+    name = rng.choice(("sha1hex", "status_reply", "error_reply"))
+    return call(rng, f"redis.{name}", rng.choice((message, message, text(rng), lua_inputs.number(rng))))
+
+
+def math_case(rng: random.Random) -> str:
+    name, count = rng.choice((("random", 0), ("random", 1), ("random", 2), ("random", 2), ("randomseed", 1)))
+    return call(rng, f"math.{name}", *[rng.choice((lua_inputs.number(rng), str(small(rng)))) for _ in range(count)])
+
+
+CASES: Final[dict[str, Callable[[random.Random], str]]] = {
+    "cjson": cjson_case,
+    "bit": bit_case,
+    "cmsgpack": cmsgpack_case,
+    "struct": struct_case,
+    "redis": redis_case,
+    "math": math_case,
+}
+
+
+class Forms:
+    """A node that runs the C forms, and one that runs the others."""
+
+    def __init__(self) -> None:
+        self._nodes = (TestNode(), TestNode())
+        self._nodes[1].server.scripts.uses_bridge = False
+        # Only the C form has a limit on its results, which is that of Redis.
+        probe = "return #{cmsgpack.unpack(('1'):rep(7999))}"
+        assert [node.call("EVAL", probe, 0) == 7999 for node in self._nodes] == [True, False], "the forms are the same"
+
+    def differences(self, library: str, seed: int) -> list[tuple[str, bytes, bytes]]:
+        """Run some cases. Return those whose results differ, each with the result in C and the other one."""
+        rng = random.Random(f"{library} {seed}")
+        cases = [CASES[library](rng) for _ in range(_BATCH)]
+        results = [node.call("EVAL", _SCRIPT, 0, *cases) for node in self._nodes]
+        assert all(isinstance(result, list) for result in results), results
+        return [(case, one, other) for case, one, other in zip(cases, *results, strict=True) if one != other]
+
+
+def run_sanitized() -> int:
+    """Compile the C files, and run this command again with them. Return its exit status."""
+    sources = sorted((Path(__file__).parents[2] / "node/trivet_node/scripting").glob("*.c"))
+    runtime = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
+    with tempfile.TemporaryDirectory() as folder:
+        options = ["-shared", "-fPIC", "-O1", "-g", *_SANITIZERS, "-I", sysconfig.get_path("include")]
+        subprocess.run(["gcc", *options, *sources, "-o", f"{folder}/bridge.so"], check=True)
+        # Python does not free everything at its end.
+        variables = {**os.environ, "LD_PRELOAD": runtime, "ASAN_OPTIONS": "detect_leaks=0"}
+        command = [sys.executable, "-m", "tests.fuzz.lua_libraries", *sys.argv[1:], "--built", folder]
+        return subprocess.run(command, env=variables, check=False).returncode
+
+
+def main() -> int:
+    """Run the command line. The exit status is 0 if neither the comparison nor a sanitizer has found a fault."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("libraries", nargs="*", metavar="LIBRARY", help=f"{', '.join(CASES)} (default: all)")
+    parser.add_argument("--seconds", type=int, default=60)
+    parser.add_argument("--seed", type=int, default=0, help="the first seed")
+    parser.add_argument("--built", help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    libraries = options.libraries or list(CASES)
+    if unknown := set(libraries) - set(CASES):
+        parser.error(f"there is no library {', '.join(unknown)}")
+    if options.built is None:
+        return run_sanitized()
+    scripting.__path__.insert(0, options.built)
+    forms, seed, end = Forms(), options.seed, time.monotonic() + options.seconds
+    while time.monotonic() < end:
+        for library in libraries:
+            for case, one, other in forms.differences(library, seed):
+                sys.stdout.write(f"seed {seed}: {case}\nin C:      {one!r}\notherwise: {other!r}\n")
+                return 1
+        seed += 1
+    sys.stdout.write(f"no difference in {(seed - options.seed) * _BATCH} cases of each library\n")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
