@@ -1,6 +1,7 @@
 """The measurements: commands with several pipeline depths and numbers of clients, and transactions."""
 
 import hashlib
+import json
 
 import attrs
 
@@ -89,6 +90,14 @@ _COMMANDS = (
 )
 # For SET with an append-only file: the setup, requests with pipeline depths 16 and 1.
 _SYNCS = (("everysec", 800_000, 100_000), ("always", 400_000, 40_000))
+# For the libraries of scripts: label, script, requests. The argument of each script is 1 KB of JSON.
+_LIBRARY_SCRIPTS = (
+    ("cjson", "return #cjson.encode(cjson.decode(ARGV[1]))", 25_000),
+    ("cmsgpack", "return cmsgpack.unpack(cmsgpack.pack({id = 12, name = 'job', tags = {1, 2, 3}})).id", 100_000),
+    ("struct", "return (struct.unpack('>I4Hd', struct.pack('>I4Hd', 1, 7, 1.5)))", 150_000),
+    ("bit", "local n = 1 for i = 1, 10 do n = bit.bxor(n, bit.lshift(n, i)) end return n", 150_000),
+)
+_DOCUMENT = json.dumps({f"field{index}": [index, "some text here", index * 1.25, {"a": True}] for index in range(20)})
 # The setups that SET and GET are measured with.
 _OTHER_SETUPS = ("lru", "acl", "tls")
 # For PUBLISH: subscribers, requests with pipeline depths 16 and 1.
@@ -143,6 +152,9 @@ def standard_cases(scale: float) -> list[Case]:
         for pipeline, requests in ((16, deep), (1, shallow)):
             scaled = max(min(requests, 10_000), int(requests * scale))
             cases.append(Case(label, tuple(command.split()), 50, pipeline, scaled, data, consumes, range_))
+    for label, script, requests in _LIBRARY_SCRIPTS:
+        scaled = max(2_000, int(requests * scale))
+        cases.append(Case(f"EVAL {label}", ("EVAL", script, "0", _DOCUMENT), 50, 16, scaled, "nothing"))
     cases += _publishing_cases(scale)
     for pipeline, requests in ((16, 150_000), (1, 60_000)):
         words = tuple(_STRINGS["SET"].split())

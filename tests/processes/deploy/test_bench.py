@@ -111,6 +111,7 @@ def test_the_cases_are_those_that_the_project_promises_figures_for() -> None:
         for pipeline in (1, 16, 128)
     }
     expected = strings | settings | {f"{label} -c 50 -P {pipeline}" for label in others for pipeline in (1, 16)}
+    expected |= {f"EVAL {library} -c 50 -P 16" for library in ("cjson", "cmsgpack", "struct", "bit")}
     assert names == expected | {"SET evicting -c 50 -P 16"}
 
 
