@@ -186,7 +186,7 @@ def quick_tier(run: Run, only_tests: bool = False) -> None:
 def long_tier(run: Run, seconds: int | None = None, only_tests: bool = False) -> None:
     """Run what `make test-all` adds. `seconds` is for fuzzing and the soak test, which `only_tests` omits."""
     with run.in_background(install_compiled_if_possible):
-        fetch_from_conda(run, *tools.NEWER_SERVERS.values(), *tools.WORKFLOW_CHECKERS)
+        fetch_from_conda(run, *tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, *tools.WORKFLOW_CHECKERS)
         if promtool.find_promtool() is None:
             run.missing("tests of the alert rules: apt-get is missing, or could not download promtool")
         can_build_site = install_site_builder(run)
@@ -209,7 +209,9 @@ def long_tier(run: Run, seconds: int | None = None, only_tests: bool = False) ->
 def release_tier(run: Run) -> None:
     """Run what `make test-release` adds."""
     with run.in_background(install_compiled_if_possible):
-        fetch_from_conda(run, *tools.NEWER_SERVERS.values(), tools.OTHER_PYTHON, tools.NEWER_COMPOSE)
+        fetch_from_conda(
+            run, *tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, tools.OTHER_PYTHON, tools.NEWER_COMPOSE
+        )
         tests(run, Stage.RELEASE_INTERPRETED, *IN_PARALLEL)
     compiled_tests(run, Stage.RELEASE_COMPILED, TRIVET_PART="1")
     other_python_tests(run)

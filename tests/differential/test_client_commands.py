@@ -230,4 +230,5 @@ def _compared_part(line: bytes) -> bytes:
 
 def test_client_list_has_the_same_fields_as_redis(pair: tuple[ServerProcess, ServerProcess]) -> None:
     names = [re.findall(r"(\S+?)=", server.call("CLIENT", "INFO").decode()) for server in pair]
+    names[0].remove("watch")
     assert names[0] == [*names[1], "lib-name", "lib-ver"]

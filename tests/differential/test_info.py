@@ -28,6 +28,9 @@ _OURS: Final = {
     *("trivet_version", "trivet_build", "expired_subkeys", "total_blocking_keys", "replication_mode"),
     *("client_output_buffer_limit_disconnections", "client_query_buffer_limit_disconnections", "evicted_scripts"),
     *("total_sentinel_hellos", "keeps_files", "copy_state", "started_empty", "replaced_file"),
+    *("listener0", "pubsub_clients", "watching_clients", "total_watched_keys", "total_blocking_keys_on_nokey"),
+    *("eventloop_cycles", "instantaneous_eventloop_cycles_per_sec"),
+    *(f"acl_access_denied_{reason}" for reason in ("auth", "cmd", "key", "channel")),
 }
 # Fields that exist only during certain operations.
 _PASSING: Final = re.compile(r"cmdstat_|errorstat_|latency_percentiles_|db\d|slave\d")

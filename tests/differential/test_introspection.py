@@ -185,7 +185,7 @@ def test_lists_the_commands_of_a_category(pair: Pair, category: str) -> None:
 
 
 def test_memory_stats_have_the_fields_of_redis(pair: Pair) -> None:
-    meaningless = ("allocator", "rss-overhead", "lua.caches", "functions.caches", "cluster.links")
+    meaningless = ("allocator", "rss-overhead", "lua.caches", "functions.caches", "overhead.db.")
     for lines in (["FLUSHALL"], ["SET a 1", "SET b 2 EX 1000", "SELECT 3", "SET c 1"]):
         seen = []
         for server in pair:
@@ -195,7 +195,7 @@ def test_memory_stats_have_the_fields_of_redis(pair: Pair) -> None:
             kinds = [item.kind for item in stats.items()[1::2]]
             seen.append([pair for pair in zip(names, kinds, strict=True) if not pair[0].startswith(meaningless)])
         assert seen[0] == seen[1]
-        assert len(seen[0]) == 15 + 2 * (len(lines) > 1)
+        assert len(seen[0]) == 16 + 2 * (len(lines) > 1)
 
 
 def test_a_value_takes_more_than_its_bytes(pair: Pair) -> None:

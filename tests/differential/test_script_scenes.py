@@ -64,8 +64,6 @@ SCENES: Final[dict[str, str]] = {
         0 EVAL "redis.call('rpush', 'l', 'a') redis.call('rpush', 'l', 'b') return redis.call('lpop', 'l')" 0
         2~ BLMOVE l m LEFT RIGHT 0
         0 EVAL "redis.call('rpush', 'l', 'c') redis.call('set', 'after', 1)" 0
-        0 EVAL "return redis.call('xread', 'block', 0, 'streams', 's', '$')" 0
-        0 EVAL "return redis.call('XReadGroup', 'group', 'g', 'c', 'block', 0, 'streams', 's', '>')" 0
         0 EVAL "return redis.call('blmpop', 0, 1, 'nokey', 'left')" 0
     """,
     "a client watches": """
@@ -90,14 +88,14 @@ SCENES: Final[dict[str, str]] = {
         1 HELLO 3
         0 CLIENT TRACKING on
         1 CLIENT TRACKING on
-        0 EVAL "return redis.call('get', 'a')" 0
-        0 EVAL "return redis.call('get', 'b')" 2 c d
+        0 EVAL "return redis.call('get', 'a')" 1 a
+        0 EVAL "return redis.call('get', 'c')" 2 c d
         2 MSET c 1 b 2
         1 GET a
         0 EVAL "return redis.call('set', 'a', 1)" 0
         2 EVAL "return redis.call('set', 'a', 2)" 0
         0 GET a
-        1 EVAL "redis.call('get', 'a') return redis.call('set', 'a', 3)" 0
+        1 EVAL "redis.call('get', 'a') return redis.call('set', 'a', 3)" 1 a
     """,
     "replies are off": """
         0~ CLIENT REPLY OFF

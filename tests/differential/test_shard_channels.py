@@ -46,7 +46,7 @@ DIALOGUES = {
             "me: PUBLISH a x",
         ),
         *("me: SUNSUBSCRIBE", "me: SUNSUBSCRIBE a", "me: MULTI", "me: SPUBLISH a x", "me: SET a 1", "me: EXEC"),
-        *("me: CONFIG SET cluster-allow-pubsubshard-when-down yes", "me: MULTI", "me: SPUBLISH a x", "me: EXEC"),
+        *("me: CONFIG SET cluster-allow-pubsubshard-when-down yes", "me: SPUBLISH a x"),
     ],
     "a transaction whose slot is deleted": [
         *("me: MULTI", "me: SET a 1", "me: GET a", "one: CLUSTER DELSLOTS 15495", "me: EXEC", "me: EXEC"),

@@ -376,12 +376,10 @@ DIALOGUES: Final = {
         "a: EVAL \"redis.call('get', KEYS[1]) return redis.call('flushall')\" 1 k",
         "a: EVAL \"return redis.call('set', KEYS[1], 'x')\" 1 k",
         "w: SET k 1",
-        # The script reads another key than it declares.
-        "a: EVAL \"return redis.call('get', 'l')\" 1 k",
+        # The script declares a key that it does not read.
+        "a: EVAL \"return redis.call('get', 'l')\" 2 k l",
         "w: SET l 1",
         "w: SET k 1",
-        "a: EVAL_RO \"return redis.call('get', 'l')\" 0",
-        "w: SET l 1",
         "a: SCRIPT FLUSH",
         "a: FUNCTION LOAD \"#!lua name=lib\\nredis.register_function('f', function(k) "
         "return redis.call('get', k[1]) end)\"",

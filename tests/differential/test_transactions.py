@@ -485,7 +485,7 @@ SCENES = {
         1 EVAL "return redis.call('GET', 'k')" 0
         0 MULTI
         0 EVAL "redis.call('SET', 'k', '2') return redis.call('SET', 'l', '2')" 0
-        0 EVAL "return redis.call('BLPOP', 'none', 0)" 0
+        0 EVAL "return redis.call('SUBSCRIBE', 'none')" 0
         0 EVAL "return redis.call('GET')" 0
         0 EVAL "nonsense" 0
         0 GET k

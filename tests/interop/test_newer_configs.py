@@ -27,7 +27,7 @@ def test_the_stock_files_start(tmp_path):
     (tmp_path / "node.conf").write_text(stock("redis.conf"))
     with start_with(tmp_path / "node.conf") as node:
         (warning,) = [line for line in node.log().splitlines() if "without effect here" in line]
-        assert "locale-collate (strings are compared by their bytes)" in warning
+        assert "set-max-listpack-value (sets have the encodings of Redis 7.0)" in warning
         (tmp_path / "sentinel.conf").write_text(stock("redis-sentinel.conf").replace(" 6379 ", f" {node.port} "))
         with start_with(tmp_path / "sentinel.conf", "trivet_sentinel") as sentinel:
             assert int(sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]) == node.port

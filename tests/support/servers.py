@@ -21,8 +21,11 @@ from trivet_wire.reply_parsing import info_fields
 STARTERS: Final[dict[str, Callable[..., ServerProcess]]] = {"trivet": start_trivet_node, "redis": start_redis_server}
 # For tests that need a stream to stand still: a PING of the primary moves the offsets at any time.
 WITHOUT_PINGS: Final = ("--repl-ping-replica-period", "3600")
-# Settings that only Trivet has.
+# Settings that Redis 7.0 lacks.
 OWN_SETTINGS: Final = {
+    *("aof-rewrite-cpulist", "bgsave-cpulist", "bio-cpulist", "server-cpulist", "locale-collate"),
+    *("max-new-connections-per-cycle", "max-new-tls-connections-per-cycle", "cluster-announce-human-nodename"),
+    *("set-max-listpack-entries", "set-max-listpack-value"),
     "advertised-version",
     "availability-zone",
     "cluster-databases",

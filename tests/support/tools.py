@@ -19,6 +19,8 @@ _REDIS_PROGRAMS = ("redis-server", "redis-cli", "redis-benchmark", "redis-check-
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trivet-tests"
 # The package, which has the name of its program, and the version.
 NEWER_SERVERS = {"valkey": ("valkey-server", "9.1"), "redis-8": ("redis-server", "8.8")}
+# The version that Trivet reports.
+REPORTED_REDIS = ("redis-server", "7.4")
 # It is built for old systems, so it lacks some calls of Linux.
 OTHER_PYTHON = ("python", "3.14")
 KUBERNETES_PACKAGES = (("kubernetes", "1.34"), ("etcd", "3.4"), ("coredns", "1.8"))

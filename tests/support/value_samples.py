@@ -200,6 +200,9 @@ def _shared(answer: Any, of_replicas: bool) -> Any:
     if not isinstance(answer, list):
         return answer
     names = (b"seen-time", b"entries-read", b"lag") if of_replicas else (b"seen-time",)
+    if answer[4:5] == [b"active-time"]:
+        # Redis 7.0 lacks this field, and so do its snapshots.
+        answer = answer[:4] + answer[6:]
     return [
         None if index > 0 and answer[index - 1] in names else _shared(item, of_replicas)
         for index, item in enumerate(answer)

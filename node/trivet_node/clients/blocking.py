@@ -123,6 +123,12 @@ class BlockedClients:
         """Return the number of keys that clients wait for."""
         return len(self._queues)
 
+    def deletion_key_count(self) -> int:
+        """Return the number of keys whose deletion would unblock a client."""
+        return sum(
+            [any(queue.first().unblocks_on_deletion for queue in queues.values()) for queues in self._queues.values()]
+        )
+
     def timeout_count(self) -> int:
         """Return the number of waits that have a timeout."""
         return len(self._timeouts)

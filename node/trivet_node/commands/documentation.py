@@ -92,8 +92,10 @@ def _reply_fields(reply: ReplyBuffer, fields: dict[str, Any]) -> None:
         if name == "arguments":
             reply.array(len(value))
             for argument in value:
-                reply.map(len(argument))
-                _reply_fields(reply, argument)
+                # Redis 7.2 and later show this text instead of the name. A group of arguments has none.
+                shown = argument if "arguments" in argument else {**argument, "display_text": argument["name"]}
+                reply.map(len(shown))
+                _reply_fields(reply, shown)
         elif name == "history":
             reply.set(len(value))
             for version, change in value:

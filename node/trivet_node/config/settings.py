@@ -39,6 +39,7 @@ from trivet_node.config.kinds import (
 from trivet_node.config.options import Setting, setting, settings_of
 from trivet_wire.addresses import fits_in_address
 from trivet_wire.memory_sizes import ULONG_MAX
+from trivet_wire.newer_options import NO_EFFECT_REASONS
 from trivet_wire.version import REDIS_VERSION
 
 _HOST_NAME_MAX: Final = 255
@@ -66,6 +67,7 @@ _NO_JEMALLOC: Final = "memory is Python's, not jemalloc's"
 _ONE_THREAD: Final = "one thread runs all commands and does all I/O"
 _NO_BACKGROUND_THREADS: Final = "there are no background threads"
 _FREES_IN_PIECES: Final = "large values are always freed in small steps"
+_NO_SET_LISTPACKS: Final = NO_EFFECT_REASONS["set-max-listpack-entries"]
 _CHECKS_ALL: Final = "payloads are always checked"
 _NO_DEFRAGMENTATION: Final = (
     "Active defragmentation cannot be enabled: it requires a Redis server compiled with a modified Jemalloc like the "
@@ -133,6 +135,9 @@ class Config:
     socket_mark_id: int = setting(Integer(0, UINT_MAX), 0, mutable=False, no_effect_reason="sockets are not marked")
     timeout: int = setting(_NATURAL, 0)
     maxclients: int = setting(Integer(1, UINT_MAX), 10000)
+    # 10 and 1 in Redis. Accepting 50 connections takes about two milliseconds, in which other clients wait.
+    max_new_connections_per_cycle: int = setting(_POSITIVE, 50)
+    max_new_tls_connections_per_cycle: int = setting(_POSITIVE, 50)
     protected_mode: bool = setting(_YES_NO, True)
     client_query_buffer_limit: int = setting(Memory(_MB, LONG_MAX), _GB)
     client_output_buffer_limit: OutputLimits = setting(OutputLimitsKind(), _OUTPUT_LIMITS)  # noqa: RUF009 (frozen)
@@ -190,6 +195,7 @@ class Config:
     set_proc_title: bool = setting(_YES_NO, True, mutable=False)
     advertised_version: str = setting(Text(_wrong_version), REDIS_VERSION)
     proc_title_template: str = setting(Text(_wrong_title_template), "{title} {listen-addr} {server-mode}")
+    locale_collate: str = setting(_TEXT, "", no_effect_reason=NO_EFFECT_REASONS["locale-collate"])
     ignore_warnings: str = setting(_TEXT, "", no_effect_reason="Trivet has no such warnings")
     shutdown_timeout: int = setting(_NATURAL, 10)
     shutdown_on_sigint: tuple[str, ...] = setting(_SHUTDOWN, ("default",))
@@ -206,10 +212,12 @@ class Config:
     crash_memcheck_enabled: bool = setting(
         _YES_NO, True, no_effect_reason="memory is not tested after a crash", fixed_value=False
     )
-    server_cpulist: str = setting(_TEXT, "", name="server_cpulist", mutable=False)
-    bio_cpulist: str = setting(_TEXT, "", name="bio_cpulist", mutable=False, no_effect_reason=_NO_BACKGROUND_THREADS)
-    aof_rewrite_cpulist: str = setting(_TEXT, "", name="aof_rewrite_cpulist", mutable=False)
-    bgsave_cpulist: str = setting(_TEXT, "", name="bgsave_cpulist", mutable=False)
+    server_cpulist: str = setting(_TEXT, "", "server-cpulist", name="server_cpulist", mutable=False)
+    bio_cpulist: str = setting(
+        _TEXT, "", "bio-cpulist", name="bio_cpulist", mutable=False, no_effect_reason=_NO_BACKGROUND_THREADS
+    )
+    aof_rewrite_cpulist: str = setting(_TEXT, "", "aof-rewrite-cpulist", name="aof_rewrite_cpulist", mutable=False)
+    bgsave_cpulist: str = setting(_TEXT, "", "bgsave-cpulist", name="bgsave_cpulist", mutable=False)
 
     # Snapshots.
     save: tuple[tuple[int, int], ...] = setting(SavePoints(), ((3600, 1), (300, 100), (60, 10000)))
@@ -278,6 +286,8 @@ class Config:
     list_max_listpack_size: int = setting(Integer(-INT_MAX - 1, INT_MAX), -2, "list-max-ziplist-size")
     list_compress_depth: int = setting(_NATURAL, 0, no_effect_reason="lists are not compressed")
     set_max_intset_entries: int = setting(_LONG, 512)
+    set_max_listpack_entries: int = setting(_LONG, 128, no_effect_reason=_NO_SET_LISTPACKS, fixed_value=0)
+    set_max_listpack_value: int = setting(_LONG, 64, no_effect_reason=_NO_SET_LISTPACKS, fixed_value=0)
     zset_max_listpack_entries: int = setting(_LONG, 128, "zset-max-ziplist-entries")
     zset_max_listpack_value: int = setting(_BYTES, 64, "zset-max-ziplist-value")
     hll_sparse_max_bytes: int = setting(_BYTES, 3000)
@@ -345,6 +355,9 @@ class Config:
     cluster_announce_bus_port: int = setting(_PORT, 0)
     cluster_announce_tls_port: int = setting(_PORT, 0)
     cluster_announce_hostname: str = setting(Text(_wrong_host_name), "")
+    cluster_announce_human_nodename: str = setting(
+        _TEXT, "", no_effect_reason=NO_EFFECT_REASONS["cluster-announce-human-nodename"]
+    )
     cluster_preferred_endpoint_type: str = setting(Choice("ip", "hostname", "unknown-endpoint"), "ip")
     cluster_require_full_coverage: bool = setting(_YES_NO, True)
     cluster_allow_reads_when_down: bool = setting(_YES_NO, False)

@@ -50,6 +50,10 @@ class Stats:
         # Read and write calls on sockets of clients.
         self.reads: i64 = 0
         self.writes: i64 = 0
+        # The rounds of the event loop that have served a socket.
+        self.bursts: i64 = 0
+        # Refusals by their reason in ACL LOG.
+        self.denials: dict[str, int] = {"auth": 0, "command": 0, "key": 0, "channel": 0}
         self.error_replies: i64 = 0
         # Errors of commands from the replication stream. They mean that the data differs from the primary's.
         self.unexpected_errors: i64 = 0
@@ -76,6 +80,7 @@ class Stats:
         self.memory_exceeded_us: i64 = 0
         self.memory_exceeded_since_us: i64 = 0
         self.command_rate: Rate = Rate()
+        self.burst_rate: Rate = Rate()
         self.input_rate: Rate = Rate()
         self.output_rate: Rate = Rate()
         self.replication_input_rate: Rate = Rate()
@@ -96,6 +101,7 @@ class Stats:
     def sample(self, now_ms: int) -> None:
         """Update the rates."""
         self.command_rate.sample(now_ms, int(self.commands_processed))
+        self.burst_rate.sample(now_ms, int(self.bursts))
         self.input_rate.sample(now_ms, int(self.input_bytes))
         self.output_rate.sample(now_ms, int(self.output_bytes))
         self.replication_input_rate.sample(now_ms, int(self.replication_input_bytes))

@@ -248,8 +248,7 @@ class _StreamReader:
             if name in group.consumers:
                 raise source.error("a stream's group has a consumer twice")
             consumer = group.add_consumer(name, self._time())
-            if self._has_active_times:
-                self._time()
+            consumer.active_ms = self._time() if self._has_active_times else consumer.seen_ms
             self._read_consumer(group, consumer, unassigned)
             left -= 1
         if self._has_released_entries and source.length() != 0:

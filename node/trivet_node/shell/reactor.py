@@ -41,7 +41,7 @@ from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import Address
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE, set_keepalive
-from trivet_wire.host.tls import HandshakeError
+from trivet_wire.host.tls import HandshakeError, TlsListener
 from trivet_wire.requests import ProtocolError
 
 # How long a burst waits for the next requests, before the other tasks run.
@@ -59,8 +59,6 @@ _SEND_CHUNKS: Final = 256
 _FLUSH_BYTES: Final = 4 * 1024 * 1024
 # Small unsent chunks are joined up to this size.
 _CHUNK_BYTES: Final = 16 * 1024
-# Accepting so many connections takes about two milliseconds, in which other clients wait.
-_ACCEPTS_PER_BURST: Final = 50
 # The requests that sentinels repeat all the time. They ignore an error reply to all but PING.
 _SENTINEL_REQUESTS: Final = frozenset([b"ping", b"info", b"publish", b"replconf"])
 _BUSY: Final = b"BUSY a command has been running for long"
@@ -226,6 +224,7 @@ class Reactor(SocketControl):
     def _begin_burst(self) -> i64:
         """Set the time of the keyspace, and return it."""
         server = self.engine.server
+        server.stats.bursts += 1
         previous_ms = server.keyspace.now_ms
         server.update_time()
         begin_ms = server.keyspace.now_ms
@@ -376,7 +375,9 @@ class Reactor(SocketControl):
         listener = self._listeners.get(fd)
         if listener is None:
             return
-        for _ in range(_ACCEPTS_PER_BURST):
+        config = self.engine.server.config
+        is_tls = isinstance(listener, TlsListener)
+        for _ in range(config.max_new_tls_connections_per_cycle if is_tls else config.max_new_connections_per_cycle):
             try:
                 sock, address = listener.accept()
             except BlockingIOError:

@@ -20,6 +20,8 @@ from trivet_node.values.id_map import Cursor, IdMap
 
 # The value of `entries_read` if it is unknown.
 UNKNOWN_READ: Final = -1
+# The value of `active_ms` until a consumer gets its first entry.
+NEVER_ACTIVE: Final = -1
 _BEFORE_ALL_MS: Final = -(2**64)
 # A small dict, and the share of each further name in a dict.
 _DICT_BYTES: Final = 224
@@ -51,11 +53,15 @@ class Pending:
 
 @final
 class Consumer:
-    """A consumer and its pending entries. `seen_ms` is the time of its last activity in Unix milliseconds."""
+    """A consumer and its pending entries. Times are Unix milliseconds.
+
+    `seen_ms` is the time of its last activity, and `active_ms` the time when it last got or claimed a pending entry.
+    """
 
     def __init__(self, name: bytes, seen_ms: int) -> None:
         self.name: bytes = name
         self.seen_ms: int = seen_ms
+        self.active_ms: int = NEVER_ACTIVE
         self.pending: IdMap = IdMap()
 
     def memory_bytes(self) -> i64:
@@ -157,7 +163,9 @@ class Group:
         other = Group(self.last_id, self.entries_read)
         other.pending = self.pending.copy()
         for consumer in self.consumers.values():
-            other.add_consumer(consumer.name, consumer.seen_ms).pending = consumer.pending.copy()
+            copied = other.add_consumer(consumer.name, consumer.seen_ms)
+            copied.active_ms = consumer.active_ms
+            copied.pending = consumer.pending.copy()
         return other
 
     def _pending_bytes(self) -> i64:

@@ -7,7 +7,7 @@ keys. XCLAIM sets idle times to more than an hour, so that the duration of a tes
 from typing import Final
 
 from tests.differential.harness.generator import RANDOM_PREFIX, Arguments, Form, Generator, Script, form
-from tests.differential.harness.replies import Reply
+from tests.differential.harness.replies import Reply, items_of_7_0
 from tests.differential.harness.rules import TOLERANCE_MS, Rule, near
 
 _ODD_IDS: Final = [
@@ -302,7 +302,7 @@ def _near_ids(arguments: Arguments, one: Reply, other: Reply) -> bool:
 
 def _near_times(arguments: Arguments, one: Reply, other: Reply) -> bool:
     """Equal except for times: those of consumers, by name, and those of pending entries, before their count."""
-    left, right = one.items(), other.items()
+    left, right = items_of_7_0(one), items_of_7_0(other)
     if one.kind != other.kind or len(left) != len(right):
         return False
     for index, (first, second) in enumerate(zip(left, right, strict=True)):

@@ -10,7 +10,7 @@ from typing import Final
 from tests.differential.harness.difference import Difference, short, text_of
 from tests.differential.harness.generator import DATABASES, RANDOM_PREFIX, Arguments
 from tests.differential.harness.peers import Peer
-from tests.differential.harness.replies import Reply
+from tests.differential.harness.replies import Reply, items_of_7_0
 from tests.differential.harness.rules import TOLERANCE_MS, near, pairs, unordered
 
 Same = Callable[[Arguments, Reply, Reply], bool]
@@ -85,7 +85,7 @@ def _same_contents(request: Arguments, encoding: bytes, one: Reply, other: Reply
 
 def same_stream(one: Reply, other: Reply) -> bool:
     """Return whether two replies to XINFO STREAM FULL are equal except for times."""
-    left, right = one.items(), other.items()
+    left, right = items_of_7_0(one), items_of_7_0(other)
     if len(left) != len(right):
         return False
     for index, (first, second) in enumerate(zip(left, right, strict=True)):

@@ -6,6 +6,8 @@ _AGGREGATES: Final = b"*%~>"
 _BLOBS: Final = b"$=!"
 # Fields of COMMAND DOCS and COMMAND INFO whose values are sentences.
 _SENTENCES: Final = (b"summary", b"complexity", b"replaced_by", b"notes")
+# Fields that Redis 7.2 has added to XINFO and COMMAND DOCS.
+_NEWER_FIELDS: Final = (b"inactive", b"active-time", b"display_text")
 
 
 class Reply(NamedTuple):
@@ -39,6 +41,15 @@ def without_client_ids(reply: Reply) -> Reply:
     return Reply(reply.kind, shown)
 
 
+def items_of_7_0(reply: Reply) -> list[Reply]:
+    """Return the items of a reply, without the field that Redis 7.0 lacks, if there is one."""
+    items = reply.items()
+    for place in range(0, len(items), 2):
+        if items[place].value in _NEWER_FIELDS:
+            return items[:place] + items[place + 2 :]
+    return items
+
+
 def with_sorted_rules(reply: Reply) -> Reply:
     """Sort the rules of ACL users: Redis lists single commands in the order of its hash table, which is random."""
     if isinstance(reply.value, list):
@@ -51,9 +62,9 @@ def with_sorted_rules(reply: Reply) -> Reply:
 def without_sentences(reply: Reply) -> Reply:
     """Return a reply without the sentences that Trivet writes in its own words.
 
-    HELP keeps the syntax of subcommands, COMMAND DOCS and COMMAND INFO keep their structure.
+    HELP keeps the syntax of subcommands, COMMAND DOCS and COMMAND INFO keep their structure, as in Redis 7.0.
     """
-    items = reply.items()
+    items = items_of_7_0(reply)
     if not items:
         return reply
     if isinstance(items[0].value, bytes) and items[0].value.endswith(b"Subcommands are:"):

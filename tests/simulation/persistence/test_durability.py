@@ -35,7 +35,7 @@ LEFT_OUT = {
     b"LCS",
 }
 # Neither the replication stream nor a base file of commands has these fields of XINFO, as in Redis.
-NOT_KEPT = (b"seen-time", b"entries-read", b"lag", b"radix-tree-keys", b"radix-tree-nodes")
+NOT_KEPT = (b"seen-time", b"active-time", b"entries-read", b"lag", b"radix-tree-keys", b"radix-tree-nodes")
 LONG_STRING_CHANGES = (
     *("SETRANGE long 70000 x", "BITFIELD long INCRBY u8 0 5", "BITFIELD long INCRBY u8 #66000 1"),
     *("APPEND long y", "MOVE long 0", "MOVE long 1", "SELECT 0", "SELECT 1", "FLUSHDB", "SWAPDB 0 1"),

@@ -71,20 +71,21 @@ class SortOptions:
         if word == b"STORE" and may_store:
             self.target = arguments[position + 1]
         elif word == b"BY":
-            self._parse_by(server, arguments[position + 1])
+            self._parse_by(server, arguments[1], arguments[position + 1])
         elif word == b"GET":
-            if server.config.cluster_enabled:
+            pattern = Pattern(arguments[position + 1])
+            if server.config.cluster_enabled and not pattern.stays_in_slot_of(arguments[1]):
                 raise CommandError(b"ERR GET option of SORT denied in Cluster mode.")
-            self.gets.append(Pattern(arguments[position + 1]))
+            self.gets.append(pattern)
         else:
             raise CommandError(errors.SYNTAX)
         return 1
 
-    def _parse_by(self, server: Server, text: bytes) -> None:
+    def _parse_by(self, server: Server, key: bytes, text: bytes) -> None:
         self.by = Pattern(text)
         if not self.by.names_keys:
             self.keeps_order = True
-        elif server.config.cluster_enabled:
+        elif server.config.cluster_enabled and not self.by.stays_in_slot_of(key):
             raise CommandError(b"ERR BY option of SORT denied in Cluster mode.")
 
     def range(self, length: int) -> tuple[int, int]:

@@ -14,6 +14,7 @@ from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.hashes import Hash
 from trivet_node.values.strings import string_bytes
 from trivet_wire import errors
+from trivet_wire.slots import key_slot
 
 _ARROW: Final = b"->"
 
@@ -33,6 +34,12 @@ class Pattern:
         self.before: bytes = text[:star] if star >= 0 else b""
         self.after: bytes = text[star + 1 : arrow] if has_field else text[star + 1 :]
         self.field: bytes | None = text[arrow + len(_ARROW) :] if has_field else None
+
+    def stays_in_slot_of(self, key: bytes) -> bool:
+        """Return whether the pattern can only name keys in the slot of `key`, because a hash tag precedes its `*`."""
+        opening = self.before.find(b"{")
+        has_tag = opening >= 0 and self.before.find(b"}", opening) > opening + 1
+        return self.is_element or (has_tag and key_slot(self.before) == key_slot(key))
 
     def look_up(self, database: Database, element: bytes) -> bytes | None:
         """Return the value that the pattern finds for an element, or None."""

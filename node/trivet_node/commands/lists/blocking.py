@@ -10,7 +10,7 @@ from typing import Final, final
 
 from trivet_node.clients.blocking import KeyWait
 from trivet_node.clients.client import Client
-from trivet_node.command import BLOCKING, DENYOOM, NOSCRIPT, WRITE, Command, CommandError, KeySpec
+from trivet_node.command import BLOCKING, DENYOOM, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import MultiPopRequest, parse_timeout_seconds
 from trivet_node.commands.lists.lists import find_list
 from trivet_node.commands.lists.moves import Move, move_element
@@ -148,13 +148,13 @@ def _wait_for_move(server: Server, wait: MoveWait) -> None:
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command("blpop", -3, blpop, WRITE | NOSCRIPT | BLOCKING, "list", KeySpec("RW access delete", last=-2)),
-    Command("brpop", -3, brpop, WRITE | NOSCRIPT | BLOCKING, "list", KeySpec("RW access delete", last=-2)),
+    Command("blpop", -3, blpop, WRITE | BLOCKING, "list", KeySpec("RW access delete", last=-2)),
+    Command("brpop", -3, brpop, WRITE | BLOCKING, "list", KeySpec("RW access delete", last=-2)),
     Command(
         "blmove",
         6,
         blmove,
-        WRITE | DENYOOM | NOSCRIPT | BLOCKING,
+        WRITE | DENYOOM | BLOCKING,
         "list",
         KeySpec("RW access delete"),
         KeySpec("RW insert", begin=2),
@@ -163,7 +163,7 @@ COMMANDS: Final[tuple[Command, ...]] = (
         "brpoplpush",
         4,
         brpoplpush,
-        WRITE | DENYOOM | NOSCRIPT | BLOCKING,
+        WRITE | DENYOOM | BLOCKING,
         "list",
         KeySpec("RW access delete"),
         KeySpec("RW insert", begin=2),

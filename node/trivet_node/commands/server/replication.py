@@ -352,6 +352,7 @@ def wait(server: Server, client: Client, arguments: list[bytes]) -> None:
         )
     wanted = integer(arguments[1])
     timeout_at_ms = parse_timeout_ms(server, arguments[2])
+    _adopt_writes_of_caller(server, client)
     replica_wait = ReplicaWait(client, timeout_at_ms, server.replication.replicas, client.write_offset, wanted)
     count = replica_wait.count()
     if count >= wanted or client.flags & IN_TRANSACTION != 0 or server.call_depth > 1:
@@ -374,12 +375,21 @@ def waitaof(server: Server, client: Client, arguments: list[bytes]) -> None:
             b"local and are not propagated."
         )
     aof.flush(server)
+    _adopt_writes_of_caller(server, client)
     aof_wait = AofWait(client, timeout_at_ms, server, is_local, wanted)
     if aof_wait.is_over() or server.call_depth > 1:
         aof_wait.time_out()
         return
     server.blocking.block(aof_wait)
     request_acknowledgements(server)
+
+
+def _adopt_writes_of_caller(server: Server, client: Client) -> None:
+    """Let the client of a script ask about the writes that the script's caller has made before it."""
+    caller = server.caller
+    if caller is not None and server.scripts.is_running():
+        client.write_offset = caller.write_offset
+        client.aof_write = caller.aof_write
 
 
 def _describe(client: Client) -> str:
@@ -394,6 +404,6 @@ COMMANDS: Final[tuple[Command, ...]] = (
     Command("sync", 1, sync_, ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI),
     Command("replconf", -1, replconf, ADMIN | NOSCRIPT | LOADING | STALE | ALLOW_BUSY),
     Command("role", 1, role, NOSCRIPT | LOADING | STALE | FAST, "admin dangerous"),
-    Command("wait", 3, wait, NOSCRIPT, "connection"),
-    Command("waitaof", 4, waitaof, NOSCRIPT, "connection"),
+    Command("wait", 3, wait, 0, "connection"),
+    Command("waitaof", 4, waitaof, 0, "connection"),
 )

@@ -118,6 +118,7 @@ def xclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
         if deliveries < 0:
             deliveries = (1 if pending is None else pending.deliveries) + (0 if claim.just_ids else 1)
         consumer = active_consumer(server, client, key, group, arguments[3])
+        consumer.active_ms = now_ms
         pending = group.assign(entry_id, pending, consumer, claim.delivered_ms, deliveries)
         _add_claimed(claimed, stream, entry_id, claim.just_ids)
         effects.claim(entry_id, pending, arguments[place])
@@ -169,6 +170,7 @@ def xautoclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
             continue
         if not min_idle_ms or now_ms - pending.delivered_ms >= min_idle_ms:
             consumer = active_consumer(server, client, key, group, arguments[3])
+            consumer.active_ms = now_ms
             deliveries = pending.deliveries + (0 if just_ids else 1)
             pending = group.assign(entry_id, pending, consumer, now_ms, deliveries)
             _add_claimed(claimed, value, entry_id, just_ids)

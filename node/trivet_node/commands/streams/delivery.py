@@ -62,6 +62,7 @@ class Delivery:
             walk.next()
             idle_ms = signed(self._now_ms - pending.delivered_ms)
             self.entries.add_with_deliveries(walk.node, idle_ms, signed(pending.deliveries))
+            self._consumer.active_ms = self._now_ms
             self._assign(entry_id, pending, pending.deliveries + 1)
 
     def deliver_new(self, walk: EntryCursor, more: bool, count: int) -> None:
@@ -79,6 +80,7 @@ class Delivery:
             else:
                 self.entries.add(walk.node)
             if not self._acknowledges:
+                self._consumer.active_ms = self._now_ms
                 # It may be pending already: XGROUP SETID can send a group back.
                 self._assign(entry_id, group.find(entry_id), 1)
             more = (count == 0 or self.entries.number < count) and walk.next()

@@ -10,7 +10,7 @@ from trivet_node.commands.streams.entry_reply import EntryReply, reply_range
 from trivet_node.commands.streams.lookup import named_group, read_stream
 from trivet_node.server.state import Server
 from trivet_node.values.id_map import IdMap
-from trivet_node.values.stream_groups import UNKNOWN_READ, Consumer, Group, PendingCursor
+from trivet_node.values.stream_groups import NEVER_ACTIVE, UNKNOWN_READ, Consumer, Group, PendingCursor
 from trivet_node.values.stream_ids import LARGEST_ID, SMALLEST_ID, id_text, signed
 from trivet_node.values.streams import EntryCursor, Stream
 from trivet_wire import errors
@@ -32,11 +32,14 @@ def xinfo_consumers(server: Server, client: Client, arguments: list[bytes]) -> N
     reply = client.reply
     consumers = group.consumers_by_name()
     reply.array(len(consumers))
+    now_ms = int(server.keyspace.now_ms)
     for consumer in consumers:
-        reply.map(3)
+        reply.map(4)
         _bulk_field(reply, b"name", consumer.name)
         _integer_field(reply, b"pending", len(consumer.pending))
-        _integer_field(reply, b"idle", max(int(server.keyspace.now_ms) - consumer.seen_ms, 0))
+        _integer_field(reply, b"idle", max(now_ms - consumer.seen_ms, 0))
+        active_ms = consumer.active_ms
+        _integer_field(reply, b"inactive", NEVER_ACTIVE if active_ms == NEVER_ACTIVE else max(now_ms - active_ms, 0))
 
 
 def xinfo_groups(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -140,9 +143,10 @@ def _reply_group(reply: ReplyBuffer, stream: Stream, name: bytes, group: Group, 
 
 
 def _reply_consumer(reply: ReplyBuffer, consumer: Consumer, count: int) -> None:
-    reply.map(4)
+    reply.map(5)
     _bulk_field(reply, b"name", consumer.name)
     _integer_field(reply, b"seen-time", consumer.seen_ms)
+    _integer_field(reply, b"active-time", consumer.active_ms)
     _integer_field(reply, b"pel-count", len(consumer.pending))
     reply.bulk(b"pending")
     _reply_pending(reply, consumer.pending, count, False)

@@ -50,7 +50,6 @@ _NEW_WITHOUT_GROUP: Final = (
 _IDLE_NOT_INTEGER: Final = b"ERR min-idle-time is not an integer or out of range"
 _IDLE_NEGATIVE: Final = b"ERR min-idle-time must be a positive integer"
 _GROUP_IS_GONE: Final = b"NOGROUP the consumer group this client was blocked on no longer exists"
-_BLOCK_IN_SCRIPT: Final = b"ERR %s command is not allowed with BLOCK option from scripts"
 _KEY_IS_GONE: Final = b"UNBLOCKED the stream key no longer exists"
 
 
@@ -101,8 +100,6 @@ class _Request:
         word = option(arguments[place])
         left = len(arguments) - place - 1
         if word == b"BLOCK" and left:
-            if server.scripts.is_running():
-                raise CommandError(_BLOCK_IN_SCRIPT % arguments[0])
             self.timeout_at_ms = parse_timeout_ms(server, arguments[place + 1])
             self.waits = True
         elif word == b"COUNT" and left:

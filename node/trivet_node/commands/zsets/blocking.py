@@ -8,7 +8,7 @@ from typing import Final, final
 
 from trivet_node.clients.blocking import KeyWait
 from trivet_node.clients.client import Client
-from trivet_node.command import BLOCKING, FAST, NOSCRIPT, WRITE, Command, KeySpec
+from trivet_node.command import BLOCKING, FAST, WRITE, Command, KeySpec
 from trivet_node.commands.arguments import MultiPopRequest, parse_timeout_seconds
 from trivet_node.commands.zsets.pops import ENDS, Pop, pop_first_zset, pop_from
 from trivet_node.server.execution.blocking import may_block
@@ -63,11 +63,7 @@ class PopWait(KeyWait):
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command(
-        "bzpopmin", -3, bzpopmin, WRITE | NOSCRIPT | BLOCKING | FAST, "sortedset", KeySpec("RW access delete", last=-2)
-    ),
-    Command(
-        "bzpopmax", -3, bzpopmax, WRITE | NOSCRIPT | BLOCKING | FAST, "sortedset", KeySpec("RW access delete", last=-2)
-    ),
+    Command("bzpopmin", -3, bzpopmin, WRITE | BLOCKING | FAST, "sortedset", KeySpec("RW access delete", last=-2)),
+    Command("bzpopmax", -3, bzpopmax, WRITE | BLOCKING | FAST, "sortedset", KeySpec("RW access delete", last=-2)),
     Command("bzmpop", -5, bzmpop, WRITE | BLOCKING, "sortedset", KeySpec("RW access delete", begin=2, keynum=0)),
 )

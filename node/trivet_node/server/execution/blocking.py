@@ -29,7 +29,7 @@ _HARMLESS_CHECKS: Final = CHECK_CLUSTER | CHECK_MEMORY | CHECK_METRICS | CHECK_M
 
 
 def may_block(server: Server) -> bool:
-    """Return whether the present command may block its client. It must not inside EXEC."""
+    """Return whether the present command may block its client. It must not inside EXEC or a script."""
     return server.call_depth == 1
 
 

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from trivet_node.clients.client import SUBSCRIBED
+from trivet_node.config.settings import Config
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.info.fields import Fields, flag
 from trivet_node.server.state import Server
@@ -48,7 +50,23 @@ def server_info(server: Server) -> Fields:
     fields += [(name, published_name(value)) for name, value in place.items() if value]
     if server.shutdown.is_waiting():
         fields.append(("shutdown_in_milliseconds", str(server.shutdown.timeout_at_ms - now_ms)))
+    return fields + _listener_fields(config)
+
+
+def _listener_fields(config: Config) -> Fields:
+    """Return a field for each kind of socket that clients can connect to. As in Redis, a kind has a fixed number."""
+    addresses = "".join([f",bind={_one_line(address)}" for address in config.bind])
+    fields = [("listener0", f"name=tcp{addresses},port={config.port}")] if config.port and addresses else []
+    if config.unixsocket:
+        fields.append(("listener1", f"name=unix,bind={_one_line(config.unixsocket)}"))
+    if config.tls_port and addresses:
+        fields.append(("listener2", f"name=tls{addresses},port={config.tls_port}"))
     return fields
+
+
+def _one_line(text: str) -> str:
+    """Return a value that cannot break the lines and lists of INFO."""
+    return "".join([letter if letter.isprintable() and letter != "," else "_" for letter in text])
 
 
 def clients_info(server: Server) -> Fields:
@@ -63,8 +81,12 @@ def clients_info(server: Server) -> Fields:
         ("client_recent_max_output_buffer", str(int(clients.largest_output_bytes))),
         ("blocked_clients", str(len(server.blocking))),
         ("tracking_clients", str(int(server.tracking.clients))),
+        ("pubsub_clients", str(len([1 for client in server.clients.values() if client.flags & SUBSCRIBED != 0]))),
+        ("watching_clients", str(len([1 for client in server.clients.values() if client.watch.keys]))),
         ("clients_in_timeout_table", str(server.blocking.timeout_count())),
+        ("total_watched_keys", str(sum([len(database.watches) for database in server.keyspace.used_databases()]))),
         ("total_blocking_keys", str(server.blocking.key_count())),
+        ("total_blocking_keys_on_nokey", str(server.blocking.deletion_key_count())),
     ]
 
 
@@ -99,6 +121,5 @@ def _database_text(database: Database, now_ms: int) -> str:
     left_ms = [max(0, expires_at_ms - now_ms) for expires_at_ms in database.table.some_expiry_times(_EXPIRY_SAMPLES)]
     average_ms = sum(left_ms) // len(left_ms) if left_ms else 0
     counts = f"keys={int(database.size)},expires={int(database.table.expiring)},avg_ttl={average_ms}"
-    # Of Redis 7.4: the number of hashes with expiring fields.
-    hashes = len(database.field_expiry_times)
-    return f"{counts},subexpiry={hashes}" if hashes else counts
+    # The number of hashes with expiring fields.
+    return f"{counts},subexpiry={len(database.field_expiry_times)}"

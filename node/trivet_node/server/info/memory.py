@@ -1,13 +1,8 @@
 """INFO memory. server/info/memory_usage.py computes most of the figures."""
 
-from typing import Final
-
 from trivet_node.server.info.fields import Fields, ratio, size_fields
 from trivet_node.server.info.memory_usage import MemoryOverview
 from trivet_node.server.state import Server
-
-# A link without data: its objects, and its parser.
-_LINK_BYTES: Final = 1024
 
 
 def memory_info(server: Server) -> Fields:
@@ -33,7 +28,7 @@ def memory_info(server: Server) -> Fields:
         ("mem_total_replication_buffers", str(memory.backlog + memory.held_for_replicas)),
         ("mem_clients_slaves", str(memory.replica_clients)),
         ("mem_clients_normal", str(memory.clients)),
-        ("mem_cluster_links", str(_link_bytes(server))),
+        ("mem_cluster_links", str(memory.links)),
         ("mem_aof_buffer", str(server.aof.buffer_bytes)),
         ("mem_allocator", "pymalloc"),
         ("active_defrag_running", "0"),
@@ -44,14 +39,6 @@ def memory_info(server: Server) -> Fields:
         ("mem_tracking_table", str(memory.tracking)),
         ("mem_slot_imports", str(memory.imports)),
     ]
-
-
-def _link_bytes(server: Server) -> int:
-    """Return the memory of the links to other nodes, with their unsent data."""
-    if server.cluster is None:
-        return 0
-    links = server.cluster.state.links.values()
-    return sum([_LINK_BYTES + link.unsent_bytes for link in links])
 
 
 def _script_fields(server: Server) -> Fields:

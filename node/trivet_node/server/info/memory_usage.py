@@ -5,12 +5,23 @@ interpreter, nor free memory that Python keeps for later. The shell measures the
 (Redis: object.c getMemoryOverheadData.)
 """
 
-from typing import final
+from typing import Final, final
 
 from trivet_node.clients import memory as client_memory
 from trivet_node.server.memory import eviction
 from trivet_node.server.slot_migration.imports import staged_bytes
 from trivet_node.server.state import Server
+
+# A link without data: its objects, and its parser.
+_LINK_BYTES: Final = 1024
+
+
+def _link_bytes(server: Server) -> int:
+    """Return the memory of the links to other nodes, with their unsent data."""
+    if server.cluster is None:
+        return 0
+    links = server.cluster.state.links.values()
+    return sum([_LINK_BYTES + link.unsent_bytes for link in links])
 
 
 @final
@@ -31,6 +42,7 @@ class MemoryOverview:
             [client_memory.memory_bytes(each.client) for each in replication.replicas.connected]
         )
         self.clients: int = eviction.client_bytes(server)
+        self.links: int = _link_bytes(server)
         self.tracking: int = server.tracking.memory_bytes()
         self.receipts: int = server.sessions.memory_bytes()
         self.imports: int = staged_bytes(server)
@@ -77,6 +89,7 @@ class MemoryOverview:
             ("replication.backlog", self.backlog),
             ("clients.slaves", self.replica_clients),
             ("clients.normal", self.clients),
+            ("cluster.links", self.links),
             ("aof.buffer", 0),
             ("lua.caches", self.scripts),
             ("functions.caches", self.libraries),
@@ -87,6 +100,7 @@ class MemoryOverview:
     def fields_after_tables(self) -> list[tuple[str, int | float]]:
         """Return the fields of MEMORY STATS that follow those of the databases."""
         return [
+            ("overhead.db.hashtable.lut", sum(self.tables.values())),
             ("overhead.total", self.overhead()),
             ("keys.count", self.keys),
             ("keys.bytes-per-key", self.used // self.keys if self.keys else 0),

@@ -42,7 +42,6 @@ def _key_fields(server: Server) -> Fields:
     since_us = int(stats.memory_exceeded_since_us)
     exceeded_us = max(0, server.stopwatch.clock.now_us() - since_us) if since_us else 0
     return [
-        # Of Redis 7.4.
         ("expired_subkeys", str(int(keyspace.expired_fields_total))),
         ("expired_keys", str(int(keyspace.expired_total))),
         ("expired_stale_perc", f"{_stale_percentage(server):.2f}"),
@@ -76,9 +75,15 @@ def _other_fields(server: Server) -> Fields:
         ("dump_payload_sanitizations", str(int(stats.payloads_checked))),
         ("total_reads_processed", str(int(stats.reads))),
         ("total_writes_processed", str(int(stats.writes))),
-        # Trivet's own.
         ("client_output_buffer_limit_disconnections", str(int(stats.output_buffer_limit_disconnections))),
         ("client_query_buffer_limit_disconnections", str(int(stats.query_buffer_limit_disconnections))),
+        ("eventloop_cycles", str(int(stats.bursts))),
+        ("instantaneous_eventloop_cycles_per_sec", f"{stats.burst_rate.per_second():.0f}"),
+        ("acl_access_denied_auth", str(stats.denials["auth"])),
+        ("acl_access_denied_cmd", str(stats.denials["command"])),
+        ("acl_access_denied_key", str(stats.denials["key"])),
+        ("acl_access_denied_channel", str(stats.denials["channel"])),
+        # Trivet's own.
         ("total_sentinel_hellos", str(int(stats.sentinel_hellos))),
     ]
 

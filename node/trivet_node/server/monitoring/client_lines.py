@@ -53,7 +53,7 @@ def describe(server: Server, client: Client, arguments: list[bytes]) -> bytes:
         f"age={(now_ms - client.created_ms) // MS_PER_S} idle={(now_ms - int(client.last_active_ms)) // MS_PER_S} "
         f"flags={_flag_letters(client)} db={client.database.index} "
         f"sub={len(client.channels)} psub={len(client.patterns)} ssub={len(client.shard_channels)} "
-        f"multi={len(client.queued) if client.flags & IN_TRANSACTION != 0 else -1} "
+        f"multi={len(client.queued) if client.flags & IN_TRANSACTION != 0 else -1} watch={len(client.watch.keys)} "
         f"qbuf={client.parser.buffered()} qbuf-free=0 argv-mem={argument_bytes} "
         f"multi-mem={client.queued_bytes} rbs=0 rbp=0 "
         f"obl={len(client.reply)} oll={'1' if unsent_bytes else '0'} omem={unsent_bytes} "

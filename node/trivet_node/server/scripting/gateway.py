@@ -303,7 +303,8 @@ class ScriptGateway(Gateway):
             monitor.show_call(server, self.client, b"lua", command, arguments)
         caller = self.caller
         if caller is not None and caller.flags & TRACKING != 0 and command.flags & READONLY != 0:
-            # As in Redis, record the keys of the script, not those that the command has read.
+            # Redis 7.4 records the keys that the command has read, and Redis 7.0 those that the script declares.
+            tracking.record_reads(server, caller, command, arguments)
             tracking.record_reads(server, caller, self._own_command(), self.arguments)
 
     def _refused(self, command: Command | None, text: bytes) -> ScriptError:

@@ -143,5 +143,6 @@ def close_clients(server: Server, clients: list[Client], present: Client) -> Non
 
 def _log(server: Server, client: Client, kind: tuple[str, str], refused: bytes, user: bytes) -> None:
     """Add a refusal to ACL LOG. `kind` is its reason and its context."""
+    server.stats.denials[kind[0]] += 1
     info = server.describe_client(client)
     server.acl_log.add(LogEntry(*kind, refused, user, int(server.keyspace.now_ms), info))

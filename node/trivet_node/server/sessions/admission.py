@@ -102,9 +102,16 @@ def _redirected(server: Server, client: Client, command: Command, arguments: lis
     if machine is None:
         return None
     keys = keys_of(client, command, arguments)
-    if command.uses_shard_channels:
+    if command.uses_shard_channels or (command.name == "exec" and _has_only_channels(client)):
         return channel_redirection(machine.state, client, keys)
     return redirection(machine.state, client, keys, flags, command.name == "migrate")
+
+
+def _has_only_channels(client: Client) -> bool:
+    """Return whether a transaction neither writes nor names a key, so that a replica can serve its shard channels."""
+    return not client.watch.keys and not any(
+        queued.command.has_keys() or queued.command.flags & WRITE != 0 for queued in client.queued
+    )
 
 
 def keys_of(client: Client, command: Command, arguments: list[bytes]) -> list[bytes]:

@@ -20,6 +20,8 @@ T = TypeVar("T")
 ONLY_OURS = "Only Trivet has it."
 # Arguments that Redis does not have.
 OWN_ARGUMENTS = {"cluster|failover": "epoch"}
+# Scripts may call these, as in Redis 7.4.
+IN_SCRIPTS = {"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
 
 # Trivet has all commands of these groups.
 COMPLETE_GROUPS = frozenset(
@@ -98,7 +100,8 @@ def words(names: list[Any]) -> set[str]:
 def test_row_says_what_command_info_says(row: Command, real: RedisCommands) -> None:
     _, arity, flags, first, last, step, categories, tips, key_specs, subcommands = found(real.info, row)
     assert row.arity == arity
-    assert {name for flag, name in FLAG_NAMES if row.flags & flag} == words(flags)
+    lifted = {"noscript"} if row.name in IN_SCRIPTS else set()
+    assert {name for flag, name in FLAG_NAMES if row.flags & flag} == words(flags) - lifted
     assert row.key_range() == (first, last, step)
     assert set(row.categories) == words(categories)
     assert load()[row.name].get("tips", []) == [tip.decode() for tip in tips]

@@ -52,7 +52,7 @@ def test_clients_blocked_on_a_slot_that_moves_are_redirected(owner: TestClusterN
 def test_sorting_by_other_keys_is_denied(owner: TestClusterNode) -> None:
     owner.run("RPUSH a 2 1")
     assert owner.run("SORT a BY w_*") == "ERR BY option of SORT denied in Cluster mode."
-    assert owner.run("SORT a GET #") == "ERR GET option of SORT denied in Cluster mode."
+    assert owner.run("SORT a GET w_*") == "ERR GET option of SORT denied in Cluster mode."
     assert owner.run("SORT a BY nosort") == [b"2", b"1"]
     assert owner.run("SORT a STORE b") == "CROSSSLOT Keys in request don't hash to the same slot"
 

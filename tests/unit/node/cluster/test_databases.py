@@ -46,7 +46,7 @@ def test_databases_below_the_setting_may_be_selected(node: TestClusterNode) -> N
     assert node.run("SELECT 4") == "ERR DB index is out of range"
     assert node.run("SWAPDB 0 1") == "ERR SWAPDB is not allowed in cluster mode"
     assert node.run("DBSIZE") == 4
-    assert b"db1:keys=2,expires=0,avg_ttl=0\r\n" in node.run("INFO keyspace")
+    assert b"db1:keys=2,expires=0,avg_ttl=0,subexpiry=0\r\n" in node.run("INFO keyspace")
     assert node.run("FLUSHDB") == b"OK"
     assert [database.size for database in node.keyspace.used_databases()] == [1, 2, 3, 0]
     assert node.run("CLUSTER FLUSHSLOTS") == "ERR DB must be empty to perform CLUSTER FLUSHSLOTS."

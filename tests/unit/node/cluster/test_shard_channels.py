@@ -66,6 +66,7 @@ def test_channels_are_served_while_the_cluster_is_down_unless_that_is_forbidden(
     server_cluster.commit(owner.server)
     assert owner.run("GET a") == "CLUSTERDOWN The cluster is down"
     assert owner.run("SPUBLISH a x") == 0
+    assert owner.connect().run_all("MULTI\r\nSPUBLISH a x\r\nPING\r\nEXEC")[-1] == [0, b"PONG"]
     listener = subscriber(owner, "a")
     assert owner.run("CONFIG SET cluster-allow-pubsubshard-when-down no") == b"OK"
     for request in ("SPUBLISH a x", "SSUBSCRIBE a", "SUNSUBSCRIBE a"):

@@ -7,8 +7,8 @@ from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, PENDING, REPLICA
 
 FIELDS = (
-    "id addr laddr fd name age idle flags db sub psub ssub multi qbuf qbuf-free argv-mem multi-mem rbs rbp obl oll "
-    "omem tot-mem events cmd user redir resp lib-name lib-ver"
+    "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem multi-mem rbs rbp obl "
+    "oll omem tot-mem events cmd user redir resp lib-name lib-ver"
 )
 
 

@@ -471,7 +471,7 @@ def test_info_counts_hashes_with_expiry_times_and_expired_fields() -> None:
     node.run("HPEXPIRE h 5 FIELDS 2 a b")
     assert node.run("INFO keyspace").endswith(b"keys=1,expires=0,avg_ttl=0,subexpiry=1\r\n")
     tick(node, 6)
-    assert node.run("INFO keyspace").endswith(b"keys=1,expires=0,avg_ttl=0\r\n")
+    assert node.run("INFO keyspace").endswith(b"keys=1,expires=0,avg_ttl=0,subexpiry=0\r\n")
     assert node.keyspace.expired_fields_total == 2
 
 

@@ -79,8 +79,11 @@ def test_docs_describe_a_command() -> None:
             *(b"complexity", entry["complexity"].encode(), b"history", [[b"6.0.0", entry["history"][0][1].encode()]]),
             b"arguments",
             [
-                [b"name", b"username", b"type", b"string", b"since", b"6.0.0", b"flags", [b"optional"]],
-                [b"name", b"password", b"type", b"string"],
+                [
+                    *(b"name", b"username", b"type", b"string", b"since", b"6.0.0", b"flags", [b"optional"]),
+                    *(b"display_text", b"username"),
+                ],
+                [b"name", b"password", b"type", b"string", b"display_text", b"password"],
             ],
         ],
     ]

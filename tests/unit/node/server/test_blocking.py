@@ -131,7 +131,7 @@ def test_info_counts_blocked_clients_and_their_keys() -> None:
 
     def counted() -> list[bytes]:
         lines = node.call("INFO", "clients").splitlines()
-        return [line for line in lines if line.startswith((b"blocked_clients", b"total_blocking_keys"))]
+        return [line for line in lines if line.startswith((b"blocked_clients", b"total_blocking_keys:"))]
 
     first, _, _ = wait(node, b"a"), wait(node, b"a"), wait(node, b"b")
     assert counted() == [b"blocked_clients:3", b"total_blocking_keys:2"]

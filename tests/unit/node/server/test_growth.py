@@ -230,7 +230,7 @@ def with_few_expiring(kept, expiring):
 def test_info_does_not_read_the_keys_without_an_expiry_time():
     def prepare(count):
         node = with_few_expiring(count, 30)
-        assert node.first.info("keyspace")["db0"] == f"keys={count + 30},expires=30,avg_ttl=114500"
+        assert node.first.info("keyspace")["db0"] == f"keys={count + 30},expires=30,avg_ttl=114500,subexpiry=0"
         return lambda: node.run("INFO")
 
     assert_constant(prepare, 2500, 7500)

@@ -36,7 +36,7 @@ def test_info_counts_commands_keys_and_errors() -> None:
     assert (fields["redis_version"], fields["process_id"], fields["uptime_in_days"]) == ("7.0.15", "77", "1")
     assert fields["used_memory_rss_human"] == "6.00M"
     assert (fields["expired_keys"], fields["keyspace_hits"], fields["keyspace_misses"]) == ("2", "1", "1")
-    assert fields["db0"] == "keys=1,expires=0,avg_ttl=0"
+    assert fields["db0"] == "keys=1,expires=0,avg_ttl=0,subexpiry=0"
     assert fields["errorstat_ERR"] == "count=2"
     assert fields["cmdstat_set"].endswith("rejected_calls=1,failed_calls=0")
     assert fields["used_cpu_sys"] == "1.500000"
@@ -46,7 +46,7 @@ def test_info_averages_times_to_live() -> None:
     client = TestNode().connect()
     client.run("SET a 1 PX 1000")
     client.run("SET b 2 PX 3000")
-    assert client.info("keyspace")["db0"] == "keys=2,expires=2,avg_ttl=2000"
+    assert client.info("keyspace")["db0"] == "keys=2,expires=2,avg_ttl=2000,subexpiry=0"
 
 
 def test_rates_follow_the_counters() -> None:
