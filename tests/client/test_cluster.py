@@ -85,7 +85,7 @@ async def test_server_commands(client):
     seconds, microseconds = await client.time()
     assert seconds > 1_600_000_000
     assert 0 <= microseconds < 1_000_000
-    assert (await client.info("server"))["redis_version"].startswith("7.0")
+    assert (await client.info("server"))["redis_version"].startswith("7.")
     assert await client.config_get("maxmemory") == {b"maxmemory": b"0"}
     assert await client.execute("CLUSTER", "KEYSLOT", "foo") == 12182
 

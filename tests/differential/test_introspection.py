@@ -9,6 +9,7 @@ from tests.differential.harness.conversations import converse
 from tests.differential.harness.replies import Reply
 from tests.support.processes import ServerProcess
 from trivet_node.commands.table import COMMANDS
+from trivet_wire.version import REDIS_VERSION
 
 Pair = tuple[ServerProcess, ServerProcess]
 
@@ -228,7 +229,7 @@ def test_drawings_have_the_size_of_those_of_redis(pair: Pair, arguments: str) ->
     shapes = []
     for server in pair:
         *lines, last, end = server.call("LOLWUT", "VERSION", *arguments.split()).decode().split("\n")
-        assert (last[-17:], end) == ("Redis ver. 7.0.15", "")
+        assert (last.rpartition("Redis ver. ")[2], end) == (REDIS_VERSION if server is pair[0] else "7.0.15", "")
         # Color codes do not count.
         shapes.append([len(re.sub("\x1b[^m]*m", "", line)) for line in lines if not line.isascii() or "\x1b" in line])
     assert shapes[0] == shapes[1]

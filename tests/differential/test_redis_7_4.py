@@ -3,6 +3,7 @@
 import re
 from contextlib import contextmanager
 from fnmatch import fnmatch
+from pathlib import Path
 
 import pytest
 
@@ -80,6 +81,15 @@ def _tokens(docs):
     return [each[b"token"] for each in arguments if b"token" in each] + [
         token for each in arguments for token in _tokens(each)
     ]
+
+
+def test_reports_the_same_release_but_keeps_the_older_snapshots(pair):
+    for server in pair:
+        assert info_fields(server.call("INFO", "server"))["redis_version"].startswith("7.4.")
+        assert _record(server.call("HELLO"))[b"version"].startswith(b"7.4.")
+    assert pair[0].call("SAVE") == b"OK"
+    directory = Path(pair[0].call("CONFIG", "GET", "dir")[1].decode())
+    assert (directory / "dump.rdb").read_bytes().startswith(b"REDIS0010\xfa\x09redis-ver\x067.0.15")
 
 
 def test_has_every_command_and_option(pair):

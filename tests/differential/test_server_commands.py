@@ -21,6 +21,7 @@ from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.config.rewriting import rewrite
 from trivet_node.config.settings import SETTINGS
 from trivet_node.system.config_files import read_config_files
+from trivet_wire.version import REDIS_VERSION
 
 CONVERSATIONS: Final = [
     ["PING", "PING a", "PING a b", "ECHO", "ECHO a", "TIME a", "NONSENSE a 'b c'", "NONSENSE", "get", "GET a b"],
@@ -244,7 +245,7 @@ def test_a_bad_file_is_refused_in_the_same_words(tmp_path: Path, text: str) -> N
     with pytest.raises(ConfigError) as caught:
         load_config(arguments, read_config_files)
     assert real.returncode == 1
-    assert f"{caught.value}\n" == real.stderr.decode()
+    assert f"{caught.value}\n" == real.stderr.decode().replace("7.0.15", REDIS_VERSION)
 
 
 def test_options_of_the_command_line_are_numbered_as_redis_does(tmp_path: Path) -> None:
@@ -255,7 +256,7 @@ def test_options_of_the_command_line_are_numbered_as_redis_does(tmp_path: Path) 
         real = subprocess.run(["redis-server", *arguments], capture_output=True, timeout=TIMEOUT_S, check=False)
         with pytest.raises(ConfigError) as caught:
             load_config(arguments, read_config_files)
-        assert f"{caught.value}\n" == real.stderr.decode()
+        assert f"{caught.value}\n" == real.stderr.decode().replace("7.0.15", REDIS_VERSION)
 
 
 def test_config_rewrite_changes_the_same_lines_as_redis(tmp_path: Path) -> None:

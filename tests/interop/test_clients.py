@@ -34,7 +34,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
 def test_redis_py_talks_to_a_node(node: ServerProcess, protocol: int) -> None:
     with redis.Redis(HOST, node.port, protocol=protocol, client_name="worker", decode_responses=True) as client:
         assert client.ping()
-        assert client.info("server")["redis_version"] == "7.0.15"
+        assert client.info("server")["redis_version"] == "7.4.0"
         assert client.info()["role"] == "master"
         assert client.config_get("maxclients") == {"maxclients": "10000"}
         assert client.config_set("timeout", 0)
@@ -141,11 +141,23 @@ def test_redis_benchmark_asks_for_the_settings_and_measures(node: ServerProcess)
     assert "WARNING" not in done.stderr
 
 
-def test_redis_py_caches_with_an_advertised_version(tmp_path: Path) -> None:
+def test_redis_py_caches_unless_an_older_version_is_advertised(tmp_path: Path) -> None:
     with (
         start_trivet_node(tmp_path) as server,
         redis.Redis(HOST, server.port) as plain,
     ):
+        assert plain.info("server")["redis_version"] == "7.4.0"
+        assert plain.eval("return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM}", 0) == [b"7.4.0", 0x070400]
+        plain.set("k", "old")
+        with redis.Redis(HOST, server.port, protocol=3, cache_config=CacheConfig()) as caching:
+            assert [caching.get("k") for _ in range(3)] == [b"old"] * 3
+            assert plain.info("commandstats")["cmdstat_get"]["calls"] == 1
+            plain.set("k", "new")
+            wait_until(lambda: caching.get("k") == b"new", _TIMEOUT_S, "the invalidation")
+        plain.config_set("advertised-version", "7.0.15")
+        for wrong in ("", "8", "7.4.x", "7.4.0\n", "7.4.0\r\nrole:slave"):
+            with pytest.raises(redis.ResponseError, match="must be a version"):
+                plain.config_set("advertised-version", wrong)
         with (
             redis.Redis(
                 HOST, server.port, protocol=3, cache_config=CacheConfig(), retry=Retry(NoBackoff(), 0)
@@ -153,15 +165,3 @@ def test_redis_py_caches_with_an_advertised_version(tmp_path: Path) -> None:
             pytest.raises(redis.ConnectionError, match=r"7\.4"),
         ):
             early.get("k")
-        plain.config_set("advertised-version", "7.4.0")
-        for wrong in ("", "8", "7.4.x", "7.4.0\n", "7.4.0\r\nrole:slave"):
-            with pytest.raises(redis.ResponseError, match="must be a version"):
-                plain.config_set("advertised-version", wrong)
-        assert plain.info("server")["redis_version"] == "7.4.0"
-        assert plain.eval("return redis.REDIS_VERSION", 0) == b"7.0.15"
-        plain.set("k", "old")
-        with redis.Redis(HOST, server.port, protocol=3, cache_config=CacheConfig()) as caching:
-            assert [caching.get("k") for _ in range(3)] == [b"old"] * 3
-            assert plain.info("commandstats")["cmdstat_get"]["calls"] == 1
-            plain.set("k", "new")
-            wait_until(lambda: caching.get("k") == b"new", _TIMEOUT_S, "the invalidation")

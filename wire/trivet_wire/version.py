@@ -3,5 +3,5 @@
 import sys
 from typing import Final
 
-REDIS_VERSION: Final = "7.0.15"
+REDIS_VERSION: Final = "7.4.0"
 MULTIPLEXING_API: Final = "epoll" if sys.platform == "linux" else "kqueue"

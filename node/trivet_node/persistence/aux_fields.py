@@ -8,8 +8,9 @@ from typing import Final, final
 from trivet_node.replication.state import Replication
 from trivet_node.values.strings import parse_integer
 from trivet_wire.units import MS_PER_S
-from trivet_wire.version import REDIS_VERSION
 
+# Snapshots have the format of this version, whichever version the node reports to clients.
+_FORMAT_OF_VERSION: Final = b"7.0.15"
 _ID_LENGTH: Final = 40
 _POINT_MARK: Final = b"#"
 _CONTINUES: Final = b"repl-continues"
@@ -51,7 +52,7 @@ def snapshot_aux_fields(
 ) -> list[tuple[bytes, bytes]]:
     """Return the aux fields of a new snapshot. `selected` is the database selected in a primary's stream, or -1."""
     aux_fields = [
-        (b"redis-ver", REDIS_VERSION.encode()),
+        (b"redis-ver", _FORMAT_OF_VERSION),
         (b"redis-bits", b"64"),
         (b"ctime", b"%d" % (now_ms // MS_PER_S)),
         (b"used-mem", b"%d" % memory_bytes),

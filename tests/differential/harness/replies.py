@@ -2,8 +2,11 @@
 
 from typing import Final, NamedTuple
 
+from trivet_wire.version import REDIS_VERSION
+
 _AGGREGATES: Final = b"*%~>"
 _BLOBS: Final = b"$=!"
+_OLD_VERSION: Final = b"7.0.15"
 # Fields of COMMAND DOCS and COMMAND INFO whose values are sentences.
 _SENTENCES: Final = (b"summary", b"complexity", b"replaced_by", b"notes")
 # Fields that Redis 7.2 has added to XINFO and COMMAND DOCS.
@@ -114,7 +117,14 @@ def _parse(data: bytes, position: int) -> tuple[Reply, int] | None:
     if int(line) < 0:
         return Reply(kind, None), position
     end = position + int(line)
-    return None if len(data) < end + 2 else (Reply(kind, data[position:end]), end + 2)
+    return None if len(data) < end + 2 else (Reply(kind, _with_our_version(data[position:end])), end + 2)
+
+
+def _with_our_version(text: bytes) -> bytes:
+    """Replace the version of Redis 7.0 in the replies of HELLO and LOLWUT by the one that Trivet reports."""
+    if text == _OLD_VERSION or text.endswith(b"Redis ver. %s\n" % _OLD_VERSION):
+        return text.replace(_OLD_VERSION, REDIS_VERSION.encode())
+    return text
 
 
 def _parse_items(data: bytes, position: int, kind: bytes, length: int) -> tuple[Reply, int] | None:

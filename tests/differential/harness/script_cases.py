@@ -151,7 +151,7 @@ return tostring(redis.call('get','nokey'))
 return tostring(redis.call('blmpop',0,1,'nokey','left'))
 redis.setresp(3) return tostring(redis.call('blmpop',0,1,'nokey','left'))
 redis.setresp(3) return cjson.encode(redis.call('debug','protocol','verbatim'))
-redis.setresp(3) return cjson.encode(redis.call('lolwut'))
+redis.setresp(3) return cjson.encode(redis.call('info','cluster'))
 """
 
 SANDBOX: Final = r"""
@@ -548,7 +548,7 @@ redis.register_function('x', function() local t={} for k in pairs(_G) do if k~='
 redis.register_function('x', function() local t={} for k in pairs(redis) do t[#t+1]=k end table.sort(t) return t end)
 redis.register_function('x', function() return redis.call('incr','s') end)
 redis.register_function('x', function() error('boo') end)
-redis.register_function('x', function() return redis.REDIS_VERSION end)
+redis.register_function('x', function() return type(redis.REDIS_VERSION) end)
 redis.register_function('x', redis.log)
 local n = 0 redis.register_function('x', function() n = n + 1 return n end)
 redis.register_function('x', function() return redis.breakpoint() end)

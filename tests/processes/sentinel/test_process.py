@@ -98,7 +98,7 @@ def test_a_bad_configuration_is_reported(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("option", "text"), [("--help", "usage: trivet sentinel"), ("-v", "compatible with Redis 7.0")]
+    ("option", "text"), [("--help", "usage: trivet sentinel"), ("-v", "compatible with Redis 7.4.0")]
 )
 def test_it_shows_its_usage_and_its_version(option: str, text: str) -> None:
     result = run(option)

@@ -80,7 +80,7 @@ def test_a_bad_file_is_named_with_line_and_option(tmp_path: Path, lines: list[st
     assert lines[-1].split()[0] in ended.stderr
 
 
-@pytest.mark.parametrize(("option", "text"), [("--help", "--option value"), ("-v", "compatible with Redis v=7.0.15")])
+@pytest.mark.parametrize(("option", "text"), [("--help", "--option value"), ("-v", "compatible with Redis v=7.4.0")])
 def test_help_and_version_are_printed(tmp_path: Path, option: str, text: str) -> None:
     ended = run_node(option, cwd=tmp_path)
     assert ended.returncode == 0

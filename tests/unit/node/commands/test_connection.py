@@ -14,7 +14,7 @@ def test_hello_introduces_and_switches() -> None:
             b"server",
             b"redis",
             b"version",
-            b"7.0.15",
+            b"7.4.0",
             b"proto",
             2,
             b"id",

@@ -126,7 +126,7 @@ def test_a_missing_file_is_named() -> None:
 
 def test_errors_name_line_and_text() -> None:
     assert error_of("# c\n  port abc  ") == (
-        "\n*** FATAL CONFIG FILE ERROR (Redis 7.0.15) ***\nReading the configuration file, at line 2\n"
+        "\n*** FATAL CONFIG FILE ERROR (Redis 7.4.0) ***\nReading the configuration file, at line 2\n"
         ">>> 'port abc'\nargument couldn't be parsed into an integer"
     )
     assert "at line 4\n>>> 'port \"x\"'" in error_of("# c\nport 5\n", "--port", "x")

@@ -33,7 +33,7 @@ def test_info_counts_commands_keys_and_errors() -> None:
         client.run(line)
     node.tick(86_400_000)
     fields = client.info("everything")
-    assert (fields["redis_version"], fields["process_id"], fields["uptime_in_days"]) == ("7.0.15", "77", "1")
+    assert (fields["redis_version"], fields["process_id"], fields["uptime_in_days"]) == ("7.4.0", "77", "1")
     assert fields["used_memory_rss_human"] == "6.00M"
     assert (fields["expired_keys"], fields["keyspace_hits"], fields["keyspace_misses"]) == ("2", "1", "1")
     assert fields["db0"] == "keys=1,expires=0,avg_ttl=0,subexpiry=0"
