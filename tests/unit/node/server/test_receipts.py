@@ -10,7 +10,8 @@ from tests.support.receipts import UNKNOWN, loaded, opened, resume
 from tests.support.replication import ReplicationLink, ReplicationNode
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW
 from trivet_node.persistence.aof_reader import RECEIPTS_MARK
-from trivet_node.receipts.records import MARK, split_records
+from trivet_node.receipts.records import MARK, new_record, split_records
+from trivet_node.receipts.sessions import Sessions
 from trivet_node.server.persistence.aof_loading import AofLoader
 from trivet_node.server.synchronous import output_commit
 from trivet_wire.connection import encode_request
@@ -478,3 +479,11 @@ def test_monitors_see_no_request_about_a_session(node):
     connection.run_all("INCR a\r\nRECEIPTS ACK 1")
     resume(node, session, 1, 1)
     assert [line.partition(b"] ")[2] for line in monitor.read()] == [b'"INCR" "a"']
+
+
+def test_receipts_from_before_a_gap_are_not_given_for_later_requests():
+    sessions = Sessions()
+    sessions.max_bytes = sessions.max_count = 1 << 20
+    sessions.apply(new_record(b"id", b"default", (0, 1, 1), [b"\4\0\0\0", b":1\r\n"]), 0)
+    sessions.apply(new_record(b"id", b"default", (0, 3, 1), [b"\4\0\0\0", b":3\r\n"]), 0)
+    assert sessions.find(b"id").receipts_after(0) == [b":3\r\n"]
