@@ -144,7 +144,7 @@ def test_info_has_every_field(pair):
         *((line, "") for line in ("XINFO CONSUMERS s g", "ACL GETUSER default", "CLIENT TRACKINGINFO")),
         *((line, "") for line in ("FUNCTION STATS", "CLUSTER SHARDS", "COMMAND DOCS set", "COMMAND INFO set")),
         ("MEMORY STATS", _LACKING_STATS),
-        ("ACL LOG", "entry-id timestamp-*"),
+        ("ACL LOG", ""),
     ],
 )
 def test_a_reply_has_every_field(clusters, line, lacking):

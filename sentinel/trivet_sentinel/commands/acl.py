@@ -16,6 +16,7 @@ from trivet_wire.acl.selector import AccessRequest, ChannelAccess
 from trivet_wire.acl.users import User
 from trivet_wire.commands import acl as shared
 from trivet_wire.errors import CommandError
+from trivet_wire.units import US_PER_MS
 
 
 def log_in(server: Server, client: Client, command: bytes, name: bytes, password: bytes) -> None:
@@ -46,8 +47,12 @@ def _access_request(command: Command, arguments: list[bytes]) -> AccessRequest:
 
 
 def _log(server: Server, client: Client, reason: str, refused: bytes, user: bytes) -> None:
-    now = server.sentinel.now_ms
-    server.acl_log.add(LogEntry(reason, "toplevel", refused, user, now, describe(server, client).encode()))
+    entry = LogEntry(reason, "toplevel", refused, user, _unix_ms(server), describe(server, client).encode())
+    server.acl_log.add(entry)
+
+
+def _unix_ms(server: Server) -> int:
+    return server.host.unix_us() // US_PER_MS
 
 
 def _set_user(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -100,7 +105,7 @@ def _generate_password(server: Server, client: Client, arguments: list[bytes]) -
 
 
 def _show_log(server: Server, client: Client, arguments: list[bytes]) -> None:
-    shared.handle_log(client.reply, server.acl_log, arguments, server.sentinel.now_ms)
+    shared.handle_log(client.reply, server.acl_log, arguments, _unix_ms(server))
 
 
 def _dry_run(server: Server, client: Client, arguments: list[bytes]) -> None:

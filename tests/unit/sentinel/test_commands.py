@@ -209,6 +209,7 @@ def test_users_may_only_do_what_their_rules_allow() -> None:
     latest = pairs(harness.command("ACL", "LOG")[0])
     assert (latest["reason"], latest["object"], latest["username"]) == ("channel", "*", "u")
     assert " cmd=psubscribe " in latest["client-info"]
+    assert abs(latest["timestamp-created"] - harness.server.host.unix_us() / 1000) < 60_000
     assert harness.command("ACL", "SETUSER", "u", "resetchannels") == "OK"
     assert reader.must_close
 

@@ -50,7 +50,7 @@ def reply_log(reply: ReplyBuffer, entries: list[LogEntry], now_ms: int) -> None:
     """Append the reply to ACL LOG."""
     reply.array(len(entries))
     for entry in entries:
-        reply.map(7)
+        reply.map(10)
         reply.bulk(b"count")
         reply.integer(entry.count)
         for name, value in (
@@ -65,6 +65,13 @@ def reply_log(reply: ReplyBuffer, entries: list[LogEntry], now_ms: int) -> None:
         reply.double((now_ms - entry.time_ms) / MS_PER_S)
         reply.bulk(b"client-info")
         reply.bulk(entry.client_info)
+        for name, number in (
+            (b"entry-id", entry.id),
+            (b"timestamp-created", entry.created_ms),
+            (b"timestamp-last-updated", entry.time_ms),
+        ):
+            reply.bulk(name)
+            reply.integer(number)
 
 
 def denial_text(denial: Denial) -> bytes:

@@ -54,6 +54,21 @@ def test_the_log_names_the_client_that_runs_a_script() -> None:
     assert entry[entry.index(b"username") + 1] == b"u"
 
 
+def test_a_repeated_refusal_keeps_the_id_and_the_first_time_of_its_entry():
+    node = TestNode()
+    first_ms = node.keyspace.now_ms
+    node.run("AUTH ann x")
+    node.run("AUTH bob x")
+    node.advance(500)
+    node.run("AUTH ann x")
+    entries = [dict(zip(entry[::2], entry[1::2], strict=True)) for entry in node.run("ACL LOG")]
+    names = (b"username", b"count", b"entry-id", b"timestamp-created", b"timestamp-last-updated")
+    assert [[entry[name] for name in names] for entry in entries] == [
+        [b"ann", 2, 0, first_ms, first_ms + 500],
+        [b"bob", 1, 1, first_ms, first_ms],
+    ]
+
+
 def test_the_acl_file_is_read_and_written() -> None:
     node = TestNode(Config(aclfile="users.acl"))
     node.host.acl_file = b"user ops on nopass ~* &* +@all\n"
