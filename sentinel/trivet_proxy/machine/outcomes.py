@@ -20,7 +20,8 @@ def can_repeat(batches: deque[Batch], transaction: Transaction, has_receipts: bo
             return False
         if batch.kind in (EXEC, DISCARD):
             is_open = is_unsafe = False
-        elif _is_unsafe(batch, has_receipts, batch.answered):
+        # In a transaction, a request that has its reply is only queued.
+        elif _is_unsafe(batch, has_receipts, 0 if is_open else batch.answered):
             if not is_open:
                 return False
             is_unsafe = True

@@ -56,6 +56,22 @@ def test_without_receipts_only_reads_are_repeated(work, is_closed):
     assert (client.relay.is_closed, scene.proxy.unknown_outcomes) == (is_closed, is_closed)
 
 
+@pytest.mark.parametrize("errors", [{}, NO_RECEIPTS], ids=["timeout", "no-receipts"])
+@pytest.mark.parametrize("answered", range(4))
+def test_a_transaction_with_a_write_stays_in_doubt_wherever_its_replies_end(answered, errors):
+    scene = Scene(errors=errors)
+    client = scene.connect()
+    client.send("PING")
+    replies = [b"OK", b"QUEUED", b"QUEUED"][:answered]
+    client.write("MULTI;INCR n;GET n;EXEC")
+    scene.budget = len(b"".join(client.relay.to_primary)) + sum(len(reply) + 3 for reply in replies)
+    if not errors:
+        scene.proxy.primary = None
+    assert client.read() == replies
+    scene.wait(scene.proxy.hold_timeout_ms)
+    assert (client.read(), scene.proxy.unknown_outcomes, scene.node.run("GET n")) == ([], 1, b"1")
+
+
 def test_a_server_without_receipts_holds_requests_while_it_loads():
     scene = Scene(errors=NO_RECEIPTS | {b"PING": b"-LOADING Redis is loading the dataset in memory\r\n"})
     client = scene.connect()
