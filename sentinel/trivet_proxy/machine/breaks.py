@@ -48,6 +48,7 @@ def take_receipts(relay: RelayState, reply: bytes) -> None:
         _repeat(relay, has_receipts=False)
         return
     relay.proxy.resumed_sessions += 1
+    restored = _restored(relay)
     relay.in_flight, relay.in_doubt = relay.in_doubt, relay.in_flight
     for receipt in relay.session.receipts(reply):
         if receipt is None:
@@ -59,6 +60,15 @@ def take_receipts(relay: RelayState, reply: bytes) -> None:
     relay.in_flight, relay.in_doubt = relay.in_doubt, relay.in_flight
     relay.session.attach()
     _repeat(relay, has_receipts=True)
+    if relay.link == UP and _restored(relay) != restored:
+        # The old link has run something that this one lacks, such as a SELECT in a transaction. The next gets it.
+        break_link(relay)
+        relay.hold.retry_at_ms = 0
+
+
+def _restored(relay: RelayState) -> tuple[list[bytes], int]:
+    """Return a value that changes with what the handshake gives a new link."""
+    return [batch.data for batch in relay.state.restoration()], relay.proxy.scripts.additions
 
 
 def _repeat(relay: RelayState, has_receipts: bool) -> None:

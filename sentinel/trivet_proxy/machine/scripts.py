@@ -25,12 +25,14 @@ class _Latest:
         self.entries: dict[tuple[bytes, bytes], None] = {}
         self._bytes: int = 0
 
-    def add(self, user: bytes, script: bytes) -> None:
+    def add(self, user: bytes, script: bytes) -> bool:
+        """Return whether there is a new entry."""
         entry = (user, script)
-        if entry in self.entries:
+        is_new = entry not in self.entries
+        if not is_new:
             del self.entries[entry]
         elif len(script) > SCRIPTS_MAX_BYTES:
-            return
+            return False
         else:
             self._bytes += len(script)
         self.entries[entry] = None
@@ -38,12 +40,14 @@ class _Latest:
             oldest = next(iter(self.entries))
             del self.entries[oldest]
             self._bytes -= len(oldest[1])
+        return is_new
 
 
 @final
 class Scripts:
     def __init__(self) -> None:
         self.generation: int = 0
+        self.additions: int = 0
         # The users whose scripts a connection is loading now.
         self.loading: set[bytes] = set()
         # Some applications send a new script with each EVAL. These must not displace those of SCRIPT LOAD.
@@ -58,13 +62,16 @@ class Scripts:
         if command == [b"script", b"flush"]:
             self._of_load, self._of_eval, self._loaded = _Latest(), _Latest(), {}
         elif command == [b"script", b"load"]:
-            self._of_load.add(user, arguments[2])
-            self._loaded.setdefault(user, self.generation)
+            self._add(self._of_load, user, arguments[2])
 
     def note_eval(self, user: bytes, script: bytes, reply: bytes) -> None:
         if not reply.startswith(_NOT_LOADED):
-            self._of_eval.add(user, script)
-            self._loaded.setdefault(user, self.generation)
+            self._add(self._of_eval, user, script)
+
+    def _add(self, latest: _Latest, user: bytes, script: bytes) -> None:
+        if latest.add(user, script):
+            self.additions += 1
+        self._loaded.setdefault(user, self.generation)
 
     def are_loaded(self, user: bytes, generation: int) -> bool:
         """Return whether a connection that was made in `generation` finds the scripts of `user`."""

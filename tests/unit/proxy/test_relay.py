@@ -72,6 +72,41 @@ def test_a_transaction_with_a_write_stays_in_doubt_wherever_its_replies_end(answ
     assert (client.read(), scene.proxy.unknown_outcomes, scene.node.run("GET n")) == ([], 1, b"1")
 
 
+def lose_reply(client, request):
+    """Let the primary run a request, and break the link before the reply."""
+    client.write(request)
+    client.link.send(b"".join(client.relay.to_primary))
+    client.scene.break_links()
+
+
+@pytest.mark.parametrize(
+    ("setting", "shown"),
+    [
+        ("SELECT 1", b" db=1 "),
+        ("CLIENT SETNAME b", b" name=b "),
+        ("CLIENT TRACKING ON", b" flags=t "),
+        ("CLIENT NO-EVICT ON", b" flags=e "),
+    ],
+)
+def test_a_setting_in_the_receipt_of_a_transaction_reaches_the_new_link(setting, shown):
+    scene = Scene()
+    client = scene.connect()
+    client.send(f"MULTI;{setting};INCR n")
+    lose_reply(client, "EXEC;INCR n")
+    assert client.read() == [[b"OK", 1], 2]
+    info, count = client.send("CLIENT INFO;INCR n")
+    assert (shown in info, count) == (True, 3)
+
+
+def test_a_script_that_is_known_from_a_receipt_reaches_the_new_primary():
+    scene = Scene()
+    client = scene.connect()
+    client.send("PING")
+    lose_reply(client, f'EVAL "{SCRIPT}" 0')
+    scene.node.run("SCRIPT FLUSH")
+    assert client.send(f"EVALSHA {SHA} 0") == [1, 2]
+
+
 def test_a_server_without_receipts_holds_requests_while_it_loads():
     scene = Scene(errors=NO_RECEIPTS | {b"PING": b"-LOADING Redis is loading the dataset in memory\r\n"})
     client = scene.connect()
