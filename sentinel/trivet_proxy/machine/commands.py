@@ -62,6 +62,8 @@ _KINDS: Final = _kinds(
         (CACHING, "client|caching"),
         (ADMIN, "acl bgrewriteaof bgsave cluster config debug failover hotkeys latency module replicaof save script"),
         (ADMIN, "shutdown slaveof slowlog client|kill client|pause client|unpause client|unblock function|kill"),
+        # It changes another server before it has a receipt.
+        (ADMIN, "migrate"),
         (PLAIN, "function eval eval_ro"),
         (LOGIN, "auth"),
         (SUBSCRIPTION, "subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe"),

@@ -134,13 +134,25 @@ def test_a_client_gets_a_session_once_the_primary_admits_it():
     assert client.read() == [2]
 
 
-def test_an_administrative_command_is_never_repeated():
+@pytest.mark.parametrize("is_queued", [False, True])
+@pytest.mark.parametrize("request_", ["CONFIG SET timeout 1", "MIGRATE 127.0.0.1 1 missing 0 100"])
+def test_a_command_that_can_act_without_a_receipt_is_never_repeated(request_, is_queued):
     scene = Scene()
     client = scene.connect()
-    client.send("PING")
-    client.write("CONFIG SET timeout 1")
+    client.send(f"MULTI;{request_}" if is_queued else "PING")
+    client.write("EXEC" if is_queued else request_)
     scene.break_links()
     assert (client.read(), client.relay.is_closed) == ([], True)
+
+
+@pytest.mark.parametrize("prefix", ["", "S"])
+def test_a_message_is_published_once(prefix):
+    scene = Scene()
+    client, subscriber = scene.connect(), scene.node.connect()
+    subscriber.run(f"{prefix}SUBSCRIBE a")
+    client.send("PING")
+    lose_reply(client, f"{prefix}PUBLISH a x")
+    assert (client.read(), len(subscriber.read())) == ([1], 1)
 
 
 def test_a_request_that_always_breaks_the_link_fails():
