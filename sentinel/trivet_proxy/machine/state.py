@@ -33,6 +33,8 @@ UP: Final = 3
 
 # The proxy reads so much of a client before the primary has admitted it.
 STRANGER_MAX_BYTES: Final = 256 * 1024
+# An error is larger than a small request, so only the first requests get one before the connection ends.
+_ERRORS_MAX: Final = 10_000
 
 
 class RelayState:
@@ -149,13 +151,14 @@ class RelayState:
         self.hold.keep_ticking()
 
     def fail(self, error: bytes) -> None:
-        """Answer all waiting requests with an error, if none can have run, and close the client's connection."""
+        """Answer the waiting requests with an error, if none can have run, and close the client's connection."""
         if self.is_flying() or not can_repeat(self.in_doubt, self.transaction, False):
             self.give_up()
             return
         waiting = sum([batch.count - batch.answered for batch in self.in_doubt + self.unsent if not batch.is_muted])
         if not self.replies_are_off:
-            self.to_client.append(answers.error(error) * (waiting + min(1, self.splitter.partial_bytes)))
+            waiting += min(1, self.splitter.partial_bytes)
+            self.to_client.append(answers.error(error) * min(waiting, _ERRORS_MAX))
         self.close()
 
     def give_up(self) -> None:

@@ -50,6 +50,16 @@ def test_too_many_requests_get_errors_after_the_earlier_replies():
     assert (client.relay.is_closed, scene.node.run("MGET n k")) == (True, [b"1", None])
 
 
+def test_the_errors_for_many_small_requests_take_little_memory():
+    scene = Scene()
+    scene.proxy.primary, scene.proxy.requests_max_bytes = None, 200_000
+    client = scene.connect()
+    client.relay.from_client(encoded("PING") * 20_000)
+    scene.wait(QUIET_MS)
+    errors = client.read()
+    assert (len(errors), has_not_run(errors[-1]), client.relay.is_closed) == (10_000, True, True)
+
+
 def test_a_client_must_log_in_before_a_large_request():
     scene = Scene()
     scene.node.run("CONFIG SET requirepass pw")
