@@ -4,6 +4,7 @@ from collections import deque
 from typing import Final
 
 from trivet_proxy.machine import answers
+from trivet_proxy.machine.commands import BLOCKING
 from trivet_proxy.machine.delivery import deliver
 from trivet_proxy.machine.outcomes import can_repeat, may_block
 from trivet_proxy.machine.replies import ERROR, ReplyScanner
@@ -85,7 +86,7 @@ def _repeat(relay: RelayState, has_receipts: bool) -> None:
         relay.kept_bytes -= len(answered.data)
         if transaction.is_open:
             transaction.add(answered)
-    is_hopeless = relay.breaks >= BREAKS_MAX and not may_block(in_doubt)
+    is_hopeless = relay.breaks >= BREAKS_MAX and not may_block(in_doubt, BLOCKING)
     relay.proxy.repeated_requests += sum([batch.count for batch in in_doubt])
     relay.unsent.extendleft(reversed(in_doubt))
     in_doubt.clear()

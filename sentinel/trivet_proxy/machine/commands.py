@@ -92,9 +92,9 @@ READS: Final = frozenset(
     )
 )
 EVALS: Final = frozenset(_names("eval eval_ro"))
-BLOCKING: Final = frozenset(
-    _names("blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin wait waitaof xread xreadgroup")
-)
+# The commands that can wait for other clients: to take an element, and all. Those of streams need the option BLOCK.
+TAKING: Final = frozenset(_names("blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin xreadgroup"))
+BLOCKING: Final = TAKING | frozenset(_names("wait waitaof xread"))
 
 
 def fingerprint(length: i64, first: i64, last: i64) -> i64:

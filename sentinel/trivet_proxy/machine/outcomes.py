@@ -2,7 +2,7 @@
 
 from collections import deque
 
-from trivet_proxy.machine.commands import ADMIN, BLOCKING, DISCARD, EXEC, PLAIN, READS
+from trivet_proxy.machine.commands import ADMIN, DISCARD, EXEC, PLAIN, READS
 from trivet_proxy.machine.requests import Batch
 from trivet_proxy.machine.transaction import Transaction
 
@@ -34,6 +34,11 @@ def _is_unsafe(batch: Batch, has_receipts: bool, answered: int) -> bool:
     return batch.kind == ADMIN
 
 
-def may_block(batches: deque[Batch]) -> bool:
-    """Return whether an unanswered request among `batches` can wait for other clients."""
-    return any(not BLOCKING.isdisjoint(batch.names()[batch.answered :]) for batch in batches)
+def may_block(batches: deque[Batch], names: frozenset[bytes]) -> bool:
+    """Return whether an unanswered request among `batches` has one of these names, and can wait for other clients."""
+    return any(_may_block(request, names) for batch in batches for request in batch.requests()[batch.answered :])
+
+
+def _may_block(request: list[bytes], names: frozenset[bytes]) -> bool:
+    name = request[0].lower()
+    return name in names and (not name.startswith(b"xread") or b"block" in [word.lower() for word in request])

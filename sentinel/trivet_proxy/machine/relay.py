@@ -9,6 +9,7 @@ from typing import Final, final
 
 from trivet_proxy.machine import answers, handshake
 from trivet_proxy.machine.breaks import break_link
+from trivet_proxy.machine.commands import BLOCKING, TAKING
 from trivet_proxy.machine.delivery import deliver
 from trivet_proxy.machine.outcomes import may_block
 from trivet_proxy.machine.proxy import Proxy
@@ -57,10 +58,11 @@ class Relay(RelayState):
         self.ending_since_ms = self.proxy.now_ms
         self.hold.keep_ticking()
         waited_ms = max(self.proxy.now_ms - self._heard_at_ms, self.hold.duration_ms())
-        if may_block(self.in_flight + self.unsent):
+        has_given_up = waited_ms >= AT_ONCE_MS or self.link == DOWN or len(self.in_doubt) != 0
+        if may_block(self.in_flight + self.unsent, BLOCKING if has_given_up else TAKING):
             # Otherwise a blocked command could take an element that nobody receives.
             self.fail(self.refusal or answers.CLIENT_LEFT)
-        elif waited_ms >= AT_ONCE_MS or self.link == DOWN or self.in_doubt:
+        elif has_given_up:
             self.refuse(answers.CLIENT_LEFT)
         self._advance()
 

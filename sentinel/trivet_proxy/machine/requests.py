@@ -55,11 +55,14 @@ class Batch:
 
     def names(self) -> list[bytes]:
         """Return the commands of the requests, in lower case."""
+        return [arguments[0].lower() for arguments in self.requests()]
+
+    def requests(self) -> list[list[bytes]]:
         parser = _parser_of(self.data)
-        names: list[bytes] = []
+        requests: list[list[bytes]] = []
         while (arguments := parser.next()) is not None:
-            names.append(arguments[0].lower())
-        return names
+            requests.append(arguments)
+        return requests
 
 
 def _parser_of(data: bytes) -> RequestParser:

@@ -146,3 +146,24 @@ def test_a_blocked_client_that_leaves_takes_no_element():
     scene.settle()
     scene.node.run("RPUSH l a")
     assert scene.node.run("LLEN l") == 1
+
+
+@pytest.mark.parametrize(
+    ("request_", "runs"),
+    [
+        ("XREAD STREAMS s 0", True),
+        ("XREAD BLOCK 10 STREAMS s 0", True),
+        ("XREADGROUP GROUP g c STREAMS s >", True),
+        ("WAIT 0 0", True),
+        ("XREADGROUP GROUP g c block 0 STREAMS s >", False),
+        ("BLPOP l 0", False),
+    ],
+)
+def test_after_a_half_close_only_a_command_that_waits_to_take_an_element_stops_the_requests(request_, runs):
+    scene = Scene()
+    scene.node.first.run_all("XADD s 1 a b\r\nXGROUP CREATE s g 0")
+    client = scene.connect()
+    client.write(f"INCR n;{request_}")
+    client.relay.client_left()
+    assert [isinstance(reply, str) and has_not_run(reply) for reply in client.read()] == [not runs] * 2
+    assert (client.relay.is_closed, scene.node.run("GET n")) == (True, b"1" if runs else None)
