@@ -33,6 +33,7 @@ class Hold:
         """Note that the client is served, or has nothing to wait for."""
         self.is_on = False
         self._proxy.held.discard(self._id)
+        self._proxy.held_strangers.pop(self._id, None)
         self._proxy.resubscribing.discard(self._id)
         if not self._keeps_ticking:
             self._proxy.timed.pop(self._id, None)

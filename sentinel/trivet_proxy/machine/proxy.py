@@ -29,6 +29,8 @@ class Proxy:
         self.timed: dict[int, None] = {}
         self.held: set[int] = set()
         self.resubscribing: set[int] = set()
+        # The bytes of the held relays that are not admitted yet and exceed STRANGER_MAX_BYTES, by their IDs.
+        self.held_strangers: dict[int, int] = {}
         self.warnings: list[str] = []
         self.clients: int = 0
         self.connections_received: int = 0

@@ -47,7 +47,7 @@ class Relay(RelayState):
         if self.is_closed or self.refusal:
             return
         self.kept_bytes += self.splitter.split(data, self.unsent)
-        if self.size() > self.proxy.requests_max_bytes:
+        if self._counted_bytes() > self.proxy.requests_max_bytes:
             self.warn("its waiting requests exceed client-query-buffer-limit")
             self.refuse(answers.REQUESTS_TOO_LARGE)
         self._advance()
@@ -77,7 +77,7 @@ class Relay(RelayState):
         self.ending_since_ms = self.proxy.now_ms
         try:
             frames = scanner.whole(data)
-            if self.is_alone and not self.is_flying():
+            if self.awaits_own_replies():
                 handshake.take_replies(self, frames, scanner.count)
             else:
                 deliver(self, frames, scanner.count, scanner.has_push)
@@ -117,7 +117,18 @@ class Relay(RelayState):
         """Return whether the driver should read more of the client."""
         if self.is_closed or self.has_left:
             return False
-        return self.is_admitted or len(self.refusal) != 0 or self.size() <= STRANGER_MAX_BYTES
+        if self.is_admitted or len(self.refusal) != 0 or self.size() <= STRANGER_MAX_BYTES:
+            return True
+        # A client that waits may leave, and the end of its connection comes behind all its requests.
+        return self.hold.duration_ms() >= AT_ONCE_MS
+
+    def _counted_bytes(self) -> int:
+        """Return what counts towards the buffer limit. Held strangers share one, because they may have no password."""
+        size = self.size()
+        if self.is_admitted or size <= STRANGER_MAX_BYTES or not self.hold.is_on:
+            return size
+        self.proxy.held_strangers[self.id] = size
+        return sum(self.proxy.held_strangers.values())
 
     def _advance(self) -> None:
         if self.has_left and not self.refusal and self.hold.duration_ms() >= QUICK_LINK_MS:

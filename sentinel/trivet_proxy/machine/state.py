@@ -31,7 +31,7 @@ WANTED: Final = 1
 CONNECTING: Final = 2
 UP: Final = 3
 
-# The proxy reads so much of a client before the primary has admitted it.
+# The proxy reads so much of a client before the primary has admitted it, unless the client has to wait.
 STRANGER_MAX_BYTES: Final = 256 * 1024
 # An error is larger than a small request, so only the first requests get one before the connection ends.
 _ERRORS_MAX: Final = 10_000
@@ -97,6 +97,9 @@ class RelayState:
     def is_flying(self) -> bool:
         """Return whether a request of the client is on the link."""
         return len(self.in_flight) != 0 and self.in_flight[0].kind < commands.OWN_PROBE
+
+    def awaits_own_replies(self) -> bool:
+        return self.is_alone and not self.is_flying()
 
     def send(self, batch: Batch, instead: bytes) -> None:
         session = self.session

@@ -32,6 +32,8 @@ _LINGER_S: Final = 0.001
 _RUN_S: Final = 0.01
 _WINDOW_BYTES: Final = 1024 * 1024
 _ACCEPTS_PER_BURST: Final = 50
+# So many reads empty the kernel's buffers of a client that back-pressure has stopped.
+_BACKLOG_READS: Final = 256
 _READ_EVENTS: Final = READABLE | BROKEN
 
 
@@ -164,20 +166,30 @@ class Reactor:
     def _read(self, pair: Pair, fd: int) -> None:
         relay = pair.relay
         link = pair.link
-        is_client = fd == pair.client.fd
-        # The link's next reply may end a hold. By then the relay must know whether its client has left.
-        if (is_client or relay.hold.is_on) and relay.reads_client():
-            data = pair.client.receive()
-            if data:
-                relay.from_client(data)
-            elif data is not None:
-                relay.client_left()
-        if not is_client and link is not None and not relay.drops_link:
+        if fd == pair.client.fd:
+            self._read_client(pair)
+            return
+        if relay.hold.is_on:
+            # The link's next reply may end the hold. By then the relay must know whether its client has left.
+            for _ in range(_BACKLOG_READS):
+                if not self._read_client(pair):
+                    break
+        if link is not None and not relay.drops_link:
             data = link.receive()
             if data:
                 relay.from_primary(data)
             elif data is not None:
                 relay.broken()
+
+    def _read_client(self, pair: Pair) -> bool:
+        """Return whether there were bytes."""
+        data = pair.client.receive() if pair.relay.reads_client() else None
+        if data:
+            pair.relay.from_client(data)
+            return True
+        if data is not None:
+            pair.relay.client_left()
+        return False
 
     def _flush(self, pair: Pair) -> None:
         """Carry out what the relay asks for, in the order that Relay describes."""
@@ -214,6 +226,8 @@ class Reactor:
                 relay.warn(f"its unread output exceeds {'subscriber' if reads_link else 'reply'}-buffer-limit")
                 self._abandon(pair)
                 return
+            # The replies to the proxy's own requests end a hold, and other relays may wait for them.
+            reads_link = reads_link or relay.awaits_own_replies()
             # Many clients write a whole pipeline before they read, so only a stranger's own output stops it.
             reads_client = reads_client and relay.is_admitted
         client.watch(READABLE if reads_client else 0)

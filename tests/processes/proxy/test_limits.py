@@ -77,6 +77,28 @@ def test_the_replies_of_a_slow_reader_wait_in_the_node(servers):
         assert all(next(line.replies) == value for _ in range(100))
 
 
+def test_a_slow_reader_gets_a_new_link(servers):
+    node, proxy = servers
+    value, resumed = bytes(2 * MB - 100), proxy.info()["total_resumed_sessions"]
+    node.call("SET", "value", value)
+    with proxy.connect() as line, proxy.connect() as other:
+        # A buffer that grows would take the proxy's output.
+        line.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2**17)
+        (link_id,) = line.send("CLIENT ID")
+        line.write(";".join(["GET value"] * 20))
+        assert all(other.send("PING") for _ in range(1000))
+        assert node.call("CLIENT", "KILL", "ID", str(link_id)) == 1
+
+        def has_resumed():
+            # The proxy does not read the old link, so only a request reveals the break.
+            line.write("PING")
+            info = proxy.info()
+            return info["total_resumed_sessions"] != resumed and info["held_clients"] == "0"
+
+        wait_until(has_resumed, 10, "the hold has ended")
+        assert all(next(line.replies) == value for _ in range(20))
+
+
 def test_a_fast_writer_waits_for_a_slow_primary(servers):
     node, proxy = servers
     request, sent = encoded(f"APPEND log {'x' * 2**14}"), 0
@@ -127,3 +149,17 @@ def test_a_held_request_is_not_sent_if_its_client_leaves_as_the_primary_answers(
         proxy.send_signal(signal.SIGCONT)
         assert [str(reply).endswith("The request has not run.") for reply in line.replies] == [True]
     assert node.call("GET", "held") is None
+
+
+def test_a_large_held_request_of_a_new_client_is_not_sent_after_it_has_left(servers):
+    node, proxy = servers
+    with proxy.connect() as line, paused(node):
+        line.write(f"LPUSH left {'x' * 350_000}")
+        wait_until(lambda: proxy.info()["held_clients"] == "1", 10, "the request is held")
+        line.sock.settimeout(0.1)
+        with pytest.raises(TimeoutError):
+            line.sock.recv(1)
+        line.sock.shutdown(socket.SHUT_WR)
+        line.sock.settimeout(10)
+        assert [str(reply).endswith("The request has not run.") for reply in line.replies] == [True]
+    assert node.call("EXISTS", "left") == 0

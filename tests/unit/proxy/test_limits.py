@@ -104,6 +104,23 @@ def test_a_held_request_is_never_sent_after_its_client_has_left(before_ms, after
     assert scene.node.run("GET n") is None
 
 
+def test_held_strangers_are_read_on_and_share_one_buffer_limit():
+    scene = Scene()
+    scene.is_frozen, scene.proxy.requests_max_bytes = True, 7 * STRANGER_MAX_BYTES // 2
+    request = encoded(f"LPUSH l {'x' * 2 * STRANGER_MAX_BYTES}")
+    first, second = scene.connect(), scene.connect()
+    for client in (first, second):
+        client.relay.from_client(request[: STRANGER_MAX_BYTES + 1000])
+    scene.wait(AT_ONCE_MS)
+    for client in (first, second):
+        assert client.relay.reads_client()
+        client.relay.from_client(request[STRANGER_MAX_BYTES + 1000 :])
+    scene.wait(QUIET_MS)
+    assert "client-query-buffer-limit" in second.read()[0]
+    scene.is_frozen = False
+    assert (first.read(), scene.proxy.held_strangers) == ([1], {})
+
+
 def test_a_break_ends_the_requests_of_a_client_that_has_left():
     scene = Scene()
     client = scene.connect()
