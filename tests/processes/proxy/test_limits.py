@@ -133,7 +133,8 @@ def test_a_client_that_closes_its_side_gets_its_replies_and_ends_its_session(ser
     wait_until(lambda: info_fields(node.call("INFO", "receipts"))["receipt_sessions"] == "0", 10, "no session is left")
 
 
-def test_a_held_request_is_not_sent_if_its_client_leaves_as_the_primary_answers(servers):
+@pytest.mark.parametrize("unread", [b"", b"\r\n" * 40_000], ids=["alone", "behind-unread-bytes"])
+def test_a_held_request_is_not_sent_if_its_client_leaves_as_the_primary_answers(servers, unread):
     node, proxy = servers
     with proxy.connect() as line:
         with paused(node):
@@ -144,8 +145,9 @@ def test_a_held_request_is_not_sent_if_its_client_leaves_as_the_primary_answers(
                 line.sock.recv(1)
             proxy.send_signal(signal.SIGSTOP)
         node.call("PING")
-        line.sock.shutdown(socket.SHUT_WR)
         line.sock.settimeout(60)
+        line.sock.sendall(unread)
+        line.sock.shutdown(socket.SHUT_WR)
         proxy.send_signal(signal.SIGCONT)
         assert [str(reply).endswith("The request has not run.") for reply in line.replies] == [True]
     assert node.call("GET", "held") is None
