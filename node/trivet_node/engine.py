@@ -54,7 +54,7 @@ from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
 from trivet_node.server.sessions import pause
 from trivet_node.server.sessions.acl import define_users
-from trivet_node.server.sessions.admission import is_dataless, refusal
+from trivet_node.server.sessions.admission import is_dataless, note_refusal, refusal
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_CLUSTER,
@@ -288,7 +288,7 @@ class Engine:
         """Refuse, postpone, queue or run a command of a client in a special state, or while any check is on."""
         server = self.server
         refused = refusal(server, client, command, arguments)
-        if refused is not None and not self._prepare_refusal(client, refused):
+        if refused is not None and not self._prepare_refusal(client, command, arguments, refused):
             return
         if (
             refused is None
@@ -330,12 +330,14 @@ class Engine:
             # ASKING applies to one request or to one transaction.
             client.flags &= ~CLUSTER_ASKING
 
-    def _prepare_refusal(self, client: Client, refused: bytes) -> bool:
+    def _prepare_refusal(self, client: Client, command: Command, arguments: list[bytes], refused: bytes) -> bool:
         """Return whether to send this error."""
         server = self.server
         if server.keyspace.expired and server.call_depth == 0:
             # ASK tells that a key has expired, so it must wait for the deletion.
             propagate_expired(server)
+        if client.numbering is not None:
+            note_refusal(client, client.numbering, command, arguments, refused)
         return not receipts.closes_instead(server, client, refused)
 
     def _queue(self, client: Client, command: Command, arguments: list[bytes]) -> None:

@@ -8,7 +8,8 @@ Lost replies. Of the lost calls on a key, any first part may have run. They are 
     auto     like `safe`. But in a session, a call is lost only if no receipt can tell its outcome: see `sessions`
 
 Refusals. A server can refuse a call (TRYAGAIN, LOADING, ASK) and run a later one on the same key. If the later one
-reads, it is repeated after the refused one. If it writes, the refused one is too late, and fails.
+reads, it is repeated after the refused one. If it writes, the refused one is too late, and fails. In a session, the
+node refuses such a write too.
 
 WAIT counts the replicas that have the writes of its connection. So it is repeated with all calls before it, or fails.
 """

@@ -39,7 +39,9 @@ RESTRICTED: Final = 1 << 12
 NO_TOUCH: Final = 1 << 13
 # The node has left the shard of the client's session, so the client must not write any more.
 SESSION_ENDED: Final = 1 << 14
-SPECIAL: Final = (1 << 15) - 1
+# A request of the client's session was refused, and the client has not acknowledged that.
+HAS_REFUSALS: Final = 1 << 15
+SPECIAL: Final = (1 << 16) - 1
 
 # Flags that do not need the slow path.
 TRANSACTION_BROKEN: Final = 1 << 16

@@ -9,7 +9,7 @@ from mypy_extensions import i64
 from trivet_node.changes import Changes
 from trivet_node.clients import limits
 from trivet_node.clients.blocking import BlockedClients
-from trivet_node.clients.client import CLOSE_NOW, PENDING, PRIMARY, TRACKING, UNAUTHENTICATED, Client
+from trivet_node.clients.client import CLOSE_NOW, HAS_REFUSALS, PENDING, PRIMARY, TRACKING, UNAUTHENTICATED, Client
 from trivet_node.clients.pause import Pauses
 from trivet_node.clients.pubsub import PubSub
 from trivet_node.clients.tracking import TrackingTable
@@ -282,6 +282,7 @@ class Server:
         if numbering is None:
             return
         client.numbering = None
+        client.flags &= ~HAS_REFUSALS
         del self.session_clients[numbering.session_id]
         session = self.sessions.find(numbering.session_id)
         if session is not None:

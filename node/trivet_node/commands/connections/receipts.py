@@ -5,7 +5,7 @@ They have the flag NO_AUTH, so that a user with few rights needs no rule for the
 
 from typing import Final
 
-from trivet_node.clients.client import MONITOR, PRIMARY, REPLICA, UNAUTHENTICATED, Client
+from trivet_node.clients.client import HAS_REFUSALS, MONITOR, PRIMARY, REPLICA, UNAUTHENTICATED, Client
 from trivet_node.command import (
     ALLOW_BUSY,
     FAST,
@@ -70,6 +70,8 @@ def acknowledge(server: Server, client: Client, arguments: list[bytes]) -> None:
     received = parse_integer(arguments[2])
     if client.numbering is not None and received is not None:
         client.numbering.acknowledge(received)
+        if len(client.numbering.refusals) == 0:
+            client.flags &= ~HAS_REFUSALS
 
 
 def close(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -9,6 +9,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from trivet_node.clients.client import (
+    HAS_REFUSALS,
     IN_TRANSACTION,
     MONITOR,
     PRIMARY,
@@ -34,6 +35,7 @@ from trivet_node.command import (
     Command,
 )
 from trivet_node.receipts.numbering import Numbering
+from trivet_node.receipts.refusals import OVERTAKING, PASSING_ERRORS
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_WRITES, UNDECLARED
 from trivet_node.server.sessions import acl
 from trivet_node.server.state import (
@@ -85,7 +87,19 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
         or _refused_to_replica(client, flags)
         or (_refused_while_suspended(server, client, command, arguments) if checks & CHECK_SUSPENDED != 0 else None)
         or (None if client.numbering is None else _refused_without_receipt(checks, client, client.numbering, flags))
+        or (_refused_as_overtaking(client, command, arguments, flags) if client.flags & HAS_REFUSALS != 0 else None)
     )
+
+
+def note_refusal(client: Client, numbering: Numbering, command: Command, arguments: list[bytes], error: bytes) -> None:
+    """Remember the keys of a session's request, if the client is going to send it again (rule X10)."""
+    if not error.startswith(PASSING_ERRORS):
+        return
+    keys = keys_of(client, command, arguments)
+    # If this rule's own refusals counted anew, callers that share a connection could refuse each other for ever.
+    number = numbering.refusals.latest(keys) if error == OVERTAKING else numbering.number + 1
+    numbering.refusals.add(keys, number)
+    client.flags |= HAS_REFUSALS
 
 
 def _refused_by_client_state(client: Client, command: Command) -> bytes | None:
@@ -221,6 +235,13 @@ def _refused_without_receipt(checks: i64, client: Client, numbering: Numbering, 
         return _ENDED
     # Other clients may PUBLISH while a command loads data.
     return errors.LOADING if checks & CHECK_LOADING != 0 else None
+
+
+def _refused_as_overtaking(client: Client, command: Command, arguments: list[bytes], flags: i64) -> bytes | None:
+    numbering = client.numbering
+    if numbering is None or flags & (WRITE | MAY_REPLICATE) == 0:
+        return None
+    return OVERTAKING if numbering.refusals.latest(keys_of(client, command, arguments)) != 0 else None
 
 
 def _refused_while_busy(server: Server, flags: i64) -> bytes | None:

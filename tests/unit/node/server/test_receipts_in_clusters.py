@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.receipts import UNKNOWN, loaded, opened, resume
 from tests.support.slot_migration import Bus, Transfer
+from trivet_node.clients.client import SPECIAL
 from trivet_node.cluster import administration
 from trivet_node.cluster.slot_export import PAUSED
 from trivet_node.cluster.slots import ALL_SLOTS, range_of_slots
@@ -149,3 +150,32 @@ def test_a_reset_ends_all_sessions(bus, kind, error):
     assert connection.run("INCR a") == ENDED
     assert resume(node, session, 0, 1).startswith(error)
     assert resume(loaded(node.take_stream_bytes()), session, 0, 1) == UNKNOWN
+
+
+def refused_once(bus, request):
+    """Return a session whose first request has got ASK for `{a}x`, in a move that was then given up."""
+    source, target = bus.nodes
+    connection, _ = opened(source)
+    assert source.run(f"CLUSTER SETSLOT {SLOT} MIGRATING {target.id}") == b"OK"
+    assert connection.run(request).startswith("ASK")
+    assert source.run(f"CLUSTER SETSLOT {SLOT} STABLE") == b"OK"
+    return connection
+
+
+@pytest.mark.parametrize("refused", ["SET {a}x 5", "GET {a}x"])
+@pytest.mark.parametrize("write", ["INCR {a}x", "EVAL \"return redis.call('INCR', KEYS[1])\" 1 {a}x"])
+def test_no_write_overtakes_a_refused_request_until_the_client_knows_of_it(bus, refused, write):
+    connection = refused_once(bus, refused)
+    assert connection.run(write).startswith("TRYAGAIN")
+    assert connection.run_all("GET {a}x\r\nINCR {a}y") == [None, 1]
+    # The second refusal needs no acknowledgement.
+    assert connection.run_all(f"RECEIPTS ACK 1\r\n{write}") == [1]
+    assert connection.client.flags & SPECIAL == 0
+
+
+def test_a_write_that_would_overtake_holds_back_its_other_keys(bus):
+    connection = refused_once(bus, "SET {a}x 5")
+    replies = connection.run_all("MSET {a}x 1 {a}y 1\r\nINCR {a}y\r\nMULTI\r\nINCR {a}x\r\nEXEC")
+    assert [reply[:8] for reply in replies] == ["TRYAGAIN", "TRYAGAIN", b"OK", "TRYAGAIN", "EXECABOR"]
+    assert connection.run_all("RECEIPTS CLOSE\r\nINCR {a}x\r\nINCR {a}y") == [b"OK", 1, 1]
+    assert connection.client.flags & SPECIAL == 0
