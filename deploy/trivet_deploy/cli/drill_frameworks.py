@@ -17,10 +17,7 @@ from trivet_deploy.tables import Terminal
 from trivet_wire.failures import unwrap_group
 
 NAME: Final = "frameworks"
-EXPLANATION: Final = (
-    "Celery, rq, dramatiq, huey and Django's sessions work while the primary is killed, paused and cut off, and while "
-    "replies are lost: behind Trivet's proxy with only a URL, and then on Redis with its sentinels."
-)
+EXPLANATION: Final = "Task queues and Django's sessions run through failovers and lost replies, with only a URL."
 _OWN_OPTIONS: Final = ("faults", "frameworks")
 _SHARED_OPTIONS: Final = ("scenarios", "target", "seed", "sync")
 

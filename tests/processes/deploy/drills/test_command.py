@@ -21,7 +21,7 @@ def test_the_list_explains_every_scenario() -> None:
     result = CliRunner().invoke(drill, ["--list"], env={"COLUMNS": "80"})
     assert result.exit_code == 0
     blocks = re.split(r"\n(?=\S)", result.output.rstrip())
-    assert [block.splitlines()[0].strip() for block in blocks] == list(SCENARIOS)
+    assert [block.splitlines()[0].strip() for block in blocks] == [*SCENARIOS, "frameworks"]
     assert {len(block.splitlines()) - 1 for block in blocks} <= {1, 2}
 
 

@@ -104,7 +104,8 @@ def test_the_stream_to_replicas_counts(node: TestClusterNode) -> None:
 
 def test_commands_from_the_primary_do_not_count(node: TestClusterNode) -> None:
     node.first.client.flags |= PRIMARY
-    node.engine._execute(node.first.client, [b"SET", b"a", b"v"])
+    request = [b"SET", b"a", b"v"]
+    node.engine._execute(node.first.client, node.engine._look_up(request), request)
     node.first.client.flags &= ~PRIMARY
     node.first.read_bytes()
     assert numbers(node, SLOT_OF_A) == [1, 0, 0, 0]
