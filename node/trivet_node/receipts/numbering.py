@@ -139,7 +139,7 @@ class Numbering:
         kept = BytesWriter()
         for index in range(len(lengths) // LENGTH_BYTES):
             length = i64(read_i32_le(lengths, index * LENGTH_BYTES))
-            fits = len(kept) + length <= self.max_bytes // 2
+            fits = length <= self.max_bytes // 2 and len(kept) + length <= self.max_bytes
             reply = output.copy(begin, begin + length) if fits else None
             write_i32_le(kept_lengths, i32(OMITTED if reply is None else length))
             kept.write(reply or b"")

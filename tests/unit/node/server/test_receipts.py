@@ -319,6 +319,14 @@ def test_a_reply_that_is_too_large_is_omitted_alone(node):
     assert resume(node, session, 0, 3) == [3, [b":1\r\n", None, b":2\r\n"]]
 
 
+def test_the_replies_of_one_pipeline_may_fill_the_share_of_their_session(node):
+    node.run("CONFIG SET receipts-max-memory 80000")
+    node.call("RPUSH", "jobs", *["x" * 2000] * 9)
+    connection, session = opened(node)
+    connection.run_all("\r\n".join(["LPOP jobs"] * 9))
+    assert resume(node, session, 0, 9) == [9, [b"$2000\r\n" + b"x" * 2000 + b"\r\n"] * 9]
+
+
 def test_a_client_that_never_acknowledges_keeps_only_its_share(node):
     node.run("CONFIG SET receipts-max-memory 80000")
     other, other_session = opened(node)
