@@ -110,6 +110,8 @@ class BlockedClients:
         self._timeouts: IdMap = IdMap()
         # By database index and key, the queues by their demands. No queue is empty.
         self._queues: dict[tuple[int, bytes], dict[object, _Queue]] = {}
+        # By database index and key, the number of waits that its deletion ends.
+        self._deletion_waits: dict[tuple[int, bytes], int] = {}
         self._time_dependent: dict[_Queue, None] = {}
         # The waits for keys that are not known to be in `_served_slots`.
         self._maybe_unserved: dict[int, KeyWait] = {}
@@ -125,9 +127,7 @@ class BlockedClients:
 
     def deletion_key_count(self) -> int:
         """Return the number of keys whose deletion would unblock a client."""
-        return sum(
-            [any(queue.first().unblocks_on_deletion for queue in queues.values()) for queues in self._queues.values()]
-        )
+        return len(self._deletion_waits)
 
     def timeout_count(self) -> int:
         """Return the number of waits that have a timeout."""
@@ -153,6 +153,7 @@ class BlockedClients:
                 if wait.depends_on_time:
                     self._time_dependent[queue] = None
             queue.waits[wait.client.id] = wait
+            self._count_deletion_wait(wait, key, 1)
 
     def turns(self, database: Database, key: bytes) -> Iterator[KeyWait]:
         """Yield the waits for a ready key, oldest first. If the caller does not end a wait, skip those behind it."""
@@ -264,7 +265,15 @@ class BlockedClients:
         else:
             del self._keyless[client.id]
 
+    def _count_deletion_wait(self, wait: KeyWait, key: bytes, change: int) -> None:
+        if wait.unblocks_on_deletion:
+            place = (wait.database.index, key)
+            count = self._deletion_waits.pop(place, 0) + change
+            if count != 0:
+                self._deletion_waits[place] = count
+
     def _leave_queue(self, wait: KeyWait, key: bytes) -> None:
+        self._count_deletion_wait(wait, key, -1)
         queues = self._queues[(wait.database.index, key)]
         demand = wait.demand(key)
         queue = queues[demand]

@@ -17,17 +17,24 @@ from trivet_wire.glob import glob_match
 class Subscriptions:
     """All subscriptions of one kind. `own` is the client's own record of them, such as `Client.channels`."""
 
-    def __init__(self) -> None:
+    def __init__(self, counts: dict[int, int]) -> None:
+        self._counts: dict[int, int] = counts
         # name -> client ID -> client.
         self.subscribers: dict[bytes, dict[int, Client]] = {}
 
     def add(self, client: Client, own: dict[bytes, None], name: bytes) -> None:
+        if name not in own:
+            self._counts[client.id] = self._counts.get(client.id, 0) + 1
         own[name] = None
         self.subscribers.setdefault(name, {})[client.id] = client
 
     def remove(self, client: Client, own: dict[bytes, None], name: bytes) -> None:
         """Remove a subscription. Do nothing if there is none."""
-        own.pop(name, None)
+        if name in own:
+            del own[name]
+            self._counts[client.id] -= 1
+            if self._counts[client.id] == 0:
+                del self._counts[client.id]
         subscribers = self.subscribers.get(name)
         if subscribers is not None:
             subscribers.pop(client.id, None)
@@ -52,9 +59,11 @@ class PubSub:
     """All subscriptions of a node's clients."""
 
     def __init__(self) -> None:
-        self.channels: Subscriptions = Subscriptions()
-        self.patterns: Subscriptions = Subscriptions()
-        self.shard_channels: Subscriptions = Subscriptions()
+        # For the ID of each subscriber, the number of its subscriptions of all kinds.
+        self.counts: dict[int, int] = {}
+        self.channels: Subscriptions = Subscriptions(self.counts)
+        self.patterns: Subscriptions = Subscriptions(self.counts)
+        self.shard_channels: Subscriptions = Subscriptions(self.counts)
         # How often PUBLISH and SPUBLISH have run. They change no data, but need receipts.
         self.published: i64 = 0
 

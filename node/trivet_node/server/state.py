@@ -123,6 +123,8 @@ class Server:
         self.describe_client: Callable[[Client], bytes] = _describe_nothing
         self.pending: list[Client] = []
         self.pubsub: PubSub = PubSub()
+        # The IDs of the clients that watch a key.
+        self.watchers: set[int] = set()
         self.stats: Stats = Stats()
         self.debug: DebugSwitches = DebugSwitches()
         self.stopwatch: Stopwatch = Stopwatch(clock or Clock())
@@ -306,6 +308,8 @@ class Server:
 
     def unwatch_all(self, client: Client) -> None:
         watch = client.watch
+        if watch.keys:
+            self.watchers.discard(client.id)
         for index, key in watch.keys:
             self.keyspace.database(index).unwatch(key, watch)
         watch.keys.clear()

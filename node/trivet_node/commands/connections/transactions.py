@@ -109,6 +109,7 @@ def watch(server: Server, client: Client, arguments: list[bytes]) -> None:
     if not client.watch.broken:
         for key in arguments[1:]:
             client.database.watch(key, client.watch)
+        server.watchers.add(client.id)
     client.reply.ok()
 
 

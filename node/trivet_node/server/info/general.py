@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from trivet_node.clients.client import SUBSCRIBED
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.info.fields import Fields, flag
@@ -81,8 +80,8 @@ def clients_info(server: Server) -> Fields:
         ("client_recent_max_output_buffer", str(int(clients.largest_output_bytes))),
         ("blocked_clients", str(len(server.blocking))),
         ("tracking_clients", str(int(server.tracking.clients))),
-        ("pubsub_clients", str(len([1 for client in server.clients.values() if client.flags & SUBSCRIBED != 0]))),
-        ("watching_clients", str(len([1 for client in server.clients.values() if client.watch.keys]))),
+        ("pubsub_clients", str(len(server.pubsub.counts))),
+        ("watching_clients", str(len(server.watchers))),
         ("clients_in_timeout_table", str(server.blocking.timeout_count())),
         ("total_watched_keys", str(sum([len(database.watches) for database in server.keyspace.used_databases()]))),
         ("total_blocking_keys", str(server.blocking.key_count())),

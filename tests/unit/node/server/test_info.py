@@ -83,3 +83,21 @@ def test_a_full_synchronization_counts_as_loading() -> None:
 def _loading(node: TestNode) -> tuple[str, str]:
     fields = node.first.info("persistence")
     return fields["loading"], fields["async_loading"]
+
+
+@pytest.mark.parametrize(
+    ("field", "requests"),
+    [
+        ("pubsub_clients", "SUBSCRIBE a a b\r\nPSUBSCRIBE a*\r\nSSUBSCRIBE a\r\nUNSUBSCRIBE a c"),
+        ("watching_clients", "WATCH a b\r\nWATCH c"),
+        ("total_blocking_keys_on_nokey", "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"),
+    ],
+)
+def test_a_count_of_clients_ends_with_their_connections(field, requests):
+    node = TestNode()
+    node.run("XGROUP CREATE s g $ MKSTREAM")
+    connection = node.connect()
+    connection.run_all(requests)
+    assert node.first.info("clients")[field] == "1"
+    node.disconnect(connection)
+    assert node.first.info("clients")[field] == "0"
