@@ -550,6 +550,10 @@ def test_a_large_group_is_written_in_steps_and_may_change_meanwhile() -> None:
     for consumer in ("one", "two", "three"):
         node.run(f"XREADGROUP GROUP g {consumer} COUNT 1500 STREAMS x >")
     expected = node.run("XINFO STREAM x FULL COUNT 0")
+    # The format of Redis 7.0 has no active-time, so a loaded consumer gets its seen-time there.
+    idle = expected[-1][1][-1][0]
+    assert idle[:2] + idle[4:6] == [b"name", b"idle", b"active-time", -1]
+    idle[5] = idle[3]
     chunks = []
     for chunk in RdbWriter(node.keyspace, [], LIMITS, WriterOptions(compress=False)).chunks():
         chunks.append(chunk)
