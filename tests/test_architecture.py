@@ -1,6 +1,7 @@
 """Rules for the layout: docs/architecture.md names every folder, and tests share code through tests/support."""
 
 import ast
+import fnmatch
 import re
 import sys
 import tomllib
@@ -28,6 +29,36 @@ def test_everything_named_exists() -> None:
     there = [f"/{path.relative_to(ROOT)}{'/' if path.is_dir() else ''}" for path in (*paths, *ROOT.glob("*"))]
     places = {name for name in NAMED if name.endswith((".py", "/"))}
     assert {name for name in places if not any(path.endswith(f"/{name}") for path in there)} == set()
+
+
+def test_the_lists_of_modules_in_docstrings_are_true() -> None:
+    packages = [path.parent for root in SOURCE_ROOTS for path in (ROOT / root).glob("trivet_*/**/__init__.py")]
+    faults = {str(package.relative_to(ROOT)): _faults_of_list(package) for package in packages}
+    assert {package: found for package, found in faults.items() if found} == {}
+
+
+def test_a_wrong_list_of_modules_is_found(tmp_path: Path) -> None:
+    (tmp_path / "__init__.py").write_text('"""Title.\n\none.py   first\ntwo_*   second\ngone   third\n"""')
+    for name in ("one", "two_a", "new"):
+        (tmp_path / f"{name}.py").touch()
+    assert _faults_of_list(tmp_path) == ["new is not listed", "gone does not exist"]
+
+
+def _faults_of_list(package: Path) -> list[str]:
+    """A list is a paragraph in which several rows begin with a module. A package need not have one."""
+    text = (ast.get_docstring(ast.parse((package / "__init__.py").read_text())) or "").replace(".py", "")
+    members = {path.stem for path in package.glob("[!_]*.py")} | {path.parent.name for path in package.glob("*/*.py")}
+    others = {path.stem for path in package.iterdir()}
+    listed = []
+    for paragraph in text.split("\n\n"):
+        rows = [re.split("  +", line.strip()) for line in paragraph.splitlines()]
+        # A row has names and their description, perhaps twice.
+        names = re.findall(r"([\w*]+)\S*", " ".join(cell for row in rows for cell in row[:-1:2]))
+        if sum(bool(fnmatch.filter(members, name)) for name in names) >= max(2, len(names) / 2):
+            listed += names
+    mentioned = {member for word in re.findall(r"\w[\w*]*", text) for member in fnmatch.filter(members, word)}
+    unlisted = [f"{name} is not listed" for name in sorted(members - mentioned) if listed]
+    return unlisted + [f"{name} does not exist" for name in listed if not fnmatch.filter(others, name)]
 
 
 def test_tests_do_not_import_from_other_tests() -> None:

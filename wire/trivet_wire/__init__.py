@@ -1,6 +1,7 @@
 """Code that nodes, sentinels and clients share: the protocol, and the work of a server process.
 
 requests         parses requests
+http_requests    recognizes HTTP requests at the port of a server
 replies          encodes replies and requests
 decimals         converts between doubles and their texts
 pushes           encodes messages to subscribers
@@ -9,6 +10,7 @@ errors           the texts of errors
 reply_reader     reads replies from bytes
 old_hiredis      does that with hiredis before 3.2
 reply_parsing    parses maps and INFO
+answers          the deprecated name of reply_parsing
 cluster_shards   parses CLUSTER SHARDS
 promotion        the rule that says which replica may replace a failed primary
 tracking         the options of CLIENT TRACKING
@@ -16,15 +18,20 @@ slots            maps keys to hash slots
 glob             matches the patterns of KEYS and PSUBSCRIBE
 quoting          quotes bytes, and splits lines into words
 config_text      the text of configuration files and of command line options
+newer_options    the options in the files of newer servers
 addresses        host and port, parsed and written
+places           the host and the zone of a node
+sentinel_endpoints  the message with a sentinel's external endpoint
 resolving        one kind of error for malformed addresses
 memory_sizes     amounts of memory as text
 units            units of time
 version          the version of Redis that Trivet is compatible with
+build            whether mypyc has compiled this installation
 connection       the client side of a connection under trio
 failures         raises one exception out of an exception group
 acl/             users and their permissions
 commands/        the commands that both nodes and sentinels have
+host/            what a server needs of its machine, real or simulated
 record/          a shard's record in synchronous replication, and the voting on it
 process/         logs, files, sockets and signals of a server process
 

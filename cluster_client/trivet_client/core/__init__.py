@@ -3,6 +3,7 @@
 machine          the state of one client, and the jobs that callers wait for
 batch            the job that runs commands, with retries and a deadline
 order            which commands of a pipeline may be repeated without changing their order
+watch            the batches of a transaction with WATCH
 sessions         after a lost reply, asks a shard with synchronous replication what has run
 near_cache       replies that the server promises to invalidate
 cached_batch     a batch that uses the near cache

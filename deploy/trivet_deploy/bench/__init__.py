@@ -9,8 +9,10 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     measure       one measurement                    transactions  load of MULTI and EXEC
     summary       computes the ratios                memory        compares the memory instead of the speed
     clients       compares client libraries          client_loads  their work
-    command       `trivet bench`                     tables        its output
+    setups        the settings of the servers        tables        the output of `trivet bench`
     replication   compares the two modes             embedded      servers in this process, and fakeredis
     growth        every command at two sizes         delays        how long large work delays other clients
     large         clusters of many nodes             receipts      the speed and memory of sessions
+    proxy         `trivet proxy` beside HAProxy      recipes       locks and rate limits
+    hit_rates     compares eviction                  errors        the error of a measurement
 """

@@ -3,6 +3,7 @@
 drill        runs one scenario on a target
 scenarios    all scenarios
 faults       what a scenario can do
+random_faults  random faults that overlap
 targets/     the servers that drills break: of Trivet or Redis, as processes or in containers
 roles        observes which processes are primaries
 rivals       tries whether two primaries of a shard both take writes

@@ -5,6 +5,7 @@
     kinds.py            simple kinds of values: numbers, texts, choices
     composite_kinds.py  kinds of values with several parts
     loading.py          reads configuration files and command line options
+    in_sync.py          the settings that synchronous replication refuses
     rewriting.py        writes settings back into a configuration file
 
 (Redis: redis.conf, CONFIG SET, CONFIG REWRITE.)

@@ -3,6 +3,23 @@
     state.py        the state
     drivers.py      the interfaces that shell/ implements
     cron.py         everything that happens as time passes
+    checks.py       derives which checks commands must pass
+    output.py       decides when output may leave
+    config.py       applies changed settings
+    cluster.py      connects the cluster machine to data, roles and subscribers
+    shutdown*.py    ends the node
+    debug.py        the switches of DEBUG
+    sessions/       users, admission of commands, pauses and messages
+    execution/      runs an admitted command, and what follows from it
+    scripting/      scripts and functions
+    memory/         evicts keys and clients
+    persistence/    snapshots and the append-only file
+    replication/    replication
+    synchronous/    synchronous replication
+    failover/       all ways to a new primary
+    slot_migration/  atomic slot moves
+    monitoring/     MONITOR, the slow log, latencies, and the cost by slot and key
+    info/           INFO
 
-Each package is one concern. docs/architecture.md describes the layers.
+docs/architecture.md describes the layers.
 """

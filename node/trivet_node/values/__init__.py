@@ -2,6 +2,8 @@
 
     types.py sizes.py encoding_limits.py    type names, encodings and copies; their memory; size limits of the encodings
     packed.py                               small collections as a kind and bytes
+    draws.py progress.py                    random draws without repeats; the progress of long commands
+    preserved_string.py fixed_point.py      a long string as it was at one moment; doubles with fixed digits
     allocation.py                           the memory of single Python objects
     strings.py bitmaps.py hyperloglog.py    strings, also as bit arrays and sketches
     doubles.py long_double.py lcs.py        numbers in strings and scores; LCS

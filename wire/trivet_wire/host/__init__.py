@@ -4,6 +4,7 @@
     disk.py       Disk: files and directories
     tasks.py      the types that a host's tasks work with
     streams.py    connections that tasks can wait for
+    tls.py        TLS for servers and for links between them
     file_lock.py  the lock of a file with the identity of a process
     steps.py      named steps of protocols
 

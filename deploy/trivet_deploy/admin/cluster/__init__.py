@@ -5,6 +5,7 @@ formation     forms a cluster of running nodes, and waits until it is ready
 progress      tells how far the forming is
 node_operations  adds, replaces and removes a node
 lost_shard    gives up a shard whose data are lost
+replication_mode  switches between asynchronous and synchronous replication
 operation     a command as a plan and its execution; `rebalance`
 display       shows plans and progress
 rebalancing   carries out a plan, and makes a new one if a move fails

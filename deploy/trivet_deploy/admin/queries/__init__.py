@@ -6,6 +6,7 @@ cluster_nodes   parses CLUSTER NODES
 locations       asks a node for hosts and zones, and for its address inside the cluster's network
 sentinel_groups asks a sentinel about each of its groups
 sentinel_view   parses the replies of sentinels
+proxy_view      parses PROXY INFO
 sync_view       reads the state of synchronous replication from INFO
 waits           reads for which node a shard waits, and the command that accepts the loss
 """

@@ -8,6 +8,8 @@ reconfiguration     changes the files of a stopped cluster for other ports and o
 settings            writes the settings of `--set` to the nodes' files
 renames             renames several files as one step
 folders             the configuration file of each server
+certificates        the certificates of `trivet up --tls`
+sync_files          the state files of synchronous replication in a stopped cluster
 plan                the folders, configuration files and options of all processes; no I/O
 ports               chooses their ports
 state               the file with the plan and the processes of a cluster

@@ -5,6 +5,8 @@
     network.py     machines' addresses, and what happens to bytes between them
     sockets.py     the ends of connections, and their poller
     disk.py        files, and what a power failure leaves of them
+    clock.py       the clocks of a machine
+    jobs.py        background jobs
     errors.py      the OSError of a call that fails
     process.py     the Host of one process, from its start to its end
     machine.py     what outlives a process, and the faults of a machine

@@ -3,6 +3,7 @@
     sync.py        the primary synchronizes a replica: PSYNC, full and partial
     replica.py     the replica's side: load the primary's data, follow its stream, acknowledge
     cron.py        pings, acknowledgements, timeouts
+    divergence.py  a replica that cannot apply what its primary sends
     wait.py        WAIT
     sentinels.py   tells the sentinels of a new replica or role
 

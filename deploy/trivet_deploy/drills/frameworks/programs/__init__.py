@@ -2,4 +2,5 @@
 
 caller      calls send() at a steady rate: `python -m ...caller PROGRAM`
 servers     the URL of the proxy, or else the sentinels with settings that outlast a failover
+with_*      one application for each framework
 """
