@@ -19,9 +19,8 @@ MB = 2**20
 LIMITS = ["--client-query-buffer-limit", "40mb", "--reply-buffer-limit", "2mb", "--subscriber-buffer-limit", "2mb"]
 
 
-@pytest.fixture(scope="module")
-def servers(tmp_path_factory):
-    directory = tmp_path_factory.mktemp("proxy")
+@contextlib.contextmanager
+def node_and_proxy(directory):
     with (
         start_trivet_node(directory) as node,
         start_sentinel_of(directory, node.port) as sentinel,
@@ -29,6 +28,24 @@ def servers(tmp_path_factory):
     ):
         assert proxy.call("PING") == b"PONG"
         yield node, proxy
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory):
+    with node_and_proxy(tmp_path_factory.mktemp("proxy")) as started:
+        yield started
+
+
+@pytest.fixture
+def unused_servers(tmp_path):
+    """Servers without sessions. A client that the proxy cuts off can leave its session to expire in the shared ones."""
+    with node_and_proxy(tmp_path) as (node, proxy):
+        wait_until(lambda: session_count(node) == 0, 10, "the session of the first PING has ended")
+        yield node, proxy
+
+
+def session_count(node):
+    return int(info_fields(node.call("INFO", "receipts"))["receipt_sessions"])
 
 
 @contextlib.contextmanager
@@ -122,15 +139,15 @@ def test_a_slow_subscriber_is_closed(servers):
     assert "subscriber-buffer-limit" in proxy.log()
 
 
-def test_a_client_that_closes_its_side_gets_its_replies_and_ends_its_session(servers):
-    node, proxy = servers
+def test_a_client_that_closes_its_side_gets_its_replies_and_ends_its_session(unused_servers):
+    node, proxy = unused_servers
     with proxy.connect() as line:
         # The end then arrives together with the requests.
         with paused(proxy):
             line.sock.sendall(b"INCR half\r\nSELECT 1\r\nINCR half\r\n")
             line.sock.shutdown(socket.SHUT_WR)
         assert list(line.replies) == [1, b"OK", 1]
-    wait_until(lambda: info_fields(node.call("INFO", "receipts"))["receipt_sessions"] == "0", 10, "no session is left")
+    wait_until(lambda: session_count(node) == 0, 10, "no session is left")
 
 
 @pytest.mark.parametrize("unread", [b"", b"\r\n" * 40_000], ids=["alone", "behind-unread-bytes"])
