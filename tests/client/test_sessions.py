@@ -7,6 +7,7 @@ from tests.support.client_checks import eventually
 from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client import ClusterUnavailable, ConnectionLost
 from trivet_client.core.batch import Batch
+from trivet_client.core.link import WINDOW
 from trivet_client.core.sessions import opening, receipts
 
 ID = b"0123456789abcdef0123456789abcdef"
@@ -50,6 +51,22 @@ async def test_a_session_begins_with_the_first_write_and_ends_with_the_client(sh
                 await client.execute(name, "k")
         await eventually(lambda: "CLOSE" in sent(server))
     assert sent(server) == ["GET k", "OPEN SYNC", "INCR k", "ACK 1", "GET k", "ACK 2", "INCR k", "CLOSE"]
+
+
+async def test_a_refusal_is_acknowledged_only_after_the_rest_of_its_pipeline_is_sent(shell):
+    async with (
+        node(SET=[b"-TRYAGAIN later\r\n", OK], INCR=[ONE]) as server,
+        shell.Client(server.address.host, server.address.port) as client,
+    ):
+        assert await run(client, "SET first 1", *["INCR k"] * 2 * WINDOW) == [b"OK", *[1] * 2 * WINDOW]
+        names = [request.split()[0] for request in sent(server)]
+        assert names[: names.index("ACK")] == ["OPEN", "SET", *["INCR"] * 2 * WINDOW]
+
+
+async def test_a_long_pipeline_without_a_refusal_is_acknowledged_on_its_way(shell):
+    async with node(INCR=[ONE]) as server, shell.Client(server.address.host, server.address.port) as client:
+        await run(client, *["INCR k"] * 2 * WINDOW)
+        assert any(request.startswith("ACK") for request in sent(server))
 
 
 @pytest.mark.parametrize("refusal", [b"-NOSYNC no\r\n", UNKNOWN, OK])

@@ -25,7 +25,7 @@ from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import CLOSED, Job, Machine
 from trivet_client.core.router import retry_later
 from trivet_client.core.sessions import opening, receipts, resumption
-from trivet_client.core.sessions.session import CoveredExchange
+from trivet_client.core.sessions.session import CoveredExchange, Session
 from trivet_client.errors import ConnectionRejected, describe, server_error
 from trivet_client.events import Retry
 from trivet_client.options import Options
@@ -253,6 +253,8 @@ class Batch(Job):
             return
         else:
             self._read_part(exchange, link, calls)
+            if self._needs_decisions and isinstance(exchange, CoveredExchange):
+                self._hold_acknowledgement(exchange.session, link)
         del self._parts[exchange]
         if exchange.block_s:
             self._block_ended(exchange, link, calls)
@@ -263,6 +265,14 @@ class Batch(Job):
             self._credit_progress(link, calls)
         if self._needs_decisions and len(self._parts) == 1 and exchange.failure is None:
             self._withdraw_wait()
+
+    def _hold_acknowledgement(self, session: Session | None, link: Link) -> None:
+        """Until a refusal is acknowledged, the node lets no later part of the pipeline overtake the refused call."""
+        if session is None or session.last_held_part is not None or link.is_closed:
+            return
+        last = next(part for part, (its_link, _) in reversed(self._parts.items()) if its_link is link)
+        if not last.is_sent:
+            session.last_held_part = last
 
     def _credit_progress(self, link: Link, calls: Sequence[Call]) -> None:
         # Reads after a refused call succeed again in each round, which is no progress.

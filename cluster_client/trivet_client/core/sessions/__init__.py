@@ -10,6 +10,7 @@ open         C1. A link opens its session before its first write, and sends noth
 number       C3. Each request of the link has the next number, whoever has sent it: also a heartbeat, an ASKING, and a
                  command between MULTI and EXEC.
 acknowledge  C4. Before its next requests, the link acknowledges the exchanges that have all replies, and no others.
+                 After a refusal, it waits with that until the rest of the pipeline is sent (X10).
 resume       C5. When the link breaks, nothing is decided about a write until a primary of the shard has answered. That
                  answer also fences the link.
              C6. The client asks all likely primaries at the same time, so a silent one does not hide its successor.

@@ -24,6 +24,8 @@ class Session:
         self.acknowledged = 0
         # The job that asks for the receipts, after the link has broken.
         self.resumption: Job | None = None
+        # The last part of a pipeline with a refused request. No acknowledgement may precede it.
+        self.last_held_part: Exchange | None = None
 
     def number(self, exchanges: Sequence[Exchange], unanswered: int) -> bytes:
         """Number the exchanges that leave now, and return what precedes them. `unanswered` includes their requests."""
@@ -33,6 +35,11 @@ class Session:
             if type(exchange) is CoveredExchange:
                 exchange.first = first
                 exchange.session = self
+        held = self.last_held_part
+        if held is not None:
+            if held.is_sent or held.on_end is None:
+                self.last_held_part = None
+            return b""
         received = self.sent - unanswered
         if received == self.acknowledged:
             return b""
