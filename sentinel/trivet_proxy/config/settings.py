@@ -102,6 +102,20 @@ TLS_SETTINGS: Final[dict[str, Callable[[str], object]]] = {
 }
 
 
+def defaults() -> dict[str, str]:
+    """Return the default of each setting, as a configuration file would have it."""
+    config = Config()
+    values = {name: getattr(config, name.replace("-", "_")) for name in [*LISTS, *SETTINGS]}
+    values |= {name: getattr(config.tls, name.removeprefix("tls-").replace("-", "_")) for name in TLS_SETTINGS}
+    return {name: _written(value) for name, value in sorted(values.items())}
+
+
+def _written(value: object) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return " ".join(map(str, value)) if isinstance(value, list) else str(value)
+
+
 def apply_setting(config: Config, name: str, values: list[str]) -> None:
     """Raises ValueError with the reason."""
     field = name.replace("-", "_")

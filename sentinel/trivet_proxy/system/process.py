@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from trivet_proxy.config.settings import Config, ConfigError
+from trivet_proxy.config.settings import Config, ConfigError, defaults
 from trivet_proxy.shell.driver import VERSION, ProxyDriver
 from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire.host.sockets import ListenError
@@ -20,8 +20,15 @@ from trivet_wire.process.serving import listen_with_tls, log_failed_start, serve
 from trivet_wire.process.title import listen_address, show_title
 
 USAGE: Final = 'usage: trivet proxy [/path/to/proxy.conf] --sentinels "host:port ..." [--option value ...]'
+_HELP: Final = f"""{USAGE}
+
+Gives applications one address that follows the sentinels' primary.
+hold-timeout is in milliseconds, tcp-keepalive in seconds, and limits in bytes.
+
+Options, with their defaults:
+""" + "\n".join(f"  --{name:28}{value}".rstrip() for name, value in defaults().items())
 _VERSION: Final = f"Trivet proxy v={VERSION}"
-_INFORMATION: Final = {"-h": USAGE, "--help": USAGE, "-v": _VERSION, "--version": _VERSION}
+_INFORMATION: Final = {"-h": _HELP, "--help": _HELP, "-v": _VERSION, "--version": _VERSION}
 # For the log, the listeners and the pollers. Each sentinel takes two more, and so does each client.
 _RESERVED_FILES: Final = 32
 
