@@ -118,6 +118,7 @@ RELEASE: Final = {
     "processes/deploy/test_bench.py",
     "processes/deploy/test_bench_growth.py::test_the_command_compares_with_the_peers_that_have_a_command",
     "processes/deploy/test_bench_growth.py::test_the_node_runs_every_case_without_an_error",
+    "processes/deploy/test_bench_libraries.py",
     # The client and the tools on servers other than Trivet.
     "client/test_failover.py::test_clusters_of_newer_servers",
     "interop/test_drills.py::test_a_primary_behind_redis_sentinel_takes_writes_beside_its_successor",

@@ -135,7 +135,8 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
     optional = PROJECT["optional-dependencies"]
     # The README's test needs a newer redis-py than the benchmarks do.
-    extras = [each for name in optional.keys() - {"test", "docs", "compile", "bench"} for each in optional[name]]
+    left_out = {"test", "docs", "compile", "bench", "libraries"}
+    extras = [each for name in optional.keys() - left_out for each in optional[name]]
     lowest = [each.replace(">=", "==") for each in (*PROJECT["dependencies"], *extras)]
     install(folder, built["wheel"], *lowest, "redis", *TEST_PACKAGES, python=python)
     run(folder, "venv/bin/python", "-c", IMPORT_ALL)

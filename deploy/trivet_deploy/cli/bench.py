@@ -25,6 +25,7 @@ from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.growth.run import all_parts, measure_parts
 from trivet_deploy.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, measure_hit_rates
 from trivet_deploy.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
+from trivet_deploy.bench.libraries.run import bench_libraries
 from trivet_deploy.bench.measure import Sample, measure, prepare
 from trivet_deploy.bench.memory import CACHED_STRING, COUNT, EXPIRING_FIELD, KINDS, QUICK_COUNT, Kind, measure_growth
 from trivet_deploy.bench.proxy import bench_proxy
@@ -68,6 +69,7 @@ class _Program:
 
 
 @click.command("bench")
+@click.option("--libraries", is_flag=True, help="Compare the CPU time for a job or request of Celery, BullMQ and more.")
 @click.option("--memory", is_flag=True, help="Compare the memory of a key or member instead of the speed.")
 @click.option("--hit-rates", is_flag=True, help="Compare how many keys a cache with a memory limit still has.")
 @click.option("--growth", is_flag=True, help="List the commands that grow too fast with size, or cost far more.")
@@ -120,6 +122,7 @@ def bench(
     *,
     memory: bool,
     hit_rates: bool,
+    libraries: bool = False,
     growth: bool = False,
     delays: bool = False,
     receipts: bool = False,
@@ -155,6 +158,7 @@ def bench(
             programs = _programs(python, peers, interpreted)
             builds = {program.name: program.build for program in programs}
             wanted = {
+                _bench_libraries: libraries,
                 _bench_growth: growth,
                 _bench_delays: delays,
                 _bench_replication: sync,
@@ -228,6 +232,12 @@ def _bench_replication(options: Options, programs: list[_Program], console: Cons
 
 def _bench_receipts(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
     return bench_receipts(options.python, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
+
+
+def _bench_libraries(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    commands = {program.name: program.command for program in programs}
+    console.print(f"{_title(programs)}, {options.rounds} rounds")
+    return bench_libraries(commands, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
 
 
 def _bench_growth(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

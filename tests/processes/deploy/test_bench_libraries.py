@@ -1,0 +1,63 @@
+"""`trivet bench --libraries`: every load works on the node, and a load whose work is not done fails."""
+
+import json
+import sys
+
+import attrs
+import pytest
+
+from tests.support.commands import run_trivet
+from trivet_deploy.bench.errors import BenchError
+from trivet_deploy.bench.libraries.loads import HANDSHAKES, LIBRARIES, require_libraries
+from trivet_deploy.bench.libraries.process import started
+from trivet_deploy.bench.libraries.run import compare
+from trivet_deploy.bench.servers import node_command, running
+from trivet_deploy.bench.summary import Spread
+
+LOADS = {load.name: load for load in (*LIBRARIES, *HANDSHAKES)}
+
+
+@pytest.fixture
+def node(tmp_path):
+    with running("node", node_command(sys.executable), tmp_path) as server:
+        yield server
+
+
+@pytest.mark.parametrize("name", LOADS)
+def test_a_load_sends_requests_for_each_job(name, node, tmp_path):
+    with started(LOADS[name], node, tmp_path) as work:
+        work(2)
+        before = int(node.info("stats")["total_commands_processed"])
+        work(10)
+        assert int(node.info("stats")["total_commands_processed"]) > before + 10
+
+
+@pytest.mark.parametrize("name", ["limits", "django-cacheops", "Django sessions", "Trivet's recipes", "handshake"])
+def test_a_load_fails_if_the_server_loses_its_data(name, node, tmp_path):
+    with started(LOADS[name], node, tmp_path) as work:
+        work(21)
+        node.call("FLUSHALL")
+        with pytest.raises(BenchError, match=r"(?s)on node failed.*: expected "):
+            work(63)
+
+
+def test_the_ratio_is_taken_in_each_round_against_the_peer_with_the_lowest_median():
+    row = compare("load", {"node": [10, 20, 40], "slow": [1, 30, 30], "best": [8, 20, 20]})
+    assert (row.peer, row.ratio) == ("best", Spread(0.8, 0.5, 1.0))
+
+
+def test_a_missing_library_is_reported_with_the_extra():
+    with pytest.raises(BenchError, match=r"not installed: no_such_library\. pip install 'trivet\[libraries\]'"):
+        require_libraries([attrs.evolve(LOADS["limits"], needs=("limits", "no_such_library"))])
+
+
+def test_the_command_writes_the_figures(tmp_path):
+    options = ("--interpreted", "--quick", "--rounds", "2", "--only", "limits", "--output", tmp_path)
+    result = run_trivet("bench", "--libraries", *options)
+    assert result.returncode == 0, result.stderr
+    (path,) = tmp_path.iterdir()
+    figures = json.loads(path.read_text())
+    (row,) = figures["libraries"]
+    assert {server: len(samples) for server, samples in row["cpu_us"].items()} == {"node": 2, "redis-server": 2}
+    assert figures["libraries_mean"] == pytest.approx(row["ratio"]["median"])
+    assert "geometric mean" in result.stdout
