@@ -16,6 +16,8 @@ from trivet_node.values.types import part_lists
 
 # The largest number of elements in a part of a large value.
 _PART_ELEMENTS: Final = 256
+# So many bytes of a packed part count as one element.
+_PACKED_ELEMENT_BYTES: Final = 12
 # A value with fewer parts is freed at once. It has up to about two hundred elements.
 _MANY_PARTS: Final = 8
 # After a longer string is freed, its memory should go back to the system.
@@ -149,5 +151,14 @@ class LazyFree:
                 budget -= 1
             else:
                 self.freed_total += 1
-                budget -= 1 + len(part) if isinstance(part, dict) else _PART_ELEMENTS
+                budget -= _effort(part)
         return budget
+
+
+def _effort(part: object) -> i64:
+    """Return how many elements take as long to free as a part."""
+    if isinstance(part, dict):
+        return 1 + len(part)
+    if isinstance(part, bytes):
+        return min(1 + len(part) // _PACKED_ELEMENT_BYTES, _PART_ELEMENTS)
+    return 1 if part is None else _PART_ELEMENTS

@@ -5,13 +5,14 @@
 
 import heapq
 from collections.abc import Iterator, Sequence
-from typing import Final, cast, final
+from typing import Final, final
 
 from trivet_node.keyspace.databases import end_snapshot, start_snapshot
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.keyspace.snapshots import KeyspaceSnapshot
 from trivet_node.persistence.rdb_sink import plain_frame
 from trivet_node.receipts.records import Record, encode_ping
+from trivet_node.values.buckets import Buckets
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import Hash
@@ -138,8 +139,7 @@ def _members(value: Set) -> Iterator[list[bytes]]:
     if value.buckets is None:
         yield value.members()
     else:
-        for bucket in value.buckets.dicts:
-            yield list(bucket)
+        yield from _bucket_texts(value.buckets, False)
 
 
 def _pairs(value: Hash) -> Iterator[list[bytes]]:
@@ -147,8 +147,14 @@ def _pairs(value: Hash) -> Iterator[list[bytes]]:
     if value.buckets is None:
         yield value.pairs()
     else:
-        for bucket in value.buckets.dicts:
-            yield [cast(bytes, word) for pair in bucket.items() for word in pair]
+        yield from _bucket_texts(value.buckets, True)
+
+
+def _bucket_texts(buckets: Buckets, with_values: bool) -> Iterator[list[bytes]]:
+    for index in range(int(buckets.bucket_count())):
+        found: list[bytes] = []
+        buckets.collect(index, found, with_values)
+        yield found
 
 
 def _scores(value: SortedSet) -> Iterator[list[bytes]]:

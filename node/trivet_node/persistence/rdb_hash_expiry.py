@@ -50,10 +50,11 @@ def write_expiring(sink: RdbSink, value: ExpiringHash, part: i64) -> i64:
         return DONE
     if part == 0:
         sink.length(buckets.size)
-    dicts = buckets.dicts
-    while part < len(dicts):
-        for field, text in dicts[part].items():
-            assert isinstance(text, bytes)
+    while part < buckets.bucket_count():
+        pairs: list[bytes] = []
+        buckets.collect(part, pairs, True)
+        for index in range(0, len(pairs), 2):
+            field, text = pairs[index], pairs[index + 1]
             expires_at_ms = value.expiry_times.get(field)
             sink.length(0 if expires_at_ms == NO_EXPIRY else expires_at_ms - first_ms + 1)
             sink.string(field)

@@ -52,11 +52,10 @@ def write_hash(sink: RdbSink, value: Hash | ExpiringHash, part: i64) -> i64:
         return DONE
     if part == 0:
         sink.length(len(value))
-    dicts = buckets.dicts
-    while part < len(dicts):
-        for field, text in dicts[part].items():
-            assert isinstance(text, bytes)
-            sink.string(field)
+    while part < buckets.bucket_count():
+        pairs: list[bytes] = []
+        buckets.collect(part, pairs, True)
+        for text in pairs:
             sink.string(text)
         part += 1
         if sink.is_full():

@@ -37,9 +37,10 @@ def write_set(sink: RdbSink, value: Set, part: i64) -> i64:
         for member in value.members():
             sink.string(member)
         return DONE
-    dicts = buckets.dicts
-    while part < len(dicts):
-        for member in dicts[part]:
+    while part < buckets.bucket_count():
+        members: list[bytes] = []
+        buckets.collect(part, members, False)
+        for member in members:
             sink.string(member)
         part += 1
         if sink.is_full():

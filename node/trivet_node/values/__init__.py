@@ -4,6 +4,7 @@
     packed.py                               small collections as a kind and bytes
     draws.py progress.py                    random draws without repeats; the progress of long commands
     preserved_string.py fixed_point.py      a long string as it was at one moment; doubles with fixed digits
+    buckets.py bucket_packs.py hashing.py   the hash table of large collections
     allocation.py                           the memory of single Python objects
     strings.py bitmaps.py hyperloglog.py    strings, also as bit arrays and sketches
     doubles.py long_double.py lcs.py        numbers in strings and scores; LCS

@@ -1,9 +1,16 @@
-"""The hash table of large collections: linear hashing over small dicts.
+"""The hash table of large collections: linear hashing over packed buckets.
 
-The table has `2**level + split` buckets. Each is a dict of about MEAN_KEYS keys. The last `level` bits of a key's hash
-select its bucket. The first `split` buckets have been split already, so one more bit counts for them. When the table is
-too full, the next bucket is split. When it is too empty, the last split is undone. So one step never changes more than
-two small dicts.
+The last bits of a key's hash select its bucket. When the table is too full, the next bucket is split: one more bit
+counts for its keys. When the table is too empty, the last split is undone. So one step changes only two buckets.
+
+A bucket has two parts, and each of its keys is in one of them:
+
+- The pack (bucket_packs.py) has the short keys with short strings as values. They need no Python objects. A change
+  replaces the pack, so copies of the table can share it. Buckets have fewer keys if these are longer, which keeps packs
+  at some hundred bytes.
+- The spill is a dict for all that a pack would make slow: long keys and values, values that are no strings, and keys
+  for which the pack has no room. Most buckets have none. Clients cannot predict the hash of a dict, so keys chosen to
+  collide make only random keys slower.
 
 In contrast to one large dict:
 
@@ -13,137 +20,167 @@ In contrast to one large dict:
 - A random key costs constant time: choose a random bucket and a random position, and repeat if the bucket is shorter.
   Every key has the same chance.
 
-Unlike Python's hash, this one is the same in every process. Keys chosen to collide make only random keys slower.
 (Litwin, "Linear hashing"; Redis: dict.c dictScan.)
 """
 
-import sys
 from random import Random
-from typing import Final, final
+from typing import Final, cast, final
 
-from librt.strings import read_i32_le, read_i64_le
 from librt.vecs import append, pop, vec
 from mypy_extensions import i64, mypyc_attr
 
-from trivet_node.values.allocation import NUMBER_BYTES, bytes_object_size
+from trivet_node.values import bucket_packs
+from trivet_node.values.allocation import NUMBER_BYTES, REFERENCE_BYTES, bytes_object_size
+from trivet_node.values.bucket_packs import ENTRIES_MAX, ENTRY_MAX_BYTES
 from trivet_node.values.draws import draw_texts
+from trivet_node.values.hashing import stable_hash
 from trivet_node.values.progress import PROGRESS
 
-# Average number of keys in a bucket above which one is split, and below which two are merged.
-MEAN_KEYS: Final = 32
-_SPARSE_MEAN_KEYS: Final = 8
+# The load of a table is the length of its packs, and this much for each key.
+_KEY_LOAD: Final = 48
+# The average load of a bucket above which one is split, and below which two are merged. No key has as much as the
+# second, so one step for each change is enough.
+_FULL_LOAD: Final = 1024
+_SPARSE_LOAD: Final = 384
 # A bucket that grows to this size counts as progress.
-_REPORTED_KEYS: Final = 8
+_REPORTED_KEYS: Final = 3
 # reserve() does nothing for fewer new keys, or if the table would not grow that many times.
 _RESERVED_MIN: Final = 1000
 _RESERVED_GROWTH: Final = 8
 # For more than a third of all keys, sampling one key at a time would repeat too many.
 _LARGE_FRACTION: Final = 3
-# Removals examine a bucket when the number of keys is a multiple of this.
-_EXAMINED_STEP: Final = 4
-# compacted() replaces a dict that is larger. The copy still has room for a quarter more keys.
+# Python never shrinks a dict. A spill is replaced if it needs more than a dict of five keys and this much for each key.
+_SMALL_DICT_BYTES: Final = 272
 _BYTES_PER_KEY_MAX: Final = 70
-# The size of a dict of up to five keys.
-_SMALL_DICT_BYTES: Final = 224
-# The memory of a table without buckets, and what a bucket needs beyond the size that its dict reports.
-_TABLE_BYTES: Final = 224
-_BUCKET_BYTES: Final = 48
-_MISSING: Final = object()
-# An odd number without a pattern.
-_FACTOR: Final = 0x1E3779B97F4A7C15
-_BITS_32: Final = 0xFFFFFFFF
-_BITS_62: Final = 0x3FFFFFFFFFFFFFFF
+# The memory of a table without buckets, of a bucket's places in its arrays, and what a dict does not report.
+_TABLE_BYTES: Final = 320
+_BUCKET_BYTES: Final = 18
+_DICT_HEADER_BYTES: Final = 32
 
 
 @final
 @mypyc_attr(acyclic=True)
 class Buckets:
-    """A table of values by key. `size` is the number of keys, and `dicts` are the buckets."""
+    """A table of values by key. No value is None. `size` is the number of keys."""
 
     def __init__(self) -> None:
         self.size: i64 = 0
-        self.dicts: list[dict[bytes, object]] = [{}]
-        self._level: i64 = 0
-        self._split: i64 = 0
-        # After copy(), the indexes of the buckets that the other table no longer shares. None: all of them.
-        self._own: dict[int, None] | None = None
-        # An upper bound of the size of a bucket. Splits and removals examine the buckets one by one. After the last
+        self._packs: list[bytes] = [b""]
+        # Empty until a bucket needs a spill.
+        self._spills: list[dict[bytes, object] | None] = []
+        # The number of keys in each bucket.
+        self._lengths: vec[i64] = vec[i64]([0])
+        # The largest power of two that is not above the number of buckets.
+        self._round: i64 = 1
+        # After copy(), the indexes of the spills that the other table does not share. None: all of them.
+        self._own: set[int] | None = None
+        # An upper bound of the length of a bucket. Splits and removals examine the buckets one by one. After the last
         # one, the bound for all examined buckets replaces the old one.
         self._largest: i64 = 0
         self._examined: i64 = 0
         self._examined_largest: i64 = 0
-        # The memory of each dict when it last changed, and of the whole table.
-        self._dict_sizes: vec[i64] = vec[i64]([_dict_bytes({})])
-        self._bytes: i64 = _TABLE_BYTES + _dict_bytes({})
+        # The length of all packs, and the memory of all packs and spills.
+        self._packed_bytes: i64 = 0
+        self._bytes: i64 = 0
 
     def memory_bytes(self) -> i64:
         """Return the memory of the table with its keys and values, in constant time.
 
-        A value that is neither bytes nor None counts as a number. What copies share counts in each of them.
+        A value that is not bytes counts as a number. What copies share counts in each of them.
         """
-        return self._bytes
+        return _TABLE_BYTES + _BUCKET_BYTES * len(self._packs) + REFERENCE_BYTES * len(self._spills) + self._bytes
 
     def recount_bytes(self) -> i64:
-        """Return what memory_bytes() must be, by visiting every key."""
-        total: i64 = _TABLE_BYTES
-        for bucket in self.dicts:
-            total += _dict_bytes(bucket)
-            for key, value in bucket.items():
-                total += bytes_object_size(key) + _value_bytes(value)
+        """Return what memory_bytes() must be, by visiting every bucket."""
+        total = self.memory_bytes() - self._bytes
+        for pack in self._packs:
+            total += _value_bytes(pack)
+        for spill in self._spills:
+            if spill is not None:
+                total += _spill_bytes(spill)
         return total
+
+    def bucket_count(self) -> i64:
+        return len(self._packs)
+
+    def bucket_lengths(self) -> list[int]:
+        return [int(length) for length in self._lengths]
+
+    def part_lists(self) -> list[list[object]]:
+        """Return the lists that contain the parts of the table, for lazy freeing."""
+        return [cast("list[object]", self._packs), cast("list[object]", self._spills)]
 
     def get(self, key: bytes) -> object:
         """Return the value of `key`, or None."""
-        return self.dicts[self._index(stable_hash(key))].get(key)
+        hashed = stable_hash(key)
+        index = self._index(hashed)
+        pack = self._packs[index]
+        at, start = bucket_packs.find(pack, hashed, key)
+        if at >= 0:
+            return bucket_packs.value_at(pack, at, start)
+        return self._spilled(index, key)
 
     def has(self, key: bytes) -> bool:
-        return key in self.dicts[self._index(stable_hash(key))]
+        hashed = stable_hash(key)
+        index = self._index(hashed)
+        at, _ = bucket_packs.find(self._packs[index], hashed, key)
+        return at >= 0 or self._spilled(index, key) is not None
 
     def put(self, key: bytes, value: object) -> bool:
         """Store a value. Return whether the key is new."""
-        index = self._index(stable_hash(key))
-        bucket = self.dicts[index] if self._own is None else self._own_bucket(index)
-        before: i64 = len(bucket)
-        old = bucket.setdefault(key, value)
-        length: i64 = len(bucket)
-        if length == before:
-            if old is not value:
-                bucket[key] = value
-                self._bytes += _value_bytes(value) - _value_bytes(old)
+        hashed = stable_hash(key)
+        index = self._index(hashed)
+        pack = self._packs[index]
+        at, start = bucket_packs.find(pack, hashed, key)
+        is_short = isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES
+        is_new = False
+        if at >= 0 and is_short:
+            changed = bucket_packs.replaced(pack, at, start, cast(bytes, value))
+            if changed is pack:
+                return False
+            self._store(index, changed)
+        elif at >= 0:
+            self._store(index, bucket_packs.removed(pack, at, start))
+            self._put_spilled(index, key, value)
+        elif (old := self._spilled(index, key)) is None:
+            is_new = True
+            self.size += 1
+            if self._insert(hashed, key, value) == _REPORTED_KEYS:
+                PROGRESS.step()
+        elif old is value:
             return False
-        self.size += 1
-        self._bytes += bytes_object_size(key) + _value_bytes(value)
-        self._measure(index)
-        self._allow_length(length)
-        if length == _REPORTED_KEYS:
-            PROGRESS.step()
-        if self.size > MEAN_KEYS * len(self.dicts):
+        elif is_short:
+            self._pop_spilled(index, key)
+            self._lengths[index] -= 1
+            self._insert(hashed, key, value)
+        else:
+            self._put_spilled(index, key, value)
+        if self._load() > _FULL_LOAD * len(self._packs):
             self._split_bucket()
-        return True
+        return is_new
 
     def reserve(self, more: i64) -> None:
-        """Make room for `more` new keys, if there are few keys yet. That takes half as long as splitting buckets.
+        """Make room for `more` keys like the present ones, if those are few. That is faster than splitting buckets.
 
         Call trim() when the keys are stored, because some may have been equal.
         """
         if more < _RESERVED_MIN or more < _RESERVED_GROWTH * self.size:
             return
-        old = self.dicts
-        self.size = 0
-        self._level = 0
-        self._split = 0
+        count = more * (self._load() + _KEY_LOAD) // (self.size + 1) // _FULL_LOAD
+        packs, spills = self._packs, self._spills
+        self._packs = [b""] * int(count)
+        self._spills = []
+        self._lengths = vec[i64]([0] * count)
         self._own = None
-        self._largest = 0
-        self._examined = 0
-        self._examined_largest = 0
-        while MEAN_KEYS << self._level < more:
-            self._level += 1
-        self.dicts = [{} for _ in range(1 << int(self._level))]
-        self._dict_sizes = vec[i64]([_dict_bytes({})] * len(self.dicts))
-        self._bytes = _TABLE_BYTES + _dict_bytes({}) * len(self.dicts)
-        for bucket in old:
-            for key, value in bucket.items():
-                self.put(key, value)
+        self._largest = self._examined = self._examined_largest = self._packed_bytes = self._bytes = 0
+        self._round = 1
+        while 2 * self._round <= count:
+            self._round *= 2
+        for pack in packs:
+            PROGRESS.step()
+            self._insert_packed(pack)
+        for spill in spills:
+            self._insert_spilled(spill)
 
     def trim(self) -> None:
         """Remove unused buckets after reserve()."""
@@ -152,31 +189,42 @@ class Buckets:
 
     def pop(self, key: bytes) -> bool:
         """Remove `key`. Return whether it existed."""
-        index = self._index(stable_hash(key))
-        bucket = self.dicts[index]
-        value = bucket.get(key, _MISSING)
-        if value is _MISSING:
+        hashed = stable_hash(key)
+        index = self._index(hashed)
+        pack = self._packs[index]
+        at, start = bucket_packs.find(pack, hashed, key)
+        if at >= 0:
+            self._store(index, bucket_packs.removed(pack, at, start))
+        elif self._spilled(index, key) is not None:
+            self._pop_spilled(index, key)
+        else:
             return False
-        if self._own is not None:
-            bucket = self._own_bucket(index)
-        del bucket[key]
         self.size -= 1
-        self._bytes -= bytes_object_size(key) + _value_bytes(value)
-        if self.size % _EXAMINED_STEP == 0:
-            self._examine_bucket()
+        self._lengths[index] -= 1
+        self._examine_bucket()
         if self._is_sparse():
             self._merge_buckets()
         return True
 
+    def collect(self, index: i64, found: list[bytes], with_values: bool) -> None:
+        """Append the keys of a bucket to `found`, if wanted each followed by its value, which must be bytes."""
+        bucket_packs.collect(self._packs[index], found, with_values)
+        spill = self._spill(index)
+        if spill is None:
+            return
+        for key, value in spill.items():
+            found.append(key)
+            if with_values:
+                found.append(cast(bytes, value))
+
     def scan(self, cursor: int, found: list[bytes]) -> int:
         """Append the keys at `cursor` to `found`. Return the next cursor, 0 at the end."""
-        mask: i64 = (1 << self._level) - 1
-        index: i64 = cursor & int(mask)
-        found.extend(self.dicts[index])
-        if index < self._split:
-            found.extend(self.dicts[index + mask + 1])
+        index: i64 = cursor & int(self._round - 1)
+        self.collect(index, found, False)
+        if index + self._round < len(self._packs):
+            self.collect(index + self._round, found, False)
         # Add one to the cursor with reversed bits.
-        bit: i64 = (mask + 1) >> 1
+        bit = self._round >> 1
         while index & bit != 0:
             index ^= bit
             bit >>= 1
@@ -185,18 +233,15 @@ class Buckets:
     def random_key(self, random: Random) -> bytes:
         """Return a random key. The table must not be empty."""
         PROGRESS.step()
-        dicts = self.dicts
+        lengths = self._lengths
         largest = self._largest
-        places = float(len(dicts) * largest)
+        places = float(len(lengths) * largest)
+        draw = random.random
         while True:
-            place: i64 = int(random.random() * places)
-            bucket = dicts[place // largest]
-            position = place % largest
-            if position < len(bucket):
-                for key in bucket:
-                    if position == 0:
-                        return key
-                    position -= 1
+            place: i64 = int(draw() * places)
+            index, position = place // largest, place % largest
+            if position < lengths[index]:
+                return self._key_at(index, position)
 
     def random_keys(self, count: int, random: Random) -> list[bytes]:
         """Return `count` different random keys. There must be at least `count`."""
@@ -208,166 +253,216 @@ class Buckets:
         return list(sampled)
 
     def keys(self) -> list[bytes]:
-        found: list[bytes] = []
-        for bucket in self.dicts:
-            found.extend(bucket)
-            PROGRESS.step()
-        return found
+        return self._all(False)
+
+    def pairs(self) -> list[bytes]:
+        """Return key, value, key, value ... All values must be bytes."""
+        return self._all(True)
 
     def copy(self) -> "Buckets":
         """Return a copy. Each bucket is copied when one of the two tables changes it."""
         other = Buckets()
         other.size = self.size
-        other.dicts = self.dicts[:]
-        self._own = {}
-        other._own = {}
-        other._level = self._level
-        other._split = self._split
+        other._packs = self._packs[:]
+        other._spills = self._spills[:]
+        other._lengths = self._lengths[:]
+        other._round = self._round
+        self._own = set()
+        other._own = set()
         other._largest = self._largest
         other._examined = self._examined
         other._examined_largest = self._examined_largest
-        other._dict_sizes = self._dict_sizes[:]
+        other._packed_bytes = self._packed_bytes
         other._bytes = self._bytes
         return other
 
-    def _measure(self, index: i64) -> None:
-        """Count a bucket again after it has grown or was replaced."""
-        size = _dict_bytes(self.dicts[index])
-        self._bytes += size - self._dict_sizes[index]
-        self._dict_sizes[index] = size
+    def _all(self, with_values: bool) -> list[bytes]:
+        found: list[bytes] = []
+        for index in range(self.bucket_count()):
+            PROGRESS.step()
+            self.collect(index, found, with_values)
+        return found
+
+    def _key_at(self, index: i64, position: i64) -> bytes:
+        spill = self._spill(index)
+        if spill is not None:
+            for key in spill:
+                if position == 0:
+                    return key
+                position -= 1
+        return bucket_packs.key_at(self._packs[index], position)
 
     def _index(self, hashed: i64) -> i64:
         """Return the index of the bucket for a hash."""
-        mask: i64 = (1 << self._level) - 1
-        index = hashed & mask
-        return index if index >= self._split else hashed & (mask + mask + 1)
+        index = hashed & (2 * self._round - 1)
+        return index if index < len(self._packs) else index - self._round
+
+    def _load(self) -> i64:
+        return self._packed_bytes + _KEY_LOAD * self.size
 
     def _is_sparse(self) -> bool:
-        return self.size < _SPARSE_MEAN_KEYS * len(self.dicts) and len(self.dicts) > 1
+        return self._load() < _SPARSE_LOAD * len(self._packs) and len(self._packs) > 1
 
-    def _own_bucket(self, index: i64) -> dict[bytes, object]:
-        """Return a bucket that no other table shares."""
-        bucket = self.dicts[index]
-        if self._own is not None and index not in self._own:
-            bucket = bucket.copy()
-            self.dicts[index] = bucket
-            self._own[index] = None
-            self._measure(index)
-        return bucket
+    def _store(self, index: i64, pack: bytes) -> None:
+        old = self._packs[index]
+        self._packed_bytes += len(pack) - len(old)
+        self._bytes += _value_bytes(pack) - _value_bytes(old)
+        self._packs[index] = pack
+
+    def _insert(self, hashed: i64, key: bytes, value: object) -> i64:
+        """Add a key to its bucket, which lacks it. Return the new length of the bucket."""
+        index = self._index(hashed)
+        length = self._lengths[index] + 1
+        if isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES and length <= ENTRIES_MAX:
+            self._store(index, bucket_packs.added(self._packs[index], hashed, key, value))
+        else:
+            self._put_spilled(index, key, value)
+        self._set_length(index, length)
+        return length
+
+    def _insert_packed(self, pack: bytes) -> None:
+        """Insert the keys of a pack that was taken out of the table."""
+        pairs: list[bytes] = []
+        bucket_packs.collect(pack, pairs, True)
+        for at in range(0, len(pairs), 2):
+            self._insert(stable_hash(pairs[at]), pairs[at], pairs[at + 1])
+
+    def _insert_spilled(self, spill: dict[bytes, object] | None) -> None:
+        """Insert the keys of a spill that was taken out of the table."""
+        if spill is not None:
+            for key, value in spill.items():
+                self._insert(stable_hash(key), key, value)
+
+    def _spill(self, index: i64) -> dict[bytes, object] | None:
+        return self._spills[index] if self._spills else None
+
+    def _spilled(self, index: i64, key: bytes) -> object:
+        """Return the value of a key in a spill, or None."""
+        spill = self._spill(index)
+        return None if spill is None else spill.get(key)
+
+    def _own_spill(self, index: i64) -> dict[bytes, object]:
+        """Return a spill that no other table shares, perhaps a new one. The caller counts its dict again."""
+        if not self._spills:
+            self._spills = [None] * len(self._packs)
+        spill = self._spills[index]
+        own = self._own
+        if spill is None:
+            spill = {}
+        else:
+            self._bytes -= _dict_bytes(spill)
+            if own is None or index in own:
+                return spill
+            spill = spill.copy()
+        self._spills[index] = spill
+        if own is not None:
+            own.add(index)
+        return spill
+
+    def _put_spilled(self, index: i64, key: bytes, value: object) -> None:
+        spill = self._own_spill(index)
+        old = spill.get(key)
+        spill[key] = value
+        self._bytes += _dict_bytes(spill) + _value_bytes(value)
+        self._bytes += bytes_object_size(key) if old is None else -_value_bytes(old)
+
+    def _pop_spilled(self, index: i64, key: bytes) -> None:
+        spill = self._own_spill(index)
+        self._bytes -= bytes_object_size(key) + _value_bytes(spill[key])
+        del spill[key]
+        if not spill:
+            self._spills[index] = None
+            return
+        size = _dict_bytes(spill)
+        if size > _SMALL_DICT_BYTES + _BYTES_PER_KEY_MAX * len(spill):
+            smaller = dict(spill.items())
+            self._spills[index] = smaller
+            size = _dict_bytes(smaller)
+        self._bytes += size
+
+    def _take_spill(self, index: i64) -> dict[bytes, object] | None:
+        """Take the spill out of a bucket. The caller must not change it."""
+        spill = self._spill(index)
+        if spill is not None:
+            self._spills[index] = None
+            self._lengths[index] -= len(spill)
+            self._bytes -= _spill_bytes(spill)
+        return spill
 
     def _split_bucket(self) -> None:
-        """Split the next bucket."""
+        """Add a bucket, and move the keys there that belong to it."""
         PROGRESS.step()
-        bit: i64 = 1 << self._level
-        lower: dict[bytes, object] = {}
-        upper: dict[bytes, object] = {}
-        for key, value in self.dicts[self._split].items():
-            if stable_hash(key) & bit != 0:
-                upper[key] = value
-            else:
-                lower[key] = value
-        self.dicts[self._split] = lower
-        self.dicts.append(upper)
-        self._dict_sizes = append(self._dict_sizes, 0)
-        self._measure(self._split)
-        self._measure(len(self.dicts) - 1)
-        if self._own is not None:
-            self._own[self._split] = None
-            self._own[len(self.dicts) - 1] = None
-        self._split += 1
-        if self._split == bit:
-            self._level += 1
-            self._split = 0
+        last: i64 = len(self._packs)
+        index = last - self._round
+        spill = self._take_spill(index)
+        lower, upper, moved = bucket_packs.split(self._packs[index], self._round)
+        self._packs.append(b"")
+        self._lengths = append(self._lengths, 0)
+        if self._spills:
+            self._spills.append(None)
+        self._store(index, lower)
+        self._store(last, upper)
+        self._lengths[index] -= moved
+        self._set_length(last, moved)
+        if last + 1 == 2 * self._round:
+            self._round *= 2
+        self._insert_spilled(spill)
         self._examine_bucket()
 
     def _merge_buckets(self) -> None:
         """Undo the last split."""
         PROGRESS.step()
-        if self._split == 0:
-            self._level -= 1
-            self._split = 1 << self._level
-        self._split -= 1
-        bucket = self._own_bucket(self._split)
-        bucket.update(self.dicts.pop())
-        self._dict_sizes, freed = pop(self._dict_sizes)
-        self._bytes -= freed
-        self._measure(self._split)
-        if self._own is not None:
-            self._own.pop(len(self.dicts), None)
-        self._allow_length(len(bucket))
+        last: i64 = len(self._packs) - 1
+        if last < self._round:
+            self._round >>= 1
+        index = last - self._round
+        spill = self._take_spill(last)
+        pack = self._packs[last]
+        self._store(last, b"")
+        self._packs.pop()
+        self._lengths, moved = pop(self._lengths)
+        if self._spills:
+            self._spills.pop()
+        length = self._lengths[index] + moved
+        if length <= ENTRIES_MAX:
+            self._store(index, bucket_packs.joined(self._packs[index], pack, moved))
+            self._set_length(index, length)
+        else:
+            self._insert_packed(pack)
+        self._insert_spilled(spill)
 
-    def _allow_length(self, length: i64) -> None:
-        """Raise the bounds for a bucket of this length."""
+    def _set_length(self, index: i64, length: i64) -> None:
+        """Record that a bucket has grown, and raise the bounds."""
+        self._lengths[index] = length
         if length > self._examined_largest:
             self._examined_largest = length
             self._largest = max(self._largest, length)
 
     def _examine_bucket(self) -> None:
-        """Examine the next bucket, to lower the bound after all of them. Also compact it."""
-        if self._examined >= len(self.dicts):
+        """Examine the next bucket, to lower the bound after all of them."""
+        if self._examined >= len(self._packs):
             self._largest = self._examined_largest
             self._examined = 0
             self._examined_largest = 0
-        bucket = compacted(self.dicts[self._examined])
-        self.dicts[self._examined] = bucket
-        self._measure(self._examined)
-        self._examined_largest = max(self._examined_largest, len(bucket))
+        self._examined_largest = max(self._examined_largest, self._lengths[self._examined])
         self._examined += 1
 
 
-def _dict_bytes(bucket: dict[bytes, object]) -> i64:
+def _dict_bytes(spill: dict[bytes, object]) -> i64:
     # sys.getsizeof() is several times slower.
-    return bucket.__sizeof__() + _BUCKET_BYTES
+    return spill.__sizeof__() + _DICT_HEADER_BYTES
+
+
+def _spill_bytes(spill: dict[bytes, object]) -> i64:
+    """Return the memory of a spill with its keys and values."""
+    total = _dict_bytes(spill)
+    for key, value in spill.items():
+        total += bytes_object_size(key) + _value_bytes(value)
+    return total
 
 
 def _value_bytes(value: object) -> i64:
-    if isinstance(value, bytes):
-        return bytes_object_size(value)
-    return 0 if value is None else NUMBER_BYTES
-
-
-def compacted(keys: dict[bytes, object]) -> dict[bytes, object]:
-    """Return `keys`, or a smaller copy if it has much room from deleted keys. Python never shrinks a dict itself."""
-    if sys.getsizeof(keys) <= _SMALL_DICT_BYTES + _BYTES_PER_KEY_MAX * len(keys):
-        return keys
-    smaller: dict[bytes, object] = {}
-    smaller.update(keys)
-    return smaller
-
-
-def stable_hash(key: bytes) -> i64:
-    """Return a hash of 62 bits of `key`, the same in every process."""
-    length: i64 = len(key)
-    mixed: i64 = 0
-    position: i64 = 8
-    while position < length:
-        mixed = _mix(mixed ^ _word(key, position - 8))
-        position += 8
-    if length >= 8:
-        # The last eight bytes. Some of them may have been mixed before.
-        mixed = _mix(mixed ^ _word(key, length - 8))
-    elif length >= 4:
-        # The first and the last four bytes.
-        mixed = _mix(mixed ^ (i64(read_i32_le(key, 0)) & _BITS_32)) ^ (i64(read_i32_le(key, length - 4)) & _BITS_32)
-    else:
-        position = 0
-        while position < length:
-            byte: i64 = key[position]
-            mixed = (mixed << 8) | byte
-            position += 1
-    return _mix(mixed ^ (length << 32))
-
-
-def _word(key: bytes, position: i64) -> i64:
-    """Return eight bytes of `key` as a number of 62 bits."""
-    word = read_i64_le(key, position)
-    return (word & _BITS_62) ^ ((word >> 62) & 3)
-
-
-def _mix(value: i64) -> i64:
-    """Mix 62 bits. Called twice, it makes each input bit affect the lower bits.
-
-    Compiled code computes only the lower 64 bits of the product.
-    """
-    product = (value * _FACTOR) & _BITS_62
-    return product ^ (product >> 32)
+    if not isinstance(value, bytes):
+        return NUMBER_BYTES
+    # Python has only one empty string.
+    return bytes_object_size(value) if len(value) != 0 else 0

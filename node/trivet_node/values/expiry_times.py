@@ -20,7 +20,7 @@ from librt.vecs import append, pop, vec
 from mypy_extensions import i32, i64, mypyc_attr
 
 from trivet_node.values.allocation import LIST_BYTES, REFERENCE_BYTES, bytes_object_size, instance_bytes
-from trivet_node.values.buckets import stable_hash
+from trivet_node.values.hashing import stable_hash
 from trivet_node.values.listpack import has_at
 from trivet_node.values.progress import PROGRESS
 

@@ -13,7 +13,6 @@ from trivet_node.values import listpack
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.draws import draw_positions, draw_texts
 from trivet_node.values.encoding_limits import EncodingLimits
-from trivet_node.values.progress import PROGRESS
 
 # No listpack exceeds this size, even if the limits allow it.
 _LARGEST_PACK: Final = 1 << 30
@@ -106,16 +105,14 @@ class Hash:
         """Return field, value, field, value ... without the fields in `excluded`."""
         if self.buckets is None:
             return _visible_pairs(self.pack, excluded) if excluded else listpack.texts(self.pack)
-        has_excluded = len(excluded) != 0
+        pairs = self.buckets.pairs()
+        if not excluded:
+            return pairs
         found: list[bytes] = []
-        for bucket in self.buckets.dicts:
-            PROGRESS.step()
-            for field, value in bucket.items():
-                if has_excluded and field in excluded:
-                    continue
-                assert isinstance(value, bytes)
-                found.append(field)
-                found.append(value)
+        for index in range(0, len(pairs), 2):
+            if pairs[index] not in excluded:
+                found.append(pairs[index])
+                found.append(pairs[index + 1])
         return found
 
     def fields(self, excluded: frozenset[bytes] = NO_FIELDS) -> list[bytes]:

@@ -18,9 +18,12 @@ from typing import Final, final
 from librt.vecs import append, extend, pop, vec
 from mypy_extensions import i64, mypyc_attr
 
+from trivet_node.values.allocation import bytes_object_size
 from trivet_node.values.progress import PROGRESS
 
 BLOCK_MAX: Final = 128
+# The table of scores has its own packed copy of a member up to this length. It shares and counts a longer one.
+COPIED_MAX_BYTES: Final = 64
 # A block with fewer pairs is merged with its neighbor if both fit into one.
 _BLOCK_MIN: Final = 16
 _FILL_SIZE: Final = 96
@@ -94,7 +97,8 @@ class Block:
         """Remove the pairs from `position` on and return them as a new block."""
         upper = Block(self.scores[position:], self.members[position:], self.owner)
         self.scores = self.scores[:position]
-        del self.members[position:]
+        # A list that is shortened would keep its room.
+        self.members = self.members[:position]
         return upper
 
     def merge(self, other: "Block") -> None:
@@ -107,6 +111,17 @@ class Block:
 
     def copy(self, owner: object) -> "Block":
         return Block(self.scores[:], self.members.copy(), owner)
+
+
+def _member_bytes(member: bytes) -> i64:
+    return bytes_object_size(member) if len(member) <= COPIED_MAX_BYTES else 0
+
+
+def _members_bytes(members: list[bytes]) -> i64:
+    total: i64 = 0
+    for member in members:
+        total += _member_bytes(member)
+    return total
 
 
 def _with_inserted(numbers: vec[float], position: i64, number: float) -> vec[float]:
@@ -141,6 +156,7 @@ class Ranked:
 
     def __init__(self) -> None:
         self.size: i64 = 0
+        self._member_bytes: i64 = 0
         self._owner: object = object()
         # There is at least one block. Only a single block can be empty. The first score of the first block is not used.
         self.blocks: list[Block] = [Block(vec[float](), [], self._owner)]
@@ -152,15 +168,19 @@ class Ranked:
         self._loaded: i64 = 0
 
     def memory_bytes(self) -> i64:
-        """Return the memory in constant time, without the members: the table of scores counts those."""
-        return _RANKED_BYTES + _BLOCK_BYTES * len(self.blocks) + _PAIR_BYTES * self.size
+        """Return the memory in constant time, without the members that the table of scores counts."""
+        return _RANKED_BYTES + _BLOCK_BYTES * len(self.blocks) + _PAIR_BYTES * self.size + self._member_bytes
 
     def recount_bytes(self) -> i64:
         """Return what memory_bytes() must be, by visiting every block."""
-        return _RANKED_BYTES + sum([_BLOCK_BYTES + _PAIR_BYTES * len(block.members) for block in self.blocks])
+        total: i64 = _RANKED_BYTES
+        for block in self.blocks:
+            total += _BLOCK_BYTES + _PAIR_BYTES * len(block.members) + _members_bytes(block.members)
+        return total
 
     def insert(self, score: float, member: bytes) -> None:
         """Insert a new pair."""
+        self._member_bytes += _member_bytes(member)
         self._insert_into(self._find_block(score, member), score, member)
 
     def move(self, member: bytes, old_score: float, score: float) -> None:
@@ -171,7 +191,7 @@ class Ranked:
         target = self._find_block(score, member)
         # Wait for the memory of both blocks at the same time.
         self._loaded = blocks[source].load() + blocks[target].load()
-        # The table of scores shares the stored object.
+        # The table of scores may share the stored object.
         member = self._remove_from(source, old_score, member)
         self._insert_into(target if len(blocks) == count else self._find_block(score, member), score, member)
 
@@ -199,6 +219,7 @@ class Ranked:
                 self._lengths = vec[i64]()
             scores = vec[float]([score for score, _ in part])
             self.blocks.append(Block(scores, [member for _, member in part], self._owner))
+            self._member_bytes += _members_bytes(self.blocks[-1].members)
             self._first_scores = append(self._first_scores, part[0][0])
             self._lengths = append(self._lengths, len(part))
             start += _FILL_SIZE
@@ -207,6 +228,7 @@ class Ranked:
 
     def remove(self, score: float, member: bytes) -> None:
         """Remove an existing pair."""
+        self._member_bytes -= _member_bytes(member)
         self._remove_from(self._find_block(score, member), score, member)
 
     def pop_end(self, from_highest: bool) -> tuple[bytes, float]:
@@ -215,7 +237,9 @@ class Ranked:
         scores = self.blocks[index].scores
         position: i64 = len(scores) - 1 if from_highest else 0
         score = scores[position]
-        return self._remove_at(index, position), score
+        member = self._remove_at(index, position)
+        self._member_bytes -= _member_bytes(member)
+        return member, score
 
     def _remove_from(self, index: i64, score: float, member: bytes) -> bytes:
         return self._remove_at(index, self.blocks[index].position(score, member))
@@ -269,7 +293,9 @@ class Ranked:
             return removed
         first, position = self._locate(start)
         if stop - start == 1:
-            return [self._remove_at(first, position)]
+            removed.append(self._remove_at(first, position))
+            self._member_bytes -= _members_bytes(removed)
+            return removed
         index = first
         left = stop - start
         while left > 0:
@@ -282,6 +308,7 @@ class Ranked:
             index += 1
             position = 0
         self.size -= stop - start
+        self._member_bytes -= _members_bytes(removed)
         self._drop_empty(first, index)
         self._repair_block(min(first, len(self.blocks) - 1))
         return removed
@@ -290,6 +317,7 @@ class Ranked:
         """Return a copy. Each block is copied when one of the two structures changes it."""
         other = Ranked()
         other.size = self.size
+        other._member_bytes = self._member_bytes
         other.blocks = self.blocks[:]
         other._first_scores = self._first_scores[:]
         other._lengths = self._lengths[:]

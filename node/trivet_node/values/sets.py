@@ -64,7 +64,7 @@ class Set:
     def add(self, member: bytes, max_intset_entries: i64) -> bool:
         """Add a member. Return whether it is new. `max_intset_entries` is the setting set-max-intset-entries."""
         if self.buckets is not None:
-            return self.buckets.put(member, None)
+            return self.buckets.put(member, b"")
         if self.is_intset:
             value = parse_integer(member)
             if value is not None:
@@ -161,7 +161,7 @@ class Set:
     def _convert_to_table(self, members: list[bytes]) -> None:
         buckets = Buckets()
         for member in members:
-            buckets.put(member, None)
+            buckets.put(member, b"")
         self.buckets = buckets
         self.pack = listpack.EMPTY
 

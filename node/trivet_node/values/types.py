@@ -78,10 +78,10 @@ def part_lists(value: object) -> list[list[object]]:
             found.append(cast("list[object]", value.long.nodes))
     elif isinstance(value, (Hash, Set)):
         if value.buckets is not None:
-            found.append(cast("list[object]", value.buckets.dicts))
+            found.extend(value.buckets.part_lists())
     elif isinstance(value, SortedSet):
         if value.scores is not None and value.order is not None:
-            found.append(cast("list[object]", value.scores.dicts))
+            found.extend(value.scores.part_lists())
             found.append(cast("list[object]", value.order.blocks))
     elif isinstance(value, Stream):
         found.extend(value.part_lists())

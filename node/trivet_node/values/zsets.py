@@ -6,8 +6,9 @@ ranks the pairs. A large set remains large, as in Redis. All ranges are converte
 """
 
 import math
-from typing import Final, final
+from typing import Final, cast, final
 
+from librt.strings import BytesWriter, read_f64_le, write_f64_le
 from librt.vecs import vec
 from mypy_extensions import i64, mypyc_attr
 
@@ -17,7 +18,7 @@ from trivet_node.values.doubles import score_at
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.lex_range import LexRange
 from trivet_node.values.progress import PROGRESS, sort_in_runs
-from trivet_node.values.ranked import Block, Ranked
+from trivet_node.values.ranked import COPIED_MAX_BYTES, Block, Ranked
 
 # Results of add().
 UNCHANGED: Final = 0
@@ -59,8 +60,8 @@ class SortedSet:
         if scores is None:
             at = zset_packs.find(self.pack, member)
             return None if at < 0 else score_at(self.pack, listpack.after(self.pack, at))
-        score = scores.get(member)
-        return score if isinstance(score, float) else None
+        stored = scores.get(member)
+        return None if stored is None else _score_of(stored)
 
     def add(self, member: bytes, score: float, limits: EncodingLimits) -> i64:
         """Set the score of a new or existing member. Return ADDED, UPDATED or UNCHANGED."""
@@ -75,14 +76,15 @@ class SortedSet:
         scores = self.scores
         order = self.order
         assert scores is not None and order is not None
-        known = scores.get(member)
-        if not isinstance(known, float):
-            scores.put(member, score)
+        stored = scores.get(member)
+        if stored is None:
+            scores.put(member, _stored(member, score))
             order.insert(score, member)
             return ADDED
+        known = _score_of(stored)
         if known == score:
             return UNCHANGED
-        scores.put(member, score)
+        scores.put(member, _stored(member, score))
         order.move(member, known, score)
         return UPDATED
 
@@ -105,11 +107,11 @@ class SortedSet:
             if at >= 0:
                 self.pack = zset_packs.remove(self.pack, at)
             return at >= 0
-        score = scores.get(member)
-        if not isinstance(score, float):
+        stored = scores.get(member)
+        if stored is None:
             return False
         scores.pop(member)
-        order.remove(score, member)
+        order.remove(_score_of(stored), member)
         return True
 
     def pop_end(self, from_highest: bool) -> tuple[bytes, float]:
@@ -143,8 +145,8 @@ class SortedSet:
         if scores is None or order is None:
             at = zset_packs.find(self.pack, member)
             return -1 if at < 0 else zset_packs.rank(self.pack, at)
-        score = scores.get(member)
-        return order.rank(score, member) if isinstance(score, float) else -1
+        stored = scores.get(member)
+        return -1 if stored is None else order.rank(_score_of(stored), member)
 
     def rank_of_score(self, score: float, included: bool) -> i64:
         """Return the number of members with a lower score or, if `included`, with a lower or equal one."""
@@ -215,12 +217,26 @@ class SortedSet:
     def _store_large(self, pairs: list[tuple[float, bytes]]) -> None:
         """Replace the contents by a large set of ordered pairs."""
         scores = Buckets()
+        scores.reserve(len(pairs))
         for score, member in pairs:
-            scores.put(member, score)
+            scores.put(member, _stored(member, score))
         order = Ranked()
         order.extend(pairs)
         self.scores = scores
         self.order = order
+
+
+def _stored(member: bytes, score: float) -> object:
+    """Return a score as a value of the table. The table packs bytes with a copy of the member, but never a float."""
+    if len(member) > COPIED_MAX_BYTES:
+        return score
+    out = BytesWriter()
+    write_f64_le(out, score)
+    return out.getvalue()
+
+
+def _score_of(stored: object) -> float:
+    return read_f64_le(stored, 0) if isinstance(stored, bytes) else cast(float, stored)
 
 
 def fits(members: i64, longest: i64, limits: EncodingLimits) -> bool:

@@ -1,6 +1,6 @@
 """DEBUG HTSTATS and HTSTATS-KEY: the distribution of keys over hash tables. (Redis: dict.c dictGetStats.)
 
-Trivet has no hash tables with chains. In their place, the reply describes the segments of a database, or the dicts of a
+Trivet has no hash tables with chains. In their place, the reply describes the segments of a database, or the buckets of a
 large collection. The length of a chain is the number of keys in one of them.
 """
 
@@ -47,7 +47,7 @@ def table_stats_of_key(server: Server, client: Client, arguments: list[bytes]) -
 
 
 def _bucket_lengths(value: object) -> list[int]:
-    """Return the sizes of a collection's dicts, none if its encoding is not a hash table."""
+    """Return the sizes of a collection's buckets, none if its encoding is not a hash table."""
     buckets: Buckets | None = None
     if isinstance(value, (Hash, Set)):
         buckets = value.buckets
@@ -56,13 +56,13 @@ def _bucket_lengths(value: object) -> list[int]:
     elif isinstance(value, SortedSet):
         buckets = value.scores
     if buckets is not None:
-        return [len(bucket) for bucket in buckets.dicts]
+        return buckets.bucket_lengths()
     # A small set has the encoding `hashtable`, but is packed.
     return [len(value)] if isinstance(value, Set) and not value.is_intset else []
 
 
 def _describe(lengths: list[int]) -> bytes:
-    """Return the statistics of dicts with these sizes."""
+    """Return the statistics of tables with these sizes."""
     elements = sum(lengths)
     if elements == 0:
         return _TITLE + b"No stats available for empty dictionaries\n"

@@ -63,9 +63,9 @@ SMALL = ms(FIRST_MS) + pack(
 )
 LARGE = (
     *(ms(FIRST_MS), b"\x03"),
-    *(b"\x41\x2d", string(b"later"), string(b"y")),
-    *(b"\x00", string(b"never"), string(b"z")),
     *(b"\x01", string(b"soon"), string(b"x")),
+    *(b"\x00", string(b"never"), string(b"z")),
+    *(b"\x41\x2d", string(b"later"), string(b"y")),
 )
 SMALL_PAYLOAD = footed(bytes((LISTPACK_EX,)) + SMALL)
 LARGE_PAYLOAD = footed(bytes((METADATA,)) + b"".join(LARGE))

@@ -1,65 +1,122 @@
 """The hash table of large collections, compared with a dict; scans during changes; fair random keys."""
 
+import functools
 import random
 
 import pytest
 
 from tests.support.amount import scaled
-from trivet_node.values.buckets import MEAN_KEYS, Buckets, stable_hash
+from trivet_node.values.buckets import Buckets
+from trivet_node.values.hashing import hash_of_part, stable_hash
 
 
 def table(count: int) -> Buckets:
     buckets = Buckets()
     for number in range(count):
-        buckets.put(b"key:%d" % number, number)
+        buckets.put(b"key:%d" % number, b"%d" % number)
     return buckets
 
 
-@pytest.mark.parametrize("seed", range(scaled(4)))
-def test_behaves_like_a_dict(seed: int) -> None:
-    rng = random.Random(seed)
-    buckets = Buckets()
-    model: dict[bytes, object] = {}
-    for step in range(20_000):
-        key = b"%d" % rng.randrange(3000)
-        # First it grows, then it shrinks.
-        if rng.random() < (0.8 if step < 10_000 else 0.2):
-            assert buckets.put(key, step) == (key not in model)
-            model[key] = step
-        else:
-            assert buckets.pop(key) == (model.pop(key, None) is not None)
-        assert buckets.size == len(model)
+@functools.cache
+def colliding_keys() -> list[bytes]:
+    """Return keys that share one bucket in every table of up to 64 buckets."""
+    return [key for number in range(16_000) if stable_hash(key := b"%d" % number) % 64 == 37]
+
+
+def check(buckets: Buckets, model: dict[bytes, object]) -> None:
+    assert buckets.size == sum(buckets.bucket_lengths()) == len(model)
     assert sorted(buckets.keys()) == sorted(model)
     assert all(buckets.get(key) == value and buckets.has(key) for key, value in model.items())
-    assert buckets.get(b"missing") is None
-    assert not buckets.has(b"missing")
+    assert buckets.memory_bytes() == buckets.recount_bytes()
 
 
-@pytest.mark.parametrize("seed", range(scaled(3)))
-def test_the_running_count_of_memory_equals_a_recount(seed: int) -> None:
+def random_value(rng: random.Random, kind: str) -> object:
+    if kind == "mixed" and rng.random() < 0.4:
+        return rng.choice((1.5, 7, rng.randbytes(rng.randrange(235, 260)), bytes(1000)))
+    return rng.randbytes(rng.choice((0, 1, 8, 8, 20)))
+
+
+@pytest.mark.parametrize("kind", ["short", "mixed", "colliding"])
+@pytest.mark.parametrize("seed", range(scaled(2)))
+def test_a_table_and_its_copies_behave_like_dicts(seed: int, kind: str) -> None:
     rng = random.Random(seed)
-    buckets = table(50)
-    buckets.reserve(2000)
-    buckets.trim()
-    other = buckets.copy()
+    keys = [b"", *(rng.randbytes(rng.choice((1, 2, 5, 16))) for _ in range(600))]
+    if kind == "mixed":
+        keys += [bytes(length) for length in range(200, 300)]
+    elif kind == "colliding":
+        keys[200:] = colliding_keys()
+    buckets, model = Buckets(), dict[bytes, object]()
+    copy, copied = buckets.copy(), dict(model)
     for step in range(8000):
-        key = b"%d" % rng.randrange(600) * rng.choice((1, 20))
-        if rng.random() < (0.8 if step < 3000 else 0.05):
-            buckets.put(key, rng.choice((None, 1.5, step, bytes(rng.randrange(2000)))))
+        key = rng.choice(keys)
+        assert (buckets.get(key), buckets.has(key)) == (model.get(key), key in model)
+        # First it grows, then it shrinks.
+        if rng.random() < (0.8 if step < 4000 else 0.1):
+            value = random_value(rng, kind)
+            assert buckets.put(key, value) == (key not in model)
+            model[key] = value
         else:
-            buckets.pop(key)
-        if step % 200 == 0:
-            assert buckets.memory_bytes() == buckets.recount_bytes()
-            assert other.memory_bytes() == other.recount_bytes()
-            other = buckets.copy()
+            assert buckets.pop(key) == (model.pop(key, None) is not None)
+        assert not model or buckets.random_key(rng) in model
+        if step % 500 == 0:
+            check(buckets, model)
+            check(copy, copied)
+            copy, copied = buckets.copy(), dict(model)
+            if rng.random() < 0.5:
+                buckets, copy = copy, buckets
+    for key in list(model):
+        assert buckets.pop(key)
+    check(buckets, {})
+    assert buckets.bucket_count() == 1
+
+
+def test_keys_come_with_their_values() -> None:
+    model = {b"%d" % number: b"v" * number for number in range(400)}
+    buckets = Buckets()
+    for key, value in model.items():
+        buckets.put(key, value)
+    pairs = buckets.pairs()
+    assert pairs[::2] == buckets.keys()
+    assert dict(zip(pairs[::2], pairs[1::2], strict=True)) == model
+
+
+def test_a_long_value_is_never_copied() -> None:
+    buckets, value = Buckets(), bytes(100_000)
+    buckets.put(b"long", value)
+    for number in range(500):
+        buckets.put(b"%d" % number, b"short")
+    for number in range(500):
+        buckets.pop(b"%d" % number)
+    assert buckets.get(b"long") is value
+
+
+def test_a_member_that_is_added_again_changes_no_memory() -> None:
+    """SADD does not tell the keyspace about it."""
+    keys = [*colliding_keys(), *(bytes(length) for length in range(300, 400))]
+    buckets = Buckets()
+    for key in keys:
+        buckets.put(key, b"")
+    for key in keys[:220]:
+        buckets.pop(key)
+    before = buckets.copy().memory_bytes()
+    assert not any(buckets.put(key, b"") for key in keys[220:])
+    assert buckets.memory_bytes() == before
+
+
+@pytest.mark.parametrize(("value_bytes", "overhead_bytes"), [(0, 8), (16, 10), (200, 24)])
+def test_short_keys_need_little_memory_beyond_their_text(value_bytes: int, overhead_bytes: int) -> None:
+    buckets = Buckets()
+    for number in range(3000):
+        buckets.put(b"%016d" % number, bytes(value_bytes))
+    assert buckets.memory_bytes() / 3000 < 16 + value_bytes + overhead_bytes
 
 
 def test_buckets_stay_small_and_disappear_again() -> None:
-    buckets = table(50_000)
-    assert max(len(bucket) for bucket in buckets.dicts) < 4 * MEAN_KEYS
-    for number in range(50_000):
+    buckets = table(20_000)
+    assert max(buckets.bucket_lengths()) < 64
+    for number in range(20_000):
         buckets.pop(b"key:%d" % number)
-    assert len(buckets.dicts) == 1
+    assert buckets.bucket_count() == 1
 
 
 class CountingRandom(random.Random):
@@ -80,7 +137,7 @@ def test_every_key_can_be_drawn_in_a_few_attempts_while_the_table_changes(seed: 
         if number % 3:
             buckets.pop(key)
         else:
-            buckets.put(key, None)
+            buckets.put(key, b"")
     missing = set(buckets.keys())
     draws = 20 * len(missing)
     rng.calls = 0
@@ -95,13 +152,13 @@ def test_reserved_buckets_are_used_or_removed(stored: int) -> None:
     buckets = table(10)
     copy = buckets.copy()
     buckets.reserve(20_000)
-    reserved = len(buckets.dicts)
-    assert reserved >= 20_000 // MEAN_KEYS
+    reserved = buckets.bucket_count()
+    assert reserved >= 20_000 // 32
     for number in range(stored):
-        buckets.put(b"new:%d" % number, number)
-    assert len(buckets.dicts) == reserved
+        buckets.put(b"new:%d" % number, b"")
+    assert buckets.bucket_count() < 1.2 * reserved
     buckets.trim()
-    assert len(buckets.dicts) <= max(1, buckets.size // 4)
+    assert buckets.bucket_count() <= max(1, buckets.size // 4)
     assert sorted(buckets.keys()) == sorted([*copy.keys(), *(b"new:%d" % number for number in range(stored))])
     assert copy.size == 10
 
@@ -130,7 +187,7 @@ def test_a_scan_returns_every_key_that_stays(seed: int) -> None:
             growing = not growing
         for _ in range(rng.randrange(100)):
             if growing:
-                buckets.put(b"extra:%d" % extra, None)
+                buckets.put(b"extra:%d" % extra, b"")
                 extra += 1
             elif extra:
                 extra -= 1
@@ -159,7 +216,7 @@ def test_a_scan_of_a_resting_table_returns_each_key_once() -> None:
     ],
 )
 def test_the_hash_is_the_same_compiled_and_interpreted(key: bytes, expected: int) -> None:
-    assert stable_hash(key) == expected
+    assert stable_hash(key) == hash_of_part(b"before" + key + b"behind", 6, 6 + len(key)) == expected
 
 
 @pytest.mark.parametrize("form", [b"%d", b"%05d", b"user:%d", b"{tag}:item:%09d", b"%d:a key with a long name"])
@@ -174,6 +231,8 @@ def test_numbered_keys_have_evenly_distributed_hashes(form: bytes) -> None:
 def test_draws_are_fair() -> None:
     # 200 keys leave the table half divided: the sizes of the buckets differ by a factor of two.
     buckets = table(200)
+    for number in range(0, 200, 7):
+        buckets.put(b"key:%d" % number, bytes(300))
     rng = random.Random(7)
     counts: dict[bytes, int] = {}
     for _ in range(100_000):
