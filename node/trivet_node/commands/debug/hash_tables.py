@@ -1,7 +1,7 @@
 """DEBUG HTSTATS and HTSTATS-KEY: the distribution of keys over hash tables. (Redis: dict.c dictGetStats.)
 
-Trivet has no hash tables with chains. In their place, the reply describes the segments of a database, or the buckets of a
-large collection. The length of a chain is the number of keys in one of them.
+Trivet has no hash tables with chains. In their place, the reply describes the segments of a database, or the buckets of
+a large collection. The length of a chain is the number of keys in one of them.
 """
 
 from collections import Counter
