@@ -27,7 +27,7 @@ def send_mail(number: int, mail: dict[str, Any]) -> int:
 
 
 def _wait_for_jobs(count: int) -> None:
-    numbers = []
+    numbers: list[int] = []
     while len(numbers) < count:
         if not _REPORTS.poll(_JOB_TIMEOUT_S):
             raise BenchError(f"the worker has run only {len(numbers)} of {count} jobs")
