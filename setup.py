@@ -67,7 +67,8 @@ INTERPRETED = [
     "node/trivet_node/commands/debug/*.py",
     "node/trivet_node/commands/keys/migrate.py",
     "node/trivet_node/commands/scripting/functions.py",
-    "node/trivet_node/commands/server/*.py",
+    # All but time.py.
+    "node/trivet_node/commands/server/[!t]*.py",
     "node/trivet_node/commands/streams/info.py",
     "node/trivet_node/commands/documentation.py",
     "node/trivet_node/persistence/aof_manifest.py",

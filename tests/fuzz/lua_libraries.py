@@ -193,6 +193,109 @@ def math_case(rng: random.Random) -> str:
     return call(rng, f"math.{name}", *[rng.choice((lua_inputs.number(rng), str(small(rng)))) for _ in range(count)])
 
 
+def table_case(rng: random.Random) -> str:
+    """Return a call of a function that treats readonly tables in its own way."""
+    tables = (
+        "{1, 2, a = 3}",
+        "os",
+        "getmetatable('')",
+        "setmetatable({}, {})",
+        "setmetatable({}, {__metatable = false})",
+    )
+    others = ("'clock'", "'a'", "1", "'2'", "nil", "{}", "type", "function(key) return key end")
+    name = rng.choice(("getmetatable", "setmetatable", "rawget", "rawset", "next", "table.insert", "table.foreach"))
+    last = call(rng, name, "t", *rng.choices(others, k=rng.randrange(3)))
+    # The order of a table with several fields depends on how it was filled. `os` has one.
+    return f"local t = {rng.choice((*tables, *tables, 'cjson.null', quoted(b'x')))} " + rng.choice(
+        (last, last, f"pcall(function() {last} end) return t", "for k in pairs(t) do return k, (next(t, k)) end")
+    )
+
+
+def catching_case(rng: random.Random, depth: int = 0) -> str:
+    """Return code in which pcall(), xpcall() and coroutines nest around results and errors."""
+    if depth > rng.randrange(5):
+        errors = ("'x'", "'x', 0", "{err = 'E x'}", "{err = 7}", "{err = {}}", "{}", "nil", "7", "cjson.null", "'\\1'")
+        return rng.choice(
+            (
+                f"error({rng.choice(errors)})",
+                f"error({rng.choice(errors)})",
+                f"return unpack({{1, 2}}, 1, {rng.choice((0, 1, 2, 19, 20, 21, 45, 300))})",
+                "return select(1, coroutine.yield(1, ...))",
+                "redis.call('nosuch')",
+                "local x = nil + 1",
+            )
+        )
+    body = f"function(...) {catching_case(rng, depth + 1)} end"
+    handler = rng.choice(
+        (
+            "function(err) return err end",
+            f"function(err) return {{{depth}, err}} end",
+            f"function(err) return {{err, xpcall(error, function() return {depth} end)}} end",
+        )
+    )
+    catcher = rng.choice(
+        (
+            call(rng, "pcall", body, *["1"] * rng.randrange(3)),
+            call(rng, "xpcall", body, handler),
+            f"local thread = coroutine.create({body}) {call(rng, 'coroutine.resume', 'thread', '5')}",
+            f"local resume = coroutine.wrap({body}) return select(1, pcall(resume, 5))",
+        )
+    )
+    # An error after the inner call has ended must reach the outer handler.
+    return rng.choice((catcher, catcher, f"local found = {{(function() {catcher} end)()}} error({{found}})"))
+
+
+def pattern_case(rng: random.Random) -> str:
+    """Return a search. With many repetitions, patterns.lua does it, although the subject is short."""
+    parts = (*"ab.^$()%[\0", "a*", "b-", ".?", "%d+", "[^:]+", "(a)", "()", "%1", "%bab", "%f[a]")
+    pattern = "x?" * rng.choice((0, 0, 0, 8, 60)) + "".join(rng.choices(parts, k=rng.randrange(5)))
+    subject = quoted(bytes(rng.choices(b"aab:1^\0", k=rng.choice((0, 3, 9, 70)))))
+    given = (rng.choice((subject, subject, subject, "1211")), quoted(pattern.encode()))
+    replacement = rng.choice(("'<%0>'", "'%2'", "{a = 1, b = {}}", "function(...) return select('#', ...) end"))
+    return rng.choice(
+        (
+            call(rng, "string.find", *given, str(small(rng)), rng.choice(("nil", "nil", "true"))),
+            call(rng, "string.match", *given, str(small(rng))),
+            call(rng, "string.gsub", *given, replacement),
+            call(rng, f"({subject}):match", given[1]),
+            f"local t = {{}} for a, b in string.gmatch({', '.join(given)}) do t[#t + 1] = {{a, b}} end return t",
+        )
+    )
+
+
+def server_case(rng: random.Random) -> str:
+    """Return a call of a function of `redis` that needs the server."""
+    # A tie between two texts has few binary digits after the point.
+    tie = f"{rng.randrange(2**53)} / 2^{rng.randrange(1, 64)}"
+    near_power = f"10^{rng.randint(-5, 17)} * (1 + {small(rng)} * 2^-53)"
+    number = rng.choice((lua_inputs.number(rng), tie, f"-{tie}", near_power, f"{rng.randrange(10**6)} / 1000"))
+    return rng.choice(
+        (
+            *[call(rng, "redis.call", "'ECHO'", number)] * 4,
+            call(rng, "redis.log", str(small(rng)), *rng.choices((*_ODD_VALUES, number), k=rng.randrange(4))),
+            f"pcall(redis.setresp, {small(rng)}) return redis.call('HGETALL', 'none')",
+            call(rng, f"redis.{rng.choice(('setresp', 'set_repl', 'debug', 'breakpoint'))}", str(small(rng))),
+            call(rng, "redis.acl_check_cmd", rng.choice(("'get'", "'nosuch'", number)), "'key'"),
+        )
+    )
+
+
+def number_case(rng: random.Random) -> str:
+    """Return a conversion. The text is often close to the middle between two doubles."""
+    digits = str(rng.randrange(10 ** rng.randint(1, 21))).zfill(rng.choice((0, 0, 19)))
+    point = rng.randint(0, len(digits))
+    middle = f"{rng.randrange(2**52, 2**53)}.{rng.choice(('5', '500', '499', '501'))}"
+    decimal = rng.choice(("", "-")) + rng.choice((digits, f"{digits[:point]}.{digits[point:]}", middle, "0", "0.0"))
+    return rng.choice(
+        (
+            *[f"return {{tonumber({quoted(damaged(rng, decimal.encode()))})}}"] * 3,
+            call(rng, "tonumber", f"'{decimal}'"),
+            f"return tostring(tonumber('{decimal}')), tostring({lua_inputs.number(rng)})",
+            f"return tostring(1e14 + {small(rng)}), tostring({small(rng)} - 1e14), tostring('{decimal}', 1)",
+        )
+    )
+
+
 CASES: Final[dict[str, Callable[[random.Random], str]]] = {
     "cjson": cjson_case,
     "bit": bit_case,
@@ -200,6 +303,11 @@ CASES: Final[dict[str, Callable[[random.Random], str]]] = {
     "struct": struct_case,
     "redis": redis_case,
     "math": math_case,
+    "tables": table_case,
+    "catching": catching_case,
+    "patterns": pattern_case,
+    "server": server_case,
+    "numbers": number_case,
 }
 
 

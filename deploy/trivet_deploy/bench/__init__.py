@@ -15,5 +15,5 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     large         clusters of many nodes             receipts      the speed and memory of sessions
     proxy         `trivet proxy` beside HAProxy      recipes       locks and rate limits
     hit_rates     compares eviction                  errors        the error of a measurement
-    libraries     the work of real libraries
+    libraries     the work of real libraries         sandbox       the functions of scripts
 """

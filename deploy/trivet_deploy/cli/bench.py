@@ -31,6 +31,7 @@ from trivet_deploy.bench.memory import CACHED_STRING, COUNT, EXPIRING_FIELD, KIN
 from trivet_deploy.bench.proxy import bench_proxy
 from trivet_deploy.bench.receipts import bench_receipts
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
+from trivet_deploy.bench.sandbox import bench_sandbox
 from trivet_deploy.bench.servers import (
     Server,
     node_command,
@@ -79,6 +80,7 @@ class _Program:
 @click.option("--clients", is_flag=True, help="Compare the CPU time of trivet_client with other client libraries.")
 @click.option("--embedded", is_flag=True, help="Measure the start and the commands of embedded servers, and fakeredis.")
 @click.option("--proxy", is_flag=True, help="Compare trivet proxy with HAProxy, and let it hold many connections.")
+@click.option("--sandbox", is_flag=True, help="Compare the CPU time of every function that scripts can call.")
 @click.option("--large", is_flag=True, help="Measure the start, the idle cost and failovers of large clusters.")
 @click.option("--nodes", default=REAL_SIZES, show_default=True, metavar="N,...", help="With --large: the real sizes.")
 @click.option(
@@ -133,6 +135,7 @@ def bench(
     clients: bool,
     embedded: bool,
     proxy: bool = False,
+    sandbox: bool = False,
     sync: bool,
     peers: Sequence[str],
     leading: bool,
@@ -166,6 +169,7 @@ def bench(
                 _bench_hit_rates: hit_rates,
                 _bench_memory: memory,
                 _bench_proxy: proxy,
+                _bench_sandbox: sandbox,
             }
             measurement = next((each for each, is_wanted in wanted.items() if is_wanted), _bench_speed)
             figures = measurement(options, programs, console)
@@ -256,6 +260,10 @@ def _bench_growth(options: Options, programs: list[_Program], console: Console) 
 
 def _bench_proxy(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
     return bench_proxy(options.python, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
+
+
+def _bench_sandbox(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    return bench_sandbox({program.name: program.command for program in programs}, options.rounds, options.only, console)
 
 
 def _bench_delays(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

@@ -35,6 +35,7 @@ from trivet_node.commands.server import (
     shutdown,
     slowlog,
     snapshots,
+    time,
 )
 from trivet_node.commands.server import info as server_info
 from trivet_node.commands.sets import algebra as set_algebra
@@ -93,6 +94,7 @@ COMMANDS: Final[list[Command]] = [
     *hot_keys.COMMANDS,
     *modules.COMMANDS,
     *server_info.COMMANDS,
+    *time.COMMANDS,
     *latency.COMMANDS,
     *lolwut.COMMANDS,
     *memory.COMMANDS,

@@ -6,6 +6,8 @@ shebang.py       the first line of scripts and libraries
 lua_state.py     a Lua state with the sandbox
 bridge.c         optional: runs scripts and their commands without lupa's conversions
 library.c        optional: puts the C forms of libraries into the sandbox; library.h has their rules
+numbers.c        optional: faster conversions between numbers and texts
+pool.c           optional: keeps freed memory for Lua's next allocations
 lua_api.h        the functions of Lua that the C files use
 memory.py        the limit on its memory
 gateway.py       what the server provides for scripts
@@ -20,8 +22,8 @@ sandbox.lua base.lua errors.lua      the sandbox, Lua's own libraries in it, and
 guards.lua                           guards against the defects of Lua 5.1.5
 patterns.lua                         string.find and the like, if C could take very long
 replies.lua cjson.lua cmsgpack.lua   script results as replies, JSON, MessagePack
-api.c bits.c cjson.c cmsgpack.c      the C forms, which replace their namesakes in a compiled build
-randomness.c structs.c
+api.c base.c bits.c cjson.c          the C forms, which replace their namesakes in a compiled build
+cmsgpack.c randomness.c structs.c
 
 lupa also has LuaJIT 2.1, which still gets fixes. But scripts for Redis give other results there, even with the JIT
 compiler off. The order of pairs(), and so the text of cjson.encode(), changes from one start to the next. Many errors

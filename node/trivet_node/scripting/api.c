@@ -116,11 +116,37 @@ static int error_reply(lua_State *L)
     return 1;
 }
 
+/* ---------------------------------------------------------------- functions of EVAL that do nothing */
+
+static int replicate_commands(lua_State *L)
+{
+    lua_pushboolean(L, 1);
+    return 1;
+}
+
+static int breakpoint(lua_State *L)
+{
+    lua_pushboolean(L, 0);
+    return 1;
+}
+
+static int debug(lua_State *L)
+{
+    return 0;
+}
+
 void fill_redis(lua_State *L)
 {
     static const Function functions[] = {
         {"sha1hex", sha1hex}, {"status_reply", status_reply}, {"error_reply", error_reply}, {NULL, NULL},
     };
+    static const Function eval_functions[] = {
+        {"replicate_commands", replicate_commands}, {"breakpoint", breakpoint}, {"debug", debug}, {NULL, NULL},
+    };
     lua_pushnil(L);
     add_functions(L, functions);
+    /* Function libraries do not have these. */
+    lua_getfield(L, -1, "debug");
+    if (lua_toboolean(L, -1))
+        add_functions(L, eval_functions);
 }

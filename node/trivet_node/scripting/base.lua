@@ -1,7 +1,7 @@
 -- Lua's own libraries for scripts. Functions that could break the sandbox are wrapped.
 --
 -- A wrapper passes its arguments unchanged (`...`) to a C function with the same name, because error messages contain
--- the number of arguments and the name. (Lua 5.1: lbaselib.c, ltablib.c.)
+-- the number of arguments and the name. In a compiled build, base.c replaces most wrappers. (Lua 5.1: lbaselib.c, ltablib.c.)
 
 local host = ...
 local real_table, environment = host.real_table, host.environment
@@ -40,7 +40,12 @@ end
 
 do
   local getmetatable = getmetatable
-  function base.getmetatable(...) return getmetatable(...) or nil end
+  -- The sandbox hides its metatables behind `false`.
+  function base.getmetatable(...)
+    local object, shown = ..., getmetatable(...)
+    if shown == false and (real_table[object] or object == host.null) then return nil end
+    return shown
+  end
 end
 
 do
@@ -119,6 +124,7 @@ do
   function base.xpcall(...)
     if select('#', ...) < 2 then error("bad argument #2 to 'xpcall' (value expected)") end
     local body, handler = ...
+    if type(handler) ~= 'function' then return xpcall(body, handler) end
     return xpcall(body, function(err)
       err = explain(err)
       -- If the hook has raised the error, it could not interrupt the handler.
@@ -167,14 +173,16 @@ do
       if size > SOURCE_BYTES_MAX then error(TOO_LONG, 0) end
       return piece
     end, name)
-    if chunk then return base.loadstring(concat(pieces), name) end
-    return in_sandbox(nil, message, is_compiled)
+    local text = chunk and concat(pieces)
+    local safe = chunk and guards.with_safe_varargs(text)
+    if safe ~= text then chunk, message = loadstring(safe, name) end
+    return in_sandbox(chunk, message, is_compiled)
   end
 end
 
 do
   local coroutine = coroutine
-  local resume, create, wrap = coroutine.resume, coroutine.create, coroutine.wrap
+  local resume, create, wrap, running = coroutine.resume, coroutine.create, coroutine.wrap, coroutine.running
   local function check(body, name)
     local info = type(body) == 'function' and getinfo(body, 'S')
     if not info or info.what == 'C' or info.source == PRELUDE then
@@ -193,7 +201,12 @@ do
     end,
     wrap = function(body)
       check(body, 'wrap')
-      return wrap(interruptible(body))
+      local start, wrapped = interruptible(body), nil
+      wrapped = wrap(function(...)
+        host.wrapped_threads[wrapped] = running()
+        return start(...)
+      end)
+      return wrapped
     end,
     resume = function(...) return resume_results((...), resume(...)) end,
   }
@@ -238,34 +251,37 @@ do
     return #subject > longest
   end
 
+  -- Returns the function `name` of patterns.lua if C could take too long, else nil.
+  local function slow_form(name, subject, pattern, plain)
+    -- For gmatch(), `^` is an ordinary character.
+    if name == 'gmatch' and type(pattern) == 'string' and byte(pattern) == CARET then pattern = '%' .. pattern end
+    if type(subject) == 'string' and #subject <= (subject_max[pattern] or -1) then return nil end
+    return is_slow(subject, pattern, plain) and patterns[name] or nil
+  end
+  host.slow_form = slow_form
+
   function base.string.find(...)
-    local subject, pattern = ...
-    if type(subject) == 'string' and #subject <= (subject_max[pattern] or -1)
-      or not is_slow(subject, pattern, (select(4, ...))) then return find(...) end
-    return identity(patterns.find(...))
+    local subject, pattern, _, plain = ...
+    if slow_form('find', subject, pattern, plain) then return identity(patterns.find(...)) end
+    return find(...)
   end
   function base.string.match(...)
     local subject, pattern = ...
-    if type(subject) == 'string' and #subject <= (subject_max[pattern] or -1)
-      or not is_slow(subject, pattern) then return match(...) end
-    return identity(patterns.match(...))
+    if slow_form('match', subject, pattern) then return identity(patterns.match(...)) end
+    return match(...)
   end
   function base.string.gmatch(...)
     local subject, pattern = ...
-    if type(subject) == 'string' and #subject <= (subject_max[pattern] or -1) and byte(pattern) ~= CARET then
-      return gmatch(...)
-    end
-    -- Here, `^` is an ordinary character.
-    if type(pattern) == 'string' and byte(pattern) == CARET then pattern = '%' .. pattern end
-    if not is_slow(subject, pattern) then return gmatch(...) end
-    return patterns.gmatch(...)
+    if slow_form('gmatch', subject, pattern) then return patterns.gmatch(...) end
+    return gmatch(...)
   end
   function base.string.gsub(...)
     local subject, pattern = ...
-    if type(subject) == 'string' and #subject <= (subject_max[pattern] or -1)
-      or not is_slow(subject, pattern) then return gsub(...) end
-    return identity(patterns.gsub(...))
+    if slow_form('gsub', subject, pattern) then return identity(patterns.gsub(...)) end
+    return gsub(...)
   end
+  -- The name in Lua 5.0.
+  base.string.gfind = base.string.gmatch
 end
 
 do

@@ -1,8 +1,8 @@
-/* The way into a script and out of it, without lupa: run(), redis.call(), redis.pcall(), and the hook that interrupts.
+/* The way into a script and out of it, without lupa: run(), the functions of `redis` that need the server, and the hook
+   that interrupts.
 
-   They do the same as interface.run() in sandbox.lua and as RedisApi.call() and RedisApi.pcall() in api.py, several times
-   faster: arguments and replies need no conversion by lupa. This file is only compiled together with the other compiled
-   modules. */
+   They do the same as interface.run() in sandbox.lua and as RedisApi in api.py, several times faster: arguments and replies
+   need no conversion by lupa. This file is only compiled together with the other compiled modules. */
 
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
@@ -20,8 +20,8 @@
 /* The second row has the names of commands, so that keys do not displace them. */
 static PyObject *recent[2][RECENT_COUNT];
 
-/* The function that the next call of open_bridge() connects, and the state that has called open_bridge() last. */
-static _Thread_local PyObject *next_run;
+/* The functions that the next call of open_bridge() connects, and the state that has called open_bridge() last. */
+static _Thread_local PyObject *next_run, *next_serve;
 static _Thread_local lua_State *opened_state;
 
 static PyObject **recent_place(const char *lua_text, int is_command)
@@ -44,10 +44,10 @@ static PyObject *text_argument(const char *text, size_t size, int is_command)
 
 static PyObject *number_argument(double number)
 {
-    char text[40];
-    long long whole = fabs(number) < 1e17 ? (long long)number : 0;
-    if ((double)whole == number && (whole != 0 || !signbit(number))) {
-        char *end = text + sizeof text, *start = write_integer(end, whole);
+    char text[40], *end = text + sizeof text;
+    if (fabs(number) < 1e17 && (fabs(number) >= 0.001 || (number == 0 && !signbit(number)))) {
+        long long whole = (long long)number;
+        char *start = (double)whole == number ? write_integer(end, whole) : write_fraction(end, number);
         return PyBytes_FromStringAndSize(start, end - start);
     }
     /* C prints the NaN that arithmetic produces as `-nan`. */
@@ -250,16 +250,23 @@ static void check_clock(lua_State *L, void *activation)
     /* run_script() keeps Python's lock. Other threads get their turn here. */
     if (PyGILState_Check())
         PyEval_RestoreThread(PyEval_SaveThread());
-    lua_sethook(L, check_clock, LUA_MASKCOUNT, 1);
+    watch_thread(L);
     lua_pushlightuserdata(L, &interrupted_ms);
     lua_rawget(L, LUA_REGISTRYINDEX);
     lua_call(L, 0, 0);
 }
 
-void end_slow_call(lua_State *L)
+void watch_thread(lua_State *thread)
 {
-    if (clock_ms() != interrupted_ms && lua_gethook(L) == check_clock)
-        lua_sethook(L, check_clock, LUA_MASKCOUNT, 1);
+    lua_sethook(thread, check_clock, LUA_MASKCOUNT, 1);
+}
+
+int end_slow_call(lua_State *L)
+{
+    int is_due = clock_ms() != interrupted_ms && lua_gethook(L) == check_clock;
+    if (is_due)
+        watch_thread(L);
+    return is_due;
 }
 
 static int call_slow(lua_State *L)
@@ -303,7 +310,7 @@ static int watch(lua_State *L)
     lua_pushlightuserdata(L, &interrupted_ms);
     lua_pushvalue(L, 1);
     lua_rawset(L, LUA_REGISTRYINDEX);
-    lua_sethook(L, check_clock, LUA_MASKCOUNT, 1);
+    watch_thread(L);
     return 0;
 }
 
@@ -311,15 +318,30 @@ static int watch(lua_State *L)
 static _Thread_local PyObject *held_reply;
 #define HELD_MAX_BYTES 16384
 
-/* Runs the command in the arguments and pushes its reply. Returns whether it is an error.
+/* The services of RedisApi.serve() in api.py. A command goes to RedisApi.run(). */
+enum { COMMAND, LOG, SET_PROTOCOL, SET_PROPAGATION, MAY_RUN };
+
+static PyObject *ask_python(PyObject *function, int service, int number, PyObject *words)
+{
+    if (service == COMMAND)
+        return PyObject_CallOneArg(function, words);
+    /* Python has the objects of such small numbers from its start. */
+    PyObject *arguments[] = {PyLong_FromLong(service), PyLong_FromLong(number), words};
+    PyObject *reply = PyObject_Vectorcall(function, arguments, 3, NULL);
+    Py_DECREF(arguments[0]);
+    Py_DECREF(arguments[1]);
+    return reply;
+}
+
+/* Passes the arguments to a service, and pushes its reply unless that is empty. Returns whether it is an error.
 
    Lua must not raise an error between PyGILState_Ensure() and PyGILState_Release(). */
-static int run(lua_State *L)
+static int run(lua_State *L, int service, int number)
 {
     static const char internal[] = "!ERR internal error, see the log of the server\r\n";
     PyGILState_STATE lock = PyGILState_Ensure();
     PyObject *words = arguments_of(L);
-    PyObject *reply = words == NULL ? NULL : PyObject_CallOneArg(lua_touserdata(L, FIRST_UPVALUE), words);
+    PyObject *reply = words == NULL ? NULL : ask_python(lua_touserdata(L, FIRST_UPVALUE), service, number, words);
     if (reply == NULL)
         PyErr_WriteUnraisable(NULL);
     const char *data = reply == NULL ? internal : PyBytes_AS_STRING(reply);
@@ -333,7 +355,7 @@ static int run(lua_State *L)
     int is_error = *data == '-' || *data == '!';
     if (is_error)
         push_error(L, data + 1, size - 3, *data == '-');
-    else
+    else if (size != 0)
         push_value(L, data, data + size);
     if (size > HELD_MAX_BYTES) {
         lock = PyGILState_Ensure();
@@ -346,13 +368,76 @@ static int run(lua_State *L)
 
 static int call(lua_State *L)
 {
-    return run(L) ? lua_error(L) : 1;
+    return run(L, COMMAND, 0) ? lua_error(L) : 1;
 }
 
 static int pcall(lua_State *L)
 {
-    run(L);
+    run(L, COMMAND, 0);
     return 1;
+}
+
+static int serve(lua_State *L, int service, int number)
+{
+    return run(L, service, number) ? lua_error(L) : lua_gettop(L);
+}
+
+static int raise_error(lua_State *L, const char *text)
+{
+    push_error(L, text, strlen(text), 0);
+    return lua_error(L);
+}
+
+static int write_log(lua_State *L)
+{
+    int count = lua_gettop(L), kept = 0;
+    if (count < 2)
+        return raise_error(L, "ERR redis.log() requires two arguments or more.");
+    if (!lua_isnumber(L, 1))
+        return raise_error(L, "ERR First argument must be a number (log level).");
+    int64_t level = truncated(lua_tonumber(L, 1));
+    if (level < 0 || level > 3)
+        return raise_error(L, "ERR Invalid debug level.");
+    /* This turns numbers into strings, and leaves out other values. */
+    for (int i = 2; i <= count; i++) {
+        if (lua_tolstring(L, i, NULL) != NULL) {
+            lua_pushvalue(L, i);
+            lua_replace(L, ++kept);
+        }
+    }
+    lua_settop(L, kept);
+    return serve(L, LOG, (int)level);
+}
+
+/* Pops the only argument, and returns it as an integer, or 0 if it is no number. */
+static int64_t pop_setting(lua_State *L, const char *wrong_count)
+{
+    if (lua_gettop(L) != 1)
+        raise_error(L, wrong_count);
+    int64_t value = truncated(lua_tonumber(L, 1));
+    lua_settop(L, 0);
+    return value;
+}
+
+static int set_protocol(lua_State *L)
+{
+    int64_t protocol = pop_setting(L, "ERR redis.setresp() requires one argument.");
+    if (protocol != 2 && protocol != 3)
+        return raise_error(L, "ERR RESP version must be 2 or 3.");
+    return serve(L, SET_PROTOCOL, (int)protocol);
+}
+
+static int set_propagation(lua_State *L)
+{
+    int64_t targets = pop_setting(L, "ERR redis.set_repl() requires two arguments.");
+    if (targets < 0 || targets > 3)
+        return raise_error(L, "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
+    return serve(L, SET_PROPAGATION, (int)targets);
+}
+
+static int may_run(lua_State *L)
+{
+    return serve(L, MAY_RUN, 0);
 }
 
 /* Results up to this size and depth are encoded here. The depth fits the stack that every C function has. */
@@ -581,25 +666,37 @@ static int attach(lua_State *L)
     return 0;
 }
 
-/* A Lua function that returns redis.call() and redis.pcall() for one Lua state, watch(), interruptible_after(),
+/* Stores a function that calls the Python function `callee` in the table on top of the stack. */
+static void add_caller(lua_State *L, const char *name, lua_CFunction body, PyObject *callee)
+{
+    lua_pushlightuserdata(L, callee);
+    lua_pushcclosure(L, body, 1);
+    lua_setfield(L, -2, name);
+}
+
+/* A Lua function that returns a table with functions of `redis` for one Lua state, watch(), interruptible_after(),
    checked_unpack() and attach(). */
 __attribute__((visibility("default"))) int open_bridge(lua_State *L)
 {
     opened_state = L;
-    lua_pushlightuserdata(L, next_run);
-    lua_pushcclosure(L, call, 1);
-    lua_pushlightuserdata(L, next_run);
-    lua_pushcclosure(L, pcall, 1);
+    lua_createtable(L, 0, 0);
+    add_caller(L, "call", call, next_run);
+    add_caller(L, "pcall", pcall, next_run);
+    add_caller(L, "log", write_log, next_serve);
+    add_caller(L, "setresp", set_protocol, next_serve);
+    add_caller(L, "set_repl", set_propagation, next_serve);
+    add_caller(L, "acl_check_cmd", may_run, next_serve);
     lua_pushcclosure(L, watch, 0);
     lua_pushcclosure(L, interruptible_after, 0);
     lua_pushcclosure(L, checked_unpack, 0);
     lua_pushcclosure(L, attach, 0);
-    return 6;
+    return 5;
 }
 
-static PyObject *connect_next(PyObject *module, PyObject *run)
+static PyObject *connect_next(PyObject *module, PyObject *given)
 {
-    next_run = run;
+    if (!PyArg_UnpackTuple(given, "connect_next", 2, 2, &next_run, &next_serve))
+        return NULL;
     Py_RETURN_NONE;
 }
 
@@ -641,7 +738,7 @@ static PyObject *run_script(PyObject *module, PyObject *const *given, Py_ssize_t
 
 /* bridge.pyi describes them. */
 static PyMethodDef functions[] = {
-    {"connect_next", connect_next, METH_O, NULL},
+    {"connect_next", connect_next, METH_VARARGS, NULL},
     {"last_state", last_state, METH_NOARGS, NULL},
     {"run_script", (PyCFunction)(void (*)(void))run_script, METH_FASTCALL, NULL},
     {NULL, NULL, 0, NULL},

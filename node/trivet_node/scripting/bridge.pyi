@@ -2,8 +2,10 @@
 
 from collections.abc import Callable
 
-def connect_next(run: Callable[[list[bytes] | None], bytes]) -> None:
-    """Connect the next Lua state to `run`, which runs a command. The caller must keep `run` as long as the state."""
+def connect_next(
+    run: Callable[[list[bytes] | None], bytes], serve: Callable[[int, int, list[bytes] | None], bytes], /
+) -> None:
+    """Connect the next Lua state to these methods of RedisApi. The caller must keep them as long as the state."""
 
 def last_state() -> object:
     """Return the Lua state that this thread has connected last, for run_script(). This does not keep it alive."""

@@ -9,10 +9,18 @@ local host = ...
 local PRELUDE, null = host.PRELUDE, host.null
 local PREFIX = PRELUDE:sub(2) .. ':'
 local getinfo, type, tostring, tonumber, next = debug.getinfo, type, tostring, tonumber, next
-local sub, match = string.sub, string.match
+local sub, match, find = string.sub, string.match, string.find
 
 -- The kinds of errors that Python raises (errors.py).
 local REPLY, COUNTED_REPLY, ARGUMENT, PLAIN = 1, 2, 3, 4
+
+-- The functions of base.c that call the sandbox's chunks, as keys. They count as a part of those.
+local stand_ins = {}
+host.stand_ins = stand_ins
+
+local function is_ours(info)
+  return info.source == PRELUDE or stand_ins[info.func]
+end
 
 -- Returns four stack frames of an error. The error is the one being handled, or the one that has ended `thread`.
 -- 1. the function that raised it (the error handler's own frames are skipped)
@@ -22,12 +30,12 @@ local REPLY, COUNTED_REPLY, ARGUMENT, PLAIN = 1, 2, 3, 4
 local function trace(thread)
   local function frame(level)
     local info
-    if thread then info = getinfo(thread, level, 'nSl') else info = getinfo(level, 'nSl') end
+    if thread then info = getinfo(thread, level, 'nSlf') else info = getinfo(level, 'nSlf') end
     return info
   end
   local level = thread and 0 or 1
   local raiser = frame(level)
-  while not thread and raiser and raiser.source == PRELUDE do
+  while not thread and raiser and is_ours(raiser) do
     level = level + 1
     raiser = frame(level)
   end
@@ -37,7 +45,7 @@ local function trace(thread)
     level = level + 1
     outer = caller
   end
-  while outer and outer.source == PRELUDE do
+  while outer and is_ours(outer) do
     level = level + 1
     ours = outer
     outer = frame(level)
@@ -106,23 +114,50 @@ local function name_wrapper(text, ours, outer)
   return argument_message(tonumber(number), ours, reason)
 end
 
+-- The coroutine of each result of Lua's coroutine.wrap(), which passes errors on as they are.
+local wrapped_threads = setmetatable({}, {__mode = 'kv'})
+host.wrapped_threads = wrapped_threads
+
 -- Returns the error for the script: the one being handled, or the one that has ended `thread`.
 local function explain(err, thread)
-  local explained = err
-  if type(err) == 'userdata' and err ~= null then
+  local is_exception = type(err) == 'userdata' and err ~= null
+  if not is_exception and not (type(err) == 'string' and find(err, PREFIX, 1, true)) then return err end
+  local raiser, caller, outer, ours = trace(thread)
+  local explained, inner = err, raiser and wrapped_threads[raiser.func]
+  if inner then
+    -- A text has got the position of the call in front.
+    if not is_exception and caller and caller.currentline > 0 then
+      err = sub(err, #(caller.short_src .. ':' .. caller.currentline .. ': ') + 1)
+    end
+    explained = explain(err, inner)
+    if type(explained) == 'string' then explained = position(caller) .. explained end
+  elseif is_exception then
     explained = describe(err, thread)
-  elseif type(err) == 'string' and sub(err, 1, #PREFIX) == PREFIX then
+  elseif sub(err, 1, #PREFIX) == PREFIX then
     local text = match(err, '^%d+: (.*)$', #PREFIX + 1)
-    local _, _, outer, ours = trace(thread)
     if text then explained = position(outer) .. name_wrapper(text, ours, outer) end
   end
   return explained
 end
 
+-- Returns the third frame of trace() for the function that calls fail(), with less work.
+local function script_frame()
+  local level, is_raiser = 3, true
+  while true do
+    local info = getinfo(level, 'Slf')
+    if not info then return nil end
+    if not is_ours(info) then
+      if not is_raiser or info.what ~= 'C' then return info end
+      is_raiser = false
+    end
+    level = level + 1
+  end
+end
+
 -- Returns an error as a table with its source and line. If the script had to stop, that is the error.
 local function fail(err)
   err = host.killed and {err = host.killed} or explain(err)
-  local _, _, info = trace()
+  local info = script_frame()
   if not info or info.what == 'tail' or info.what == 'C' then info = definition_of(host.running) end
   if type(err) ~= 'table' then err = {err = 'ERR ' .. tostring(err)} end
   if info then

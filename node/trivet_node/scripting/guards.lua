@@ -34,7 +34,8 @@ end
 -- copy from the collector. Without a NUL, the copy is the argument itself.
 function guards.chunk_name(name)
   if type(name) ~= 'string' then return name end
-  name = match(name, '^%Z*')
+  local zero = find(name, '\0', 1, true)
+  if zero then name = sub(name, 1, zero - 1) end
   -- The hook does not end code with the sandbox's name.
   return name == host.PRELUDE and '=?' or name
 end

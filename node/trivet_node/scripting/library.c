@@ -2,14 +2,19 @@
 
 #include "library.h"
 
+void push_function(lua_State *L, lua_CFunction body, int state)
+{
+    for (int shared = 0; shared < OWN_STATE; shared++)
+        lua_pushvalue(L, UPVALUE(shared));
+    lua_pushvalue(L, state);
+    lua_pushcclosure(L, body, LIBRARY_UPVALUES);
+}
+
 void add_functions(lua_State *L, const Function *functions)
 {
     int state = lua_gettop(L), table = state - 1;
     for (; functions->name != NULL; functions++) {
-        for (int shared = 0; shared < OWN_STATE; shared++)
-            lua_pushvalue(L, UPVALUE(shared));
-        lua_pushvalue(L, state);
-        lua_pushcclosure(L, functions->body, LIBRARY_UPVALUES);
+        push_function(L, functions->body, state);
         lua_setfield(L, table, functions->name);
     }
     lua_settop(L, table);
@@ -68,6 +73,8 @@ static void fill_library(lua_State *L, const char *name, void (*fill)(lua_State 
 
 static int fill_libraries(lua_State *L)
 {
+    fill_base(L);
+    fill_numbers(L);
     fill_library(L, "cjson", fill_cjson);
     fill_library(L, "bit", fill_bit);
     fill_library(L, "cmsgpack", fill_cmsgpack);
@@ -77,11 +84,12 @@ static int fill_libraries(lua_State *L)
     return 0;
 }
 
-/* A Lua function. Its arguments are the table of the sandbox's libraries, and the upvalues that all their functions share. */
+/* A Lua function. Its arguments are the table of the sandbox's libraries, `host`, and the upvalues that all functions of
+   the libraries share. */
 __attribute__((visibility("default"))) int open_libraries(lua_State *L)
 {
     lua_pushcclosure(L, fill_libraries, OWN_STATE);
     lua_insert(L, 1);
-    lua_call(L, 1, 0);
+    lua_call(L, 2, 0);
     return 0;
 }

@@ -22,6 +22,9 @@ typedef struct {
     lua_CFunction body;
 } Function;
 
+/* Pushes a function whose OWN_STATE is the value at a positive index. */
+void push_function(lua_State *L, lua_CFunction body, int state);
+
 /* Pops a value, and stores functions with it as their OWN_STATE in the table below it. The last name is NULL. */
 void add_functions(lua_State *L, const Function *functions);
 
@@ -33,8 +36,18 @@ void fill_struct(lua_State *L);
 void fill_redis(lua_State *L);
 void fill_math(lua_State *L);
 
-/* Makes Lua read the clock after the next instruction if the running C function may have been slow. (bridge.c) */
-void end_slow_call(lua_State *L);
+/* Replaces tonumber() and tostring() in the table of the sandbox's libraries, which is on top of the stack. */
+void fill_numbers(lua_State *L);
+
+/* Replaces the wrappers of base.lua. The stack has just the table of the sandbox's libraries and `host`, which it pops. */
+void fill_base(lua_State *L);
+
+/* Makes Lua read the clock after the next instruction if the running C function may have been slow. Returns whether it
+   does. (bridge.c) */
+int end_slow_call(lua_State *L);
+
+/* Makes the hook interrupt a coroutine. (bridge.c) */
+void watch_thread(lua_State *thread);
 
 /* Lets the hook run, and raises the error of a script that must stop. Lua may collect garbage meanwhile. */
 void give_way(lua_State *L);
@@ -115,6 +128,10 @@ static inline char *write_integer(char *end, long long number)
         *--end = '-';
     return end;
 }
+
+/* Writes a number with a fraction in front of `end`, exactly as `%.17g` does, and returns where it begins. The magnitude
+   must be at least 0.001. This is ten times faster than snprintf(). (numbers.c) */
+char *write_fraction(char *end, double number);
 
 /* Pushes a table such as {ok=text}. It gets its fields one by one, as in Redis: the order of pairs() depends on it. */
 static inline void push_tagged(lua_State *L, const char *name, const char *text, size_t size)

@@ -7,14 +7,25 @@
 typedef struct lua_State lua_State;
 typedef int (*lua_CFunction)(lua_State *);
 typedef void (*lua_Hook)(lua_State *, void *);
+typedef void *(*lua_Alloc)(void *, void *, size_t, size_t);
+typedef struct {
+    int event;
+    const char *name, *namewhat, *what, *source;
+    int currentline, nups, linedefined, lastlinedefined;
+    char short_src[60];
+    int i_ci;
+} lua_Debug;
 #define LUA_TNIL 0
 #define LUA_TBOOLEAN 1
 #define LUA_TNUMBER 3
 #define LUA_TSTRING 4
 #define LUA_TTABLE 5
 #define LUA_TFUNCTION 6
+#define LUA_TUSERDATA 7
+#define LUA_MULTRET (-1)
 #define LUAI_MAXCSTACK 8000
 #define LUA_REGISTRYINDEX (-10000)
+#define LUA_GLOBALSINDEX (-10002)
 #define FIRST_UPVALUE (-10003)
 #define UPVALUE(number) (FIRST_UPVALUE - (number))
 #define LUA_ERRMEM 4
@@ -60,6 +71,16 @@ extern void *lua_newuserdata(lua_State *, size_t);
 extern void lua_getfield(lua_State *, int, const char *);
 extern void lua_insert(lua_State *, int);
 extern void lua_replace(lua_State *, int);
+extern int lua_isstring(lua_State *, int);
+extern void lua_rawgeti(lua_State *, int, int);
+extern lua_State *lua_tothread(lua_State *, int);
+extern void lua_concat(lua_State *, int);
+extern void luaL_where(lua_State *, int);
+extern int lua_getinfo(lua_State *, const char *, lua_Debug *);
+extern void luaL_checktype(lua_State *, int, int);
+extern void luaL_checkany(lua_State *, int);
+extern lua_Alloc lua_getallocf(lua_State *, void **);
+extern void lua_setallocf(lua_State *, lua_Alloc, void *);
 extern int luaL_argerror(lua_State *, int, const char *);
 extern double luaL_checknumber(lua_State *, int);
 extern const char *luaL_checklstring(lua_State *, int, size_t *);

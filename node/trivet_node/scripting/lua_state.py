@@ -98,8 +98,9 @@ class LuaState:
         self._gateway: Gateway = gateway
         self._register: Function | None = register
         self._api: RedisApi = RedisApi(gateway)
-        # The Lua state does not count its reference to this function.
+        # The Lua state does not count its references to these functions.
         self._run_command: Callable[[list[bytes] | None], bytes] = self._api.run
+        self._serve: Callable[[int, int, list[bytes] | None], bytes] = self._api.serve
         # Number of instances that cjson.new() has created.
         self._json_instances: int = 0
         # What has ended the script and must end its caller, too: the end of a simulated process, or Ctrl-C.
@@ -114,7 +115,9 @@ class LuaState:
             max_memory=0,
         )
         self._memory: LuaMemory = LuaMemory(self._runtime)
-        bridge = _connect_bridge(self._run_command) if uses_bridge else None
+        bridge = _import_bridge() if uses_bridge else None
+        if bridge is not None:
+            bridge.connect_next(self._run_command, self._serve)
         interface = self._load_sandbox(None if bridge is None else bridge.__file__.encode())
         # These are None without bridge.c.
         self._run_in_bridge: Any = None if bridge is None else bridge.run_script
@@ -386,15 +389,14 @@ class LuaState:
             raise error
 
 
-def _connect_bridge(run_command: Callable[[list[bytes] | None], bytes]) -> Any:
-    """Prepare the C functions for the next Lua state. Return their module, or None if it is not compiled."""
+def _import_bridge() -> Any:
+    """Return the module of the C functions, or None if it is not compiled."""
     try:
         # The library uses functions of Lua, which are in lupa's module.
         ctypes.CDLL(lupa.lua51.__file__, mode=ctypes.RTLD_GLOBAL)
         from trivet_node.scripting import bridge  # noqa: PLC0415 (after the line above)
     except (ImportError, OSError):
         return None
-    bridge.connect_next(run_command)
     return bridge
 
 

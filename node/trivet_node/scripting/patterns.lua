@@ -35,6 +35,7 @@ do
     SUBJECT_MAX[count] = (STEPS_MAX * factorial) ^ (1 / count) - (count + 1) / 2
   end
 end
+host.SUBJECT_MAX = SUBJECT_MAX
 local CHARACTERS = ''
 for code = 0, 255 do CHARACTERS = CHARACTERS .. char(code) end
 

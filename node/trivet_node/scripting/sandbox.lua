@@ -79,10 +79,13 @@ host.killed = false
 local hook
 -- watch(hook) makes Lua call hook() again and again in the running coroutine.
 local watch
-local redis_call, redis_pcall, attach
+-- The same for a coroutine that begins. It may be one of many that are too short to reach the hook.
+local watch_new
+local bridged, attach
 if host.bridge then
-  redis_call, redis_pcall, watch, host.interruptible_after, host.checked_unpack, attach =
-    package.loadlib(host.bridge, 'open_bridge')()
+  bridged, watch, host.interruptible_after, host.checked_unpack, attach = package.loadlib(host.bridge, 'open_bridge')()
+  watch_new = watch
+  package.loadlib(host.bridge, 'open_pool')()
 else
   function watch() sethook(hook, '', INSTRUCTIONS) end
 
@@ -101,6 +104,10 @@ else
     if now_s - hooked_s < 0.001 then return end
     hooked_s = now_s
     sethook(hook, '', 1)
+  end
+  function watch_new()
+    watch()
+    hook_if_due()
   end
   -- Returns a function that does the same as the C function `name`, which may take long. A script that calls it again and
   -- again is interrupted between the calls. The call in it needs the same name for error messages.
@@ -126,9 +133,11 @@ function host.stop_if_killed()
   if host.killed then error({err = host.killed}) end
 end
 
+-- Returns the body for a new coroutine. A script that must stop gets none: the hook ends one coroutine at a time.
 function host.interruptible(body)
+  host.stop_if_killed()
   return function(...)
-    watch(hook)
+    watch_new(hook)
     return body(...)
   end
 end
@@ -188,11 +197,13 @@ local function fill(into, contents)
 end
 
 add_to_libraries(base, host.functions(decode_json, store, new_json, unpack_from, spread))
-if host.bridge then base.redis.call, base.redis.pcall = redis_call, redis_pcall end
 json_instance(base.cjson, 1)
 base.cmsgpack.pack = pack
 -- The C forms replace the functions in Lua and Python.
-if host.bridge then package.loadlib(host.bridge, 'open_libraries')(base, real_table, null, host.stop_if_killed) end
+if host.bridge then
+  for name, body in next, bridged do base.redis[name] = body end
+  package.loadlib(host.bridge, 'open_libraries')(base, host, real_table, null, host.stop_if_killed)
+end
 base.os = {clock = os.clock}
 fill(globals, base)
 -- Valkey's name for `redis`.

@@ -225,6 +225,22 @@ return tostring(1e15) .. ' ' .. tostring(2^53) .. ' ' .. tostring(0.1)
 return 9007199254740993
 return -9223372036854775808
 return #tostring(table)
+return tostring(getmetatable(setmetatable({}, {__metatable = false})))
+return {xpcall(error, setmetatable({}, {__call = function() return 'called' end}))}
+return {xpcall(function() xpcall(error, type) error('x') end, function(e) return e .. '!' end)}
+return {xpcall(error, function() return select(2, xpcall(error, function() return 'inner' end)) .. '!' end)}
+return select('#', xpcall(function() return unpack({}, 1, 7990) end, type))
+return select('#', pcall(unpack, {}, 1, 7990))
+return {pcall(string.match, 'a', string.rep('x?', 60) .. '(a')}
+local x = ('a'):match(string.rep('x?', 60) .. '(a')
+local x = ('a'):find(string.rep('x?', 60), {})
+local x = coroutine.wrap(function() local y = loadstring({}) end)()
+local x = coroutine.wrap(function() local y = bit.band({}) end)()
+local x = coroutine.wrap(function() local y = coroutine.wrap(function() local z = next(5) end)() end)()
+local f = coroutine.wrap(function() end) f() local x = f()
+return string.gfind == string.gmatch
+local t = {} for i = -70, 60 do t[#t + 1] = redis.call('echo', 1.2345 * 2^i) .. redis.call('echo', .1 - i) end return t
+local t = {} for i = 1, 60 do t[i] = redis.call('echo', (2^52 + 2 * i + 1) / 2^(i % 5)) end return t
 """
 
 JSON: Final = r"""

@@ -22,6 +22,7 @@ from trivet_deploy.bench.memory import KINDS, Kind, measure_growth
 from trivet_deploy.bench.proxy import HAPROXY, bench_proxy
 from trivet_deploy.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
+from trivet_deploy.bench.sandbox import CALLS, bench_sandbox, script_for
 from trivet_deploy.bench.servers import Server, node_command, redis_server_command, require_compiled, running
 from trivet_deploy.bench.subscribers import Subscribers
 from trivet_deploy.bench.summary import mean_ratio, summarize
@@ -239,6 +240,18 @@ def test_two_equal_caches_have_the_same_hit_rate() -> None:
     assert 0.3 < rates.node_rate < 0.9
     assert abs(rates.node_rate - rates.redis_rate) < 0.05
     assert abs(rates.node_keys - 20_000) < 2000
+
+
+@needs_redis
+def test_every_function_of_scripts_has_a_call_that_runs(tmp_path, monkeypatch) -> None:
+    commands = {"node": node_command(sys.executable), "redis": redis_server_command()}
+    [cost] = bench_sandbox(commands, 1, "rawget", Console(quiet=True))["sandbox"]
+    assert cost["ratio"] == pytest.approx(cost["peer_ns"] / cost["node_ns"])
+    with running("node", commands["node"], tmp_path) as node:
+        assert [node.call("EVAL", script_for(name), 0, 2) for name in CALLS] == [None] * len(CALLS)
+    monkeypatch.delitem(CALLS, "math.abs")
+    with pytest.raises(BenchError, match=r"no call of math\.abs"):
+        bench_sandbox(commands, 1, "rawget", Console(quiet=True))
 
 
 def test_embedded_servers_are_measured_beside_fakeredis(capsys) -> None:

@@ -60,6 +60,7 @@ _ENDED_BY_SIGNAL_MS: Final = 1_000
 # A busy script runs at least this long before other clients are served again.
 _TURN_US: Final = 2_000
 _LEVELS: Final = ("debug", "verbose", "notice", "warning")
+_LEVEL_NUMBERS: Final = {name: number for number, name in enumerate(_LEVELS)}
 _NO_SLOT: Final = -1
 # The client address that the slow log shows for commands of scripts.
 _ADDRESS: Final = "?:0"
@@ -199,13 +200,18 @@ class ScriptGateway(Gateway):
 
     def may_run(self, arguments: list[bytes]) -> bool:
         """Return whether the script's user may run a command. Raises ScriptError if the command is unknown."""
-        command = look_up(self._server.command_table, arguments)
+        table = self._server.command_table
+        command = table.get(arguments[0])
+        if command is None or command.subcommands:
+            command = look_up(table, arguments)
         if command is None:
             raise ScriptError(b"ERR Invalid command passed to redis.acl_check_cmd()", 1)
         return self.caller is None or acl.check(self._server, self.client, command, arguments) is None
 
     def log(self, level: int, text: bytes) -> None:
-        self._server.log.write(_LEVELS[level], text.decode(errors="replace"))
+        # The log would drop the line too, but only after many times the work.
+        if level >= _LEVEL_NUMBERS[self._server.config.loglevel]:
+            self._server.log.write(_LEVELS[level], text.decode(errors="replace"))
 
     def interrupt(self) -> bytes:
         """Serve other clients if the script takes long. Return the error that must end the script, or an empty one."""
