@@ -112,8 +112,9 @@ class RedisApi:
             raise ScriptError(b"ERR First argument must be a number (log level).", REPLY)
         if not 0 <= truncate(level) <= _WARNING:
             raise ScriptError(b"ERR Invalid debug level.", REPLY)
-        texts = [text_or_none(argument) for argument in arguments[1:]]
-        self._gateway.log(truncate(level), b" ".join([text for text in texts if text is not None]))
+        if self._gateway.is_logged(truncate(level)):
+            texts = [text_or_none(argument) for argument in arguments[1:]]
+            self._gateway.log(truncate(level), b" ".join([text for text in texts if text is not None]))
         return NOTHING
 
     def run(self, words: list[bytes] | None) -> bytes:
@@ -134,10 +135,12 @@ class RedisApi:
     def serve(self, service: int, number: int, words: list[bytes] | None) -> bytes:
         """Do the work of redis.log(), setresp(), set_repl() or acl_check_cmd() for bridge.c, which checks `number`.
 
-        Return an encoded reply as run() does, or b"" if the function has no result.
+        Return an encoded reply as run() does, or b"" if the function has no result. False: the log takes no such lines.
         """
         try:
             if service == _LOG:
+                if not self._gateway.is_logged(number):
+                    return b"#f\r\n"
                 self._gateway.log(number, b" ".join(words or ()))
             elif service == _SET_PROTOCOL:
                 self._gateway.set_protocol(number)

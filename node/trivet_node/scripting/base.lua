@@ -159,24 +159,28 @@ do
   function base.load(...)
     local reader, name = ...
     if type(reader) ~= 'function' then return load(...) end
-    name = chunk_name(name or '=(load)')
-    local pieces, size, is_compiled = {}, 0, false
+    name = name and chunk_name(name) or '=(load)'
+    -- Most readers return one piece, which needs no table.
+    local first, pieces, size = '', nil, 0
     local chunk, message = load(function()
       local piece = reader()
-      if type(piece) == 'number' then piece = tostring(piece) end
-      if type(piece) ~= 'string' then return piece end
-      if size == 0 and byte(piece) == 27 then
-        is_compiled = true
-        piece = '\1' .. sub(piece, 2)
-      end
-      pieces[#pieces + 1], size = piece, size + #piece
+      if piece == nil then return nil end
+      local kind = type(piece)
+      if kind == 'number' then piece = tostring(piece) elseif kind ~= 'string' then return piece end
+      if size == 0 then
+        first = piece
+        if byte(piece) == 27 then piece = '\1' .. sub(piece, 2) end
+      elseif pieces then pieces[#pieces + 1] = piece
+      else pieces = {first, piece} end
+      size = size + #piece
       if size > SOURCE_BYTES_MAX then error(TOO_LONG, 0) end
       return piece
     end, name)
-    local text = chunk and concat(pieces)
-    local safe = chunk and guards.with_safe_varargs(text)
+    if not chunk then return in_sandbox(nil, message, byte(first) == 27) end
+    local text = pieces and concat(pieces) or first
+    local safe = guards.with_safe_varargs(text)
     if safe ~= text then chunk, message = loadstring(safe, name) end
-    return in_sandbox(chunk, message, is_compiled)
+    return in_sandbox(chunk, message, false)
   end
 end
 

@@ -388,6 +388,12 @@ static int raise_error(lua_State *L, const char *text)
     return lua_error(L);
 }
 
+/* The highest level that the log of the running script has refused, and the function of Python that has said so. */
+static _Thread_local struct {
+    void *callee;
+    int64_t level;
+} unlogged;
+
 static int write_log(lua_State *L)
 {
     int count = lua_gettop(L), kept = 0;
@@ -398,6 +404,9 @@ static int write_log(lua_State *L)
     int64_t level = truncated(lua_tonumber(L, 1));
     if (level < 0 || level > 3)
         return raise_error(L, "ERR Invalid debug level.");
+    void *callee = lua_touserdata(L, FIRST_UPVALUE);
+    if (unlogged.callee == callee && level <= unlogged.level)
+        return 0;
     /* This turns numbers into strings, and leaves out other values. */
     for (int i = 2; i <= count; i++) {
         if (lua_tolstring(L, i, NULL) != NULL) {
@@ -406,7 +415,11 @@ static int write_log(lua_State *L)
         }
     }
     lua_settop(L, kept);
-    return serve(L, LOG, (int)level);
+    if (serve(L, LOG, (int)level) != 0) {
+        unlogged.callee = callee;
+        unlogged.level = level;
+    }
+    return 0;
 }
 
 /* Pops the only argument, and returns it as an integer, or 0 if it is no number. */
@@ -622,6 +635,7 @@ static int run_protected(lua_State *L)
     static unsigned runs[2];
     int is_due = ++runs[run->is_function] % COLLECT_EVERY == 0;
     Py_ssize_t count = PyList_GET_SIZE(run->arguments);
+    unlogged.callee = NULL;
     lua_pushvalue(L, UPVALUE(FAIL));
     lua_pushnumber(L, run->body);
     lua_rawget(L, UPVALUE(BODIES));

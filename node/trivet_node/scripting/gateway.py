@@ -39,6 +39,10 @@ class Gateway:
         """Write a log line. `level` is 0 (debug) to 3 (warning) (redis.log)."""
         raise NotImplementedError
 
+    def is_logged(self, level: int) -> bool:
+        """Return whether the log takes lines of a level. The answer holds until the script ends."""
+        return True
+
     def memory_limit_bytes(self, for_libraries: bool) -> int:
         """Return the limit on the memory of a Lua state, for the code that it runs or loads next."""
         return NO_LIMIT_BYTES

@@ -238,6 +238,9 @@ local x = coroutine.wrap(function() local y = loadstring({}) end)()
 local x = coroutine.wrap(function() local y = bit.band({}) end)()
 local x = coroutine.wrap(function() local y = coroutine.wrap(function() local z = next(5) end)() end)()
 local f = coroutine.wrap(function() end) f() local x = f()
+return load(('return 1 + 2'):gmatch('..?'))()
+return {load(('\27Lua'):gmatch('.'), '=name')}
+return load(function() end)()
 return string.gfind == string.gmatch
 local t = {} for i = -70, 60 do t[#t + 1] = redis.call('echo', 1.2345 * 2^i) .. redis.call('echo', .1 - i) end return t
 local t = {} for i = 1, 60 do t[i] = redis.call('echo', (2^52 + 2 * i + 1) / 2^(i % 5)) end return t

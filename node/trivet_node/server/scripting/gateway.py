@@ -209,9 +209,10 @@ class ScriptGateway(Gateway):
         return self.caller is None or acl.check(self._server, self.client, command, arguments) is None
 
     def log(self, level: int, text: bytes) -> None:
-        # The log would drop the line too, but only after many times the work.
-        if level >= _LEVEL_NUMBERS[self._server.config.loglevel]:
-            self._server.log.write(_LEVELS[level], text.decode(errors="replace"))
+        self._server.log.write(_LEVELS[level], text.decode(errors="replace"))
+
+    def is_logged(self, level: int) -> bool:
+        return level >= _LEVEL_NUMBERS[self._server.config.loglevel]
 
     def interrupt(self) -> bytes:
         """Serve other clients if the script takes long. Return the error that must end the script, or an empty one."""

@@ -288,6 +288,25 @@ def test_a_fault_of_ours_is_an_error_in_the_script() -> None:
     assert faults == ["fault"] * 4
 
 
+def test_each_script_logs_the_levels_that_the_log_takes_then() -> None:
+    class LoggingGateway(Gateway):
+        def is_logged(self, level: int) -> bool:
+            return level >= lowest
+
+        def log(self, level: int, text: bytes) -> None:
+            lines.append((level, text))
+
+        def interrupt(self) -> bytes:
+            return b""
+
+    machine = LuaState(LoggingGateway())
+    script = machine.compile(b"for i = 0, 7 do redis.log(i % 4, 'a', {}, 0.1) end")
+    for lowest in (2, 0, 3):
+        lines: list[tuple[int, bytes]] = []
+        machine.run(script, 0, [])
+        assert lines == [(level, b"a 0.1") for level in range(lowest, 4)] * 2
+
+
 @pytest.mark.parametrize(
     "change",
     [
