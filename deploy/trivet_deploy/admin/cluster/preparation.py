@@ -120,6 +120,9 @@ async def _save(cluster: Cluster, needs: Needs) -> None:
 async def _ask(cluster: Cluster, address: Address) -> _Node:
     server = cluster.connection(address)
     settings = {name.decode(): value for name, value in as_dict(await server.call("CONFIG", "GET", "*")).items()}
+    # This is the default of releases before 0.5, which have no receipts. A copy of it would outlast their upgrade.
+    if "receipts-max-age" not in settings and settings.get("advertised-version") == b"7.0.15":
+        del settings["advertised-version"]
     try:
         lines = await server.call("ACL", "LIST")
     except ErrorReply as error:

@@ -1,0 +1,31 @@
+"""The version that release 0.4 reported by default does not outlast an upgrade."""
+
+import pytest
+
+from tests.releases.servers import TIMEOUT_S, running, server_of, upgrade
+from tests.releases.versions import CHECKOUT, install, output_of
+from tests.support.cluster_processes import is_ok
+from tests.support.processes import HOST, wait_until
+from tests.support.servers import info
+
+
+@pytest.mark.parametrize(
+    ("release", "lines", "expected"),
+    [
+        ("0.4", [], "7.4.0"),
+        pytest.param("0.4", ["advertised-version 7.2.0"], "7.2.0", marks=pytest.mark.release),
+        pytest.param("", ["advertised-version 7.0.15"], "7.0.15", marks=pytest.mark.release),
+    ],
+)
+def test_a_new_node_gets_only_a_version_that_was_chosen(tmp_path, release, lines, expected):
+    member = server_of(install(release) if release else CHECKOUT, "node", tmp_path, "cluster-enabled yes", *lines)
+    with running(member, server_of(CHECKOUT, "node", tmp_path, "cluster-enabled yes")) as (_, new):
+        member.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        wait_until(lambda: is_ok(member), TIMEOUT_S, "the member serves")
+        old_address, new_address = (f"{HOST}:{node.port}" for node in (member, new))
+        output_of(
+            *CHECKOUT.trivet, "cluster", "add-node", new_address, old_address, "--replica-of", old_address, "--yes"
+        )
+        assert member.call("CONFIG", "REWRITE") == b"OK"
+        upgrade(member)
+        assert [info(node, "server")["redis_version"] for node in (member, new)] == [expected, expected]
