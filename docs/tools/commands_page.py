@@ -31,8 +31,8 @@ _GROUPS: Final = {
 }
 _HEAD: Final = """# Commands
 
-These are the commands of a node. Their replies, errors and checks are those of Redis 7.0, unless a row says otherwise.
-[Compatibility](compatibility.md) lists what is missing. In the syntax, `[...]` is optional and `<a | b>` is a choice.
+These are the commands of a node. Their replies, errors and checks are those of Redis 7.4, unless a row or
+[Compatibility](compatibility.md) says otherwise. In the syntax, `[...]` is optional and `<a | b>` is a choice.
 `make docs` writes this page from the `docs.json` files, whose texts COMMAND DOCS returns too.
 """
 _TABLE_HEAD: Final = ("| command | what it does | complexity | since |", "|-|-|-|-|")

@@ -81,7 +81,9 @@ def _sentinel_parts(meanings: Mapping[str, dict[str, str]], of_nodes: dict[str, 
             for name, text in meanings["global"].items()
         ),
         "### For its process",
-        _table([_code(name), _code(defaults[name]), "no", of_process[name]] for name in names),
+        _table(
+            [_code(name), _code(defaults[name]), yes_no(name in _GLOBAL_OPTIONS), of_process[name]] for name in names
+        ),
         f"A sentinel accepts the other settings of nodes without effect.\nIt warns about {warned}.",
     ]
 

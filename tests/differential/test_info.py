@@ -12,24 +12,14 @@ from tests.support.processes import ServerProcess
 Pair = tuple[ServerProcess, ServerProcess]
 Sections = dict[str, list[str]]
 
-# Fields of redis-server that have no meaning for our nodes, with reasons.
-_MEANINGLESS: Final = {
-    "redis_git_sha1 redis_git_dirty redis_build_id gcc_version atomicvar_api": "of a program in C",
-    "allocator_allocated allocator_active allocator_resident allocator_frag_ratio allocator_frag_bytes "
-    "allocator_rss_ratio allocator_rss_bytes rss_overhead_ratio rss_overhead_bytes": "Python's allocator tells nothing",
-    "module_fork_in_progress module_fork_last_cow_size": "there are no modules",
-    "active_defrag_hits active_defrag_misses active_defrag_key_hits active_defrag_key_misses "
-    "total_active_defrag_time current_active_defrag_time": "there is no defragmentation",
-    "io_threaded_reads_processed io_threaded_writes_processed": "there are no threads for I/O",
-    "reply_buffer_shrinks reply_buffer_expands": "reply buffers have no size of their own",
-}
 _OURS: Final = {
     *("used_memory_interpreter", "used_memory_rss_peak", "mem_tracking_table", "mem_slot_imports"),
     *("trivet_version", "trivet_build", "expired_subkeys", "total_blocking_keys", "replication_mode"),
     *("client_output_buffer_limit_disconnections", "client_query_buffer_limit_disconnections", "evicted_scripts"),
     *("total_sentinel_hellos", "keeps_files", "copy_state", "started_empty", "replaced_file"),
     *("listener0", "pubsub_clients", "watching_clients", "total_watched_keys", "total_blocking_keys_on_nokey"),
-    *("eventloop_cycles", "instantaneous_eventloop_cycles_per_sec"),
+    *("eventloop_cycles", "instantaneous_eventloop_cycles_per_sec", "instantaneous_eventloop_duration_usec"),
+    *("eventloop_duration_sum", "eventloop_duration_cmd_sum", "allocator_muzzy", "mem_overhead_db_hashtable_rehashing"),
     *(f"acl_access_denied_{reason}" for reason in ("auth", "cmd", "key", "channel")),
 }
 # Fields that exist only during certain operations.
@@ -50,12 +40,9 @@ def test_shows_the_sections_of_redis(pair: Pair, names: str) -> None:
 
 def test_has_the_fields_of_redis_in_their_order(pair: Pair) -> None:
     ours, real = (_sections(server, "everything") for server in pair)
-    left_out = {name for names in _MEANINGLESS for name in names.split()}
     for title, fields in real.items():
         shown = [name for name in ours[title] if name not in _OURS]
-        assert shown == [name for name in fields if name not in left_out], title
-    # Every field in the list above still exists in redis-server.
-    assert left_out <= {name for fields in real.values() for name in fields}
+        assert shown == fields, title
 
 
 def test_has_the_fields_of_a_primary_and_of_its_replica(pair: Pair) -> None:
@@ -119,7 +106,8 @@ def test_counters_begin_again(pair: Pair) -> None:
         )
         zeros.append({name for name, value in fields.items() if value in {b"0", b"0.00"}})
     ours, real = zeros
-    left_out = {name.encode() for names in _MEANINGLESS for name in names.split()} | {b"mem_clients_normal"}
+    left_out = {b"mem_clients_normal", b"allocator_rss_bytes", b"rss_overhead_bytes", b"redis_build_id"}
+    left_out |= {b"reply_buffer_shrinks", b"reply_buffer_expands"}
     # A sample that has just expired may still count, because Redis checks only now and then.
     left_out.add(b"expired_stale_perc")
     # These describe an earlier test's snapshot.

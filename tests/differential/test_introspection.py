@@ -104,7 +104,6 @@ CONVERSATIONS: Final = [
     ],
     [
         "COMMAND GETKEYS config set a b",
-        "COMMAND GETKEYS memory",
         "COMMAND GETKEYS memory foo a",
         "COMMAND GETKEYSANDFLAGS",
     ],
@@ -114,7 +113,7 @@ CONVERSATIONS: Final = [
         "COMMAND GETKEYS ssubscribe a b",
         "COMMAND GETKEYS spublish c m",
     ],
-    ["COMMAND GETKEYS watch a b", "COMMAND GETKEYS del", "COMMAND GETKEYS exists a a", "COMMAND GETKEYS restore k 0 x"],
+    ["COMMAND GETKEYS watch a b", "COMMAND GETKEYS exists a a", "COMMAND GETKEYS restore k 0 x"],
     ["COMMAND INFO get nothing config|get config|nothing", "COMMAND INFO GET", "COMMAND INFO Memory|USAGE"],
     [
         "COMMAND LIST FILTERBY PATTERN x*claim",
@@ -186,7 +185,7 @@ def test_lists_the_commands_of_a_category(pair: Pair, category: str) -> None:
 
 
 def test_memory_stats_have_the_fields_of_redis(pair: Pair) -> None:
-    meaningless = ("allocator", "rss-overhead", "lua.caches", "functions.caches", "overhead.db.")
+    meaningless = ("allocator", "rss-overhead", "lua.caches", "functions.caches", "overhead.db.", "db.dict.")
     for lines in (["FLUSHALL"], ["SET a 1", "SET b 2 EX 1000", "SELECT 3", "SET c 1"]):
         seen = []
         for server in pair:

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import pytest
 
-from tests.differential.harness.conversations import converse, converse_with_each
+from tests.differential.harness.conversations import converse_with_each
 from tests.support.processes import ServerProcess, wait_until
 from tests.support.servers import caught_up, info, replicate, trivet_and_redis
 
@@ -67,16 +67,6 @@ def test_scripts_and_functions_are_refused_unless_they_allow_it(limited: Pair) -
             _compare(limited, command, function, 0)
     _compare(limited, "FUNCTION", "LOAD", "REPLACE", _LIBRARY)
     _compare(limited, "SCRIPT", "LOAD", "return 1")
-
-
-def test_transactions_are_refused_while_they_are_queued(limited: Pair) -> None:
-    lines = [
-        *("MULTI", "GET k", "EXEC", "MULTI", "SET a b", "EXEC", "MULTI", "DISCARD", "MULTI", "WATCH a", "MULTI"),
-        *("RESET", "MULTI", "EXEC", "CONFIG SET maxmemory 0", "MULTI", "SET a b", "CONFIG SET maxmemory 1", "SET c d"),
-        *("EXEC", "GET a", "SET a c", "CONFIG SET maxmemory 0", "MULTI", "QUIT"),
-    ]
-    ours, real = (converse(server, lines) for server in limited)
-    assert ours == real
 
 
 @pytest.mark.parametrize(

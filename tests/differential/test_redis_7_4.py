@@ -1,9 +1,10 @@
 """Commands, options, settings and reply fields, compared with Redis 7.4. docs/compatibility.md lists the exceptions."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from fnmatch import fnmatch
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -13,11 +14,6 @@ from tests.support.processes import start_server, start_trivet_node, wait_until
 from tests.support.tools import REPORTED_REDIS, conda_program
 from trivet_wire.reply_parsing import info_fields
 
-# Fields about parts that a node does not have, or does not measure.
-_LACKING_INFO = """
-    redis_git_* redis_build_id gcc_version atomicvar_api allocator_* rss_overhead_* module_fork_* *active_defrag_[hmkt]*
-    io_threaded_* reply_buffer_* mem_overhead_db_hashtable_rehashing *eventloop_duration_*"""
-_LACKING_STATS = "allocator* rss-overhead.* *.rehashing*"
 _STREAM = [
     "FLUSHALL",
     "XADD s 1 f v",
@@ -50,11 +46,9 @@ def clusters(tmp_path_factory):
         yield servers
 
 
-def _assert_lacks_only(patterns, ours, real):
-    missing = set(real) - set(ours)
+def _assert_lacks_nothing(ours, real):
     assert real
-    assert {name for name in missing if not any(fnmatch(name, pattern) for pattern in patterns.split())} == set()
-    assert [pattern for pattern in patterns.split() if not any(fnmatch(name, pattern) for name in missing)] == []
+    assert set(real) - set(ours) == set()
 
 
 def _record(words):
@@ -113,9 +107,31 @@ def test_help_names_every_subcommand(clusters):
         assert real <= ours, name
 
 
-def test_scripts_may_call_the_same_commands(pair):
-    ours, real = ({row[0]: b"noscript" in row[2] for row in server.call("COMMAND")} for server in pair)
+def _rows(commands):
+    """Return the rows of COMMAND by name, without the notes on keys, which are sentences."""
+    rows = [row for command in commands for row in (command, *command[9])]
+    return {row[0].decode(): [*row[1:8], [_record(spec) | {b"notes": None} for spec in row[8]]] for row in rows}
+
+
+def _histories(docs):
+    found = {}
+    for name, fields in _record(docs).items():
+        entry = _record(fields)
+        found[name] = [entry.get(field) for field in (b"since", b"group", b"doc_flags", b"deprecated_since")]
+        found[name] += [version for version, _ in entry.get(b"history", [])]
+        found |= _histories(entry.get(b"subcommands", []))
+    return found
+
+
+def test_commands_have_the_same_rows_and_histories(pair):
+    ours, real = (_rows(server.call("COMMAND")) for server in pair)
+    # The first two stay out of @blocking, so that users keep them. The others have the tip of Redis 8.
+    assert {name for name in real if ours[name] != real[name]} == {"wait", "waitaof", "httl", "hpttl"}
+    ours, real = (_histories(server.call("COMMAND", "DOCS")) for server in pair)
     assert {name: ours[name] for name in real} == real
+    lines = ["COMMAND GETKEYS get", "COMMAND GETKEYS del", "COMMAND GETKEYS memory", "COMMAND GETKEYSANDFLAGS ping"]
+    ours, real = (converse(server, lines) for server in pair)
+    assert ours == real
 
 
 def test_has_every_setting_and_its_default(pair):
@@ -131,25 +147,23 @@ def test_info_has_every_field(pair):
     for server in pair:
         converse(server, ["FLUSHALL", "SET a 1"])
     ours, real = (info_fields(server.call("INFO")) for server in pair)
-    _assert_lacks_only(_LACKING_INFO, ours, [name for name in real if not name.startswith("errorstat_")])
+    _assert_lacks_nothing(ours, [name for name in real if not name.startswith("errorstat_")])
     assert ours["db0"] == real["db0"]
     assert ours["listener0"] == real["listener0"].replace(str(pair[1].port), str(pair[0].port))
     assert int(info_fields(pair[0].call("INFO"))["eventloop_cycles"]) > int(ours["eventloop_cycles"])
 
 
 @pytest.mark.parametrize(
-    ("line", "lacking"),
+    "line",
     [
-        *((line, "") for line in ("HELLO", "XINFO STREAM s", "XINFO STREAM s FULL", "XINFO GROUPS s")),
-        *((line, "") for line in ("XINFO CONSUMERS s g", "ACL GETUSER default", "CLIENT TRACKINGINFO")),
-        *((line, "") for line in ("FUNCTION STATS", "CLUSTER SHARDS", "COMMAND DOCS set", "COMMAND INFO set")),
-        ("MEMORY STATS", _LACKING_STATS),
-        ("ACL LOG", ""),
+        *("HELLO", "XINFO STREAM s", "XINFO STREAM s FULL", "XINFO GROUPS s", "XINFO CONSUMERS s g", "ACL LOG"),
+        *("ACL GETUSER default", "CLIENT TRACKINGINFO", "FUNCTION STATS", "CLUSTER SHARDS", "MEMORY STATS"),
+        *("COMMAND DOCS set", "COMMAND INFO set"),
     ],
 )
-def test_a_reply_has_every_field(clusters, line, lacking):
+def test_a_reply_has_every_field(clusters, line):
     ours, real = (_fields(_last_reply(server, ["HELLO 3", *_STREAM, "AUTH a b", line])) for server in clusters)
-    _assert_lacks_only(lacking, ours, real)
+    _assert_lacks_nothing(ours, real)
 
 
 def _last_reply(server, lines):
@@ -165,7 +179,7 @@ def _last_reply(server, lines):
 def test_texts_have_every_field(clusters):
     ours, real = (re.findall(rb"(\S+?)=", server.call("CLIENT", "INFO")) for server in clusters)
     assert ours == real
-    _assert_lacks_only("", *(info_fields(server.call("CLUSTER", "INFO")) for server in clusters))
+    _assert_lacks_nothing(*(info_fields(server.call("CLUSTER", "INFO")) for server in clusters))
 
 
 def test_scripts_have_every_function(pair):
@@ -244,3 +258,66 @@ def test_sort_takes_patterns_of_its_slot(clusters):
         for server in clusters:
             for option in ("BY", "GET"):
                 assert "denied in Cluster mode" in str(server.call("SORT", "{a}l", option, pattern))
+
+
+def test_info_measures_the_event_loop(pair):
+    for server in pair:
+        converse(server, ["CONFIG RESETSTAT", "MULTI", "DEBUG SLEEP 0.05", "EXEC"])
+        fields = info_fields(server.call("INFO"))
+        assert 50_000 <= int(fields["eventloop_duration_cmd_sum"]) <= int(fields["eventloop_duration_sum"])
+
+
+def test_a_transaction_above_maxmemory_may_read_and_delete(pair):
+    lines = [
+        *("FLUSHALL", "MSET k v l v", "CONFIG SET maxmemory 1", "MULTI", "GET k", "DEL l", "EVAL 'return 1' 0", "EXEC"),
+        *("MULTI", "GET k", "SET a b", "EXEC", "MULTI", "DISCARD", "MULTI", "WATCH a", "MULTI", "RESET", "MULTI"),
+        *("EXEC", "CONFIG SET maxmemory 0", "MULTI", "SET a b", "CONFIG SET maxmemory 1", "SET c d", "EXEC", "GET a"),
+        *("SET a c", "CONFIG SET maxmemory 0"),
+    ]
+    ours, real = (converse(server, lines) for server in pair)
+    assert ours == real
+    assert [reply.value for reply in real[7].items()] == [b"v", b"1", b"1"]
+
+
+def test_loglevel_nothing_silences_the_log(pair):
+    for server in pair:
+        for level in ("nothing", "notice"):
+            assert server.call("CONFIG", "SET", "loglevel", level) == b"OK"
+            server.call("EVAL", "redis.log(redis.LOG_WARNING, 'at level ' .. ARGV[1])", 0, level)
+        assert re.findall(r"at level (\w+)", server.log()) == ["notice"]
+    ours, real = (converse(server, ["CONFIG SET loglevel loud"]) for server in pair)
+    assert ours == real
+
+
+def test_a_loading_node_tells_its_slots(clusters):
+    for server in clusters:
+        server.call("FLUSHALL")
+        server.call("MSET", *[f"{{a}}{number}" for number in range(20_000)])
+        server.call("SAVE")
+        server.kill()
+        server.command += ["--key-load-delay", "5000", "--loading-process-events-interval-bytes", "1024"]
+        with ThreadPoolExecutor() as pool:
+            start = pool.submit(server.start)
+            wait_until(lambda server=server: b"loading:1" in server.call("INFO"), 20, "the node loads")
+            slots, shards, nodes = (server.call("CLUSTER", name) for name in ("SLOTS", "SHARDS", "NODES"))
+            server.call("CONFIG", "SET", "key-load-delay", 0)
+            start.result()
+        assert slots[0][:2] == shards[0][1] == [0, 16383]
+        assert str(nodes).startswith("LOADING")
+        wait_until(lambda server=server: b"state:ok" in server.call("CLUSTER", "INFO"), 20, "the node serves")
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_lag_of_a_group(pair, seed):
+    random = Random(seed)
+    for step in range(300):
+        top = step % 25 + 1
+        some = random.randint(0, top)
+        lines = [f"XADD s {top} f v"] * 4 + [f"XREADGROUP GROUP g c COUNT {random.randint(1, 2)} STREAMS s >"] * 2
+        lines += [f"XTRIM s MAXLEN {random.randint(0, 3)}", f"XDEL s {some}"]
+        lines += [f"XGROUP SETID s g {some}" + random.choice(["", f" ENTRIESREAD {random.randint(0, 7)}"])]
+        chosen = ["DEL s", "XGROUP CREATE s g 0 MKSTREAM"] if top == 1 else [random.choice(lines)]
+        for server in pair:
+            converse(server, chosen)
+        ours, real = (_record(server.call("XINFO", "GROUPS", "s")[0]) for server in pair)
+        assert (ours[b"entries-read"], ours[b"lag"]) == (real[b"entries-read"], real[b"lag"]), (step, chosen)

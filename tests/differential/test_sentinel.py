@@ -1,7 +1,6 @@
-"""The replies of our sentinel, compared with those of redis-sentinel 7.0."""
+"""The replies of our sentinel, compared with those of redis-sentinel 7.0. test_sentinel_7_4.py has the newer ones."""
 
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
@@ -26,26 +25,12 @@ def sentinels(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
         yield ours, redis
 
 
-def by_name(rows: list[list[Any]]) -> dict[bytes, list[Any]]:
-    """Return the rows of COMMAND without an order: that of Redis is random."""
-    return {
-        row[0]: [sorted(part) if number in (2, 6, 7) else part for number, part in enumerate(row[:9])] for row in rows
-    }
-
-
-def test_all_commands_have_the_same_rows(sentinels: Pair) -> None:
-    ours, redis = (server.call("COMMAND") for server in sentinels)
-    assert by_name(ours) == by_name(redis)
-    subcommands = [{row[0]: by_name(row[9]) for row in rows} for rows in (ours, redis)]
-    assert subcommands[0] == subcommands[1]
-
-
 # All of one line go through one connection.
 _CONVERSATIONS = """
 SENTINEL | SENTINEL foo | SENTINEL MASTER x | SENTINEL MASTER | SENTINEL masters a | SENTINEL REPLICAS m
 SENTINEL SLAVES x
 SENTINEL SENTINELS m | SENTINEL GET-MASTER-ADDR-BY-NAME m | SENTINEL GET-MASTER-ADDR-BY-NAME x | SENTINEL CKQUORUM m
-SENTINEL CONFIG | SENTINEL CONFIG GET | SENTINEL CONFIG FOO | SENTINEL CONFIG GET * | SENTINEL CONFIG SET foo bar
+SENTINEL CONFIG | SENTINEL CONFIG GET *e-* | SENTINEL CONFIG SET foo bar
 SENTINEL CONFIG SET announce-port x | SENTINEL CONFIG SET Resolve-Hostnames x | SENTINEL CONFIG SET announce-port 7
 SENTINEL CONFIG GET a* | SENTINEL CONFIG SET announce-port 0
 SENTINEL SET m | SENTINEL SET m quorum | SENTINEL SET m foo 1 | SENTINEL SET m quorum 0 | SENTINEL SET m quorum x
@@ -68,7 +53,7 @@ CLIENT PAUSE 0 x | CLIENT PAUSE 0 | CLIENT UNPAUSE | CLIENT NO-EVICT on | CLIENT
 CLIENT TRACKINGINFO | CLIENT TRACKING on | CLIENT TRACKINGINFO | CLIENT TRACKING on BCAST | CLIENT GETREDIR
 CLIENT CACHING yes | CLIENT TRACKING off | CLIENT CACHING yes | CLIENT REPLY x | CLIENT GETNAME | CLIENT SETNAME a
 CLIENT REPLY SKIP | PING skipped | PING answered | CLIENT REPLY OFF | PING skipped | CLIENT REPLY ON | PING answered
-COMMAND COUNT | COMMAND GETKEYS get a | COMMAND GETKEYS ping | COMMAND GETKEYS ping a | COMMAND LIST x
+COMMAND COUNT | COMMAND GETKEYS get a | COMMAND GETKEYS ping a | COMMAND LIST x
 COMMAND LIST FILTERBY x y | COMMAND LIST FILTERBY MODULE x | COMMAND LIST FILTERBY PATTERN pin* | COMMAND INFO x
 HELLO 02 | HELLO -1 | CLIENT KILL ID 007 | CLIENT LIST ID -1 | CLIENT UNBLOCK --1 | CLIENT PAUSE 00 | CLIENT PAUSE --1
 HELLO 4 | HELLO x | HELLO 3 AUTH | AUTH a | AUTH a b | AUTH a b c | AUTH default b | SHUTDOWN x

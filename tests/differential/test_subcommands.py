@@ -80,8 +80,8 @@ def test_wrong_arguments_are_refused_as_redis_does(pair: Pair, container: str, r
         lines += [f"{container} {name} {arguments}" for arguments in given]
         lines += [f"{container} {name.upper()} {arguments}" for arguments in given[:4]]
     if container == "command":
-        # This is the whole table.
-        lines = lines[2:]
+        # The first two get the whole table. Redis 7.0 demands one more argument for GETKEYS.
+        lines = [line for line in lines[2:] if "getkeys" not in line.lower() or len(line.split()) != 3]
     ours, real = (converse(server, lines, resp3) for server in pair)
     for line, one, other in zip(lines, ours, real, strict=False):
         assert one == other, line

@@ -119,7 +119,6 @@ def test_what_protects_data_is_not_ignored(tmp_path, line, reason):
 
 def test_newer_values_become_the_closest_ones(tmp_path):
     values = {
-        "loglevel nothing": "warning",
         "maxmemory-policy volatile-lrm": "volatile-lru",
         "repl-diskless-load flush-before-load": "disabled",
         "notify-keyspace-events xoKS": "xK",

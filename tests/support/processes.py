@@ -236,12 +236,12 @@ def start_trivet_node(directory: Path, *options: str, port: int | None = None) -
     return start_server([sys.executable, "-m", "trivet_node"], directory, *options, port=port, kind=ForkedServer)
 
 
-def start_redis_sentinel(directory: Path, *lines: str, port: int | None = None) -> ServerProcess:
+def start_redis_sentinel(
+    directory: Path, *lines: str, port: int | None = None, program: str = "redis-server"
+) -> ServerProcess:
     """Start a real redis-sentinel whose configuration file holds `lines` besides its port and directory."""
     # Not every machine has a link named redis-sentinel, so redis-server runs in sentinel mode.
-    return _start_with_sentinel_conf(
-        ServerProcess, lambda path: ["redis-server", path, "--sentinel"], directory, lines, port
-    )
+    return _start_with_sentinel_conf(ServerProcess, lambda path: [program, path, "--sentinel"], directory, lines, port)
 
 
 def start_sentinel(directory: Path, *lines: str, port: int | None = None) -> ServerProcess:

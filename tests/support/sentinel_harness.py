@@ -105,6 +105,8 @@ class SentinelHarness:
     def _cluster_reply(self, host: str, arguments: tuple[str, ...]) -> Any:
         if host in self.refusing:
             return ErrorReply("NOPERM this user has no permissions to run the 'cluster' command")
+        if host in self.loading and arguments[1] not in ("SHARDS", "SHARD-IDS"):
+            return ErrorReply("LOADING Redis is loading the dataset in memory")
         epoch = f"cluster_current_epoch:{self.cluster_epoch}\r\n".encode()
         replies = {
             "INFO": epoch,

@@ -195,11 +195,13 @@ def _comparable(kind: bytes, encoding: bytes, answer: Any) -> tuple[bytes, Any]:
 def _shared(answer: Any, of_replicas: bool) -> Any:
     """Return a reply to XINFO STREAM FULL without the times at which consumers were seen.
 
+    The lag is left out, because Redis 7.0 counts trimmed entries for it.
+
     With `of_replicas`, the read counters of groups are left out as well, because XCLAIM does not propagate them.
     """
     if not isinstance(answer, list):
         return answer
-    names = (b"seen-time", b"entries-read", b"lag") if of_replicas else (b"seen-time",)
+    names = (b"seen-time", b"entries-read", b"lag") if of_replicas else (b"seen-time", b"lag")
     if answer[4:5] == [b"active-time"]:
         # Redis 7.0 lacks this field, and so do its snapshots.
         answer = answer[:4] + answer[6:]

@@ -6,6 +6,7 @@ replies          encodes replies and requests
 decimals         converts between doubles and their texts
 pushes           encodes messages to subscribers
 help             encodes the replies to CONTAINER HELP
+server_info      the fields of INFO server that nodes and sentinels share
 errors           the texts of errors
 reply_reader     reads replies from bytes
 old_hiredis      does that with hiredis before 3.2

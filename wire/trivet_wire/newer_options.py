@@ -63,7 +63,6 @@ FIXED_OPTIONS: Final = {
 
 # The closest value of Redis 7.0 for an option with a newer value.
 _OLDER_VALUES: Final = {
-    ("loglevel", "nothing"): "warning",
     ("maxmemory-policy", "allkeys-lrm"): "allkeys-lru",
     ("maxmemory-policy", "volatile-lrm"): "volatile-lru",
     ("repl-diskless-load", "flushdb"): "disabled",

@@ -185,7 +185,7 @@ class Config:
     supervised: str = setting(Choice("upstart", "systemd", "auto", "no"), "no", mutable=False)
     pidfile: str = setting(_TEXT, "", mutable=False)
     logfile: str = setting(_TEXT, "", mutable=False)
-    loglevel: str = setting(Choice("debug", "verbose", "notice", "warning"), "notice")
+    loglevel: str = setting(Choice("debug", "verbose", "notice", "warning", "nothing"), "notice")
     # As in Redis 7.4.
     hide_user_data_from_log: bool = setting(_YES_NO, False)
     syslog_enabled: bool = setting(_YES_NO, False, mutable=False)

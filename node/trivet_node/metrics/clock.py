@@ -24,6 +24,10 @@ class Clock:
         """Return the milliseconds since any fixed moment. Setting the system's time does not change them."""
         return int(self.time_us) // US_PER_MS
 
+    def lap_us(self) -> i64:
+        """Return microseconds for a statistic of durations. Unlike now_us(), this never lets simulated time pass."""
+        return self.monotonic_ms() * US_PER_MS
+
     def updated_ms(self, earlier_ms: i64) -> i64:
         """Return the present time in Unix milliseconds. For a clock that stands still, it is still `earlier_ms`."""
         return earlier_ms

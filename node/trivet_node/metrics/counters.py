@@ -50,8 +50,9 @@ class Stats:
         # Read and write calls on sockets of clients.
         self.reads: i64 = 0
         self.writes: i64 = 0
-        # The rounds of the event loop that have served a socket.
+        # The rounds of the event loop that have served a socket, and their total time.
         self.bursts: i64 = 0
+        self.burst_us: i64 = 0
         # Refusals by their reason in ACL LOG.
         self.denials: dict[str, int] = {"auth": 0, "command": 0, "key": 0, "channel": 0}
         self.error_replies: i64 = 0
@@ -81,6 +82,7 @@ class Stats:
         self.memory_exceeded_since_us: i64 = 0
         self.command_rate: Rate = Rate()
         self.burst_rate: Rate = Rate()
+        self.burst_us_rate: Rate = Rate()
         self.input_rate: Rate = Rate()
         self.output_rate: Rate = Rate()
         self.replication_input_rate: Rate = Rate()
@@ -102,6 +104,7 @@ class Stats:
         """Update the rates."""
         self.command_rate.sample(now_ms, int(self.commands_processed))
         self.burst_rate.sample(now_ms, int(self.bursts))
+        self.burst_us_rate.sample(now_ms, int(self.burst_us))
         self.input_rate.sample(now_ms, int(self.input_bytes))
         self.output_rate.sample(now_ms, int(self.output_bytes))
         self.replication_input_rate.sample(now_ms, int(self.replication_input_bytes))

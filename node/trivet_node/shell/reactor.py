@@ -199,6 +199,8 @@ class Reactor(SocketControl):
         unfinished = len(self.engine.unfinished)
         if not events and unfinished == 0:
             return 0
+        clock = self.engine.server.stopwatch.clock
+        begin_us: i64 = clock.lap_us()
         begin_ms: i64 = self._begin_burst() if mode == _EVERYONE else 0
         touched: list[ClientSocket] = []
         for fd, mask in events:
@@ -219,6 +221,8 @@ class Reactor(SocketControl):
             if unfinished != 0:
                 touched += self._continue_turns()
             self._end_burst(touched, begin_ms, busy)
+        if mode == _EVERYONE:
+            self.engine.server.stats.burst_us += max(0, clock.lap_us() - begin_us)
         return len(events) + unfinished
 
     def _begin_burst(self) -> i64:

@@ -18,5 +18,8 @@ class SystemClock(HostClock):
         system_us: i64 = int(time() * _US_PER_S)
         return system_us + self.offset_us
 
+    def lap_us(self) -> i64:
+        return int(time() * _US_PER_S)
+
     def monotonic_ms(self) -> int:
         return monotonic_ms()

@@ -213,8 +213,9 @@ class Stream:
 
     def lag_of(self, group: Group) -> int | None:
         """Return how many entries a group has not received yet; None if they would have to be counted."""
-        if self.entries_added == 0:
-            return 0
+        if self.length == 0 or (group.last_id < self.first_id and self.max_deleted_id < self.first_id):
+            # Entries that were trimmed before the group has read them do not count.
+            return int(self.length)
         entries_read = group.entries_read
         if entries_read == UNKNOWN_READ or self.has_deleted_from(group.last_id):
             entries_read = self.entries_until(group.last_id)

@@ -89,7 +89,7 @@ SETTINGS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(["hold-timeout", "maxclients"], _number(1)),
     **dict.fromkeys(["tcp-backlog", "tcp-keepalive"], _number(0, 2**31 - 1)),
     **dict.fromkeys(["client-query-buffer-limit", "reply-buffer-limit", "subscriber-buffer-limit"], _size),
-    "loglevel": _one_of("debug", "verbose", "notice", "warning"),
+    "loglevel": _one_of("debug", "verbose", "notice", "warning", "nothing"),
     "supervised": _one_of("no", "upstart", "systemd", "auto"),
 }
 # The settings with a list, which may also be written as one value with spaces.

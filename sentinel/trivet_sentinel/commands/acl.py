@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from trivet_sentinel.commands.client import describe
-from trivet_sentinel.commands.sessions import Client, Command, Handler, Server, no_subcommand, text
+from trivet_sentinel.commands.sessions import TO_ALL_NODES, Client, Command, Handler, Server, no_subcommand, text
 from trivet_wire import errors
 from trivet_wire.acl import file, replies
 from trivet_wire.acl.log import LogEntry
@@ -49,6 +49,7 @@ def _access_request(command: Command, arguments: list[bytes]) -> AccessRequest:
 def _log(server: Server, client: Client, reason: str, refused: bytes, user: bytes) -> None:
     entry = LogEntry(reason, "toplevel", refused, user, _unix_ms(server), describe(server, client).encode())
     server.acl_log.add(entry)
+    server.stats.denials[reason] += 1
 
 
 def _unix_ms(server: Server) -> int:
@@ -128,7 +129,8 @@ _FLAGS: Final = "noscript loading stale"
 
 def _row(usage: str, arity: int, handler: Handler, summary: str, flags: str = _ADMIN) -> Command:
     name, _, arguments = usage.partition(" ")
-    return Command(f"acl|{name}", arity, handler, summary, flags, usage=arguments)
+    tips = TO_ALL_NODES if name in ("deluser", "save", "setuser") else ()
+    return Command(f"acl|{name}", arity, handler, summary, flags, tips=tips, usage=arguments)
 
 
 _SUBCOMMANDS: Final = (

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from trivet_sentinel.commands.sessions import Client, Command, Handler, Server, no_subcommand, text
+from trivet_sentinel.commands.sessions import TO_ALL_NODES, Client, Command, Handler, Server, no_subcommand, text
 from trivet_wire import errors
 from trivet_wire.commands import client as shared
 from trivet_wire.commands.client_list import KillFilter, listed
@@ -11,7 +11,7 @@ from trivet_wire.units import MS_PER_S
 
 
 def describe(server: Server, client: Client) -> str:
-    """Return the client's line of CLIENT LIST, without the fields that only Redis' allocator and event loop have."""
+    """Return the client's line of CLIENT LIST. As in a node, sizes count only data that waits to be run or sent."""
     now = server.sentinel.now_ms
     fields = {
         "id": client.id,
@@ -21,13 +21,18 @@ def describe(server: Server, client: Client) -> str:
         "name": text(client.name),
         "age": (now - client.created_ms) // MS_PER_S,
         "idle": (now - client.last_command_ms) // MS_PER_S,
-        "flags": "P" if client.subscriptions else "N",
+        "flags": _flags(client),
         "db": 0,
         "sub": len(client.channels),
         "psub": len(client.patterns),
         "ssub": 0,
         "multi": -1,
-        "omem": len(client.reply),
+        "watch": 0,
+        "qbuf": client.unparsed_bytes,
+        **dict.fromkeys(("qbuf-free", "argv-mem", "multi-mem", "rbs", "rbp", "obl", "oll"), 0),
+        "omem": client.output_bytes,
+        "tot-mem": client.unparsed_bytes + client.output_bytes,
+        "events": "rw" if client.unsent_bytes else "r",
         "cmd": client.last_command,
         "user": text(client.user.name),
         "redir": redirection_of(client.tracking),
@@ -36,6 +41,11 @@ def describe(server: Server, client: Client) -> str:
         "lib-ver": text(client.library_version),
     }
     return " ".join(f"{name}={value}" for name, value in fields.items())
+
+
+def _flags(client: Client) -> str:
+    letters = {"P": client.subscriptions, "t": client.tracking is not None, "e": client.is_never_evicted}
+    return "".join(letter for letter, is_set in letters.items() if is_set) or "N"
 
 
 def _list(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -78,7 +88,7 @@ def _unpause(server: Server, client: Client, _arguments: list[bytes]) -> None:
 
 def _no_evict(_server: Server, client: Client, arguments: list[bytes]) -> None:
     """Accept CLIENT NO-EVICT. A sentinel closes no client to free memory."""
-    shared.is_on(arguments[2])
+    client.is_never_evicted = shared.is_on(arguments[2])
     client.reply.ok()
 
 
@@ -104,13 +114,16 @@ def _unblock(_server: Server, client: Client, arguments: list[bytes]) -> None:
 
 _ADMIN: Final = "admin noscript loading stale"
 _FLAGS: Final = "noscript loading stale"
+_TIPS: Final = {
+    **dict.fromkeys(("info", "list"), ("nondeterministic_output",)),
+    **dict.fromkeys(("setinfo", "setname"), TO_ALL_NODES),
+}
 _TRACKING: Final = "tracking (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]] [OPTIN] [OPTOUT] [NOLOOP]"
 
 
 def _row(usage: str, arity: int, handler: Handler, summary: str, flags: str = _FLAGS) -> Command:
     name, _, arguments = usage.partition(" ")
-    tips = ("nondeterministic_output",) if name in ("info", "list") else ()
-    return Command(f"client|{name}", arity, handler, summary, flags, "connection", tips, arguments, name == "setinfo")
+    return Command(f"client|{name}", arity, handler, summary, flags, "connection", _TIPS.get(name, ()), arguments)
 
 
 _SUBCOMMANDS: Final = (

@@ -119,10 +119,10 @@ COMMANDS: Final = (
         subcommands=(
             Command("command|count", 2, _count, "Count the commands", _FLAGS, _GROUP),
             Command("command|docs", -2, _docs, "Return summaries of commands", _FLAGS, _GROUP, _VARIES, _NAMES),
-            Command("command|getkeys", -4, _get_keys, "Find the keys of a request", _FLAGS, _GROUP, (), _REQUEST),
+            Command("command|getkeys", -3, _get_keys, "Find the keys of a request", _FLAGS, _GROUP, (), _REQUEST),
             Command(
                 "command|getkeysandflags",
-                -4,
+                -3,
                 _get_keys,
                 "Find the keys of a request, and their use",
                 _FLAGS,

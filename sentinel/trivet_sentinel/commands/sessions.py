@@ -5,6 +5,7 @@ from typing import Final
 
 import attrs
 
+from trivet_sentinel.commands.stats import Stats
 from trivet_sentinel.machine.machine import SentinelMachine
 from trivet_sentinel.machine.state import Sentinel
 from trivet_wire import errors
@@ -16,6 +17,7 @@ from trivet_wire.replies import ReplyBuffer
 from trivet_wire.tracking import Tracking
 
 NO_SUCH_GROUP: Final = b"ERR No such master with that name"
+TO_ALL_NODES: Final = ("request_policy:all_nodes", "response_policy:all_succeeded")
 _SAVE_FAILED: Final = b"ERR Failed to save config file. Check server logs."
 
 
@@ -43,9 +45,17 @@ class Client:
     wants_no_replies: bool = False
     skips_next_reply: bool = False
     tracking: Tracking | None = None
+    is_never_evicted: bool = False
+    # What the shell has received but not run, and what the kernel has not taken yet.
+    unparsed_bytes: int = 0
+    unsent_bytes: int = 0
 
     def user_name(self) -> bytes:
         return self.user.name
+
+    @property
+    def output_bytes(self) -> int:
+        return len(self.reply) + self.unsent_bytes
 
     @property
     def subscriptions(self) -> int:
@@ -69,11 +79,7 @@ class Server:
     # Dicts in place of sets keep their order, so that equal seeds give equal simulations.
     to_flush: dict[Client, None] = attrs.field(factory=dict)
     next_client_id: int = 1
-    connections_received: int = 0
-    connections_rejected: int = 0
-    commands_processed: int = 0
-    # The error replies to clients that are gone.
-    earlier_errors: int = 0
+    stats: Stats = attrs.field(factory=Stats)
     acl_log: AclLog = attrs.field(factory=AclLog)
     shutdown_requested: bool = False
     # CLIENT PAUSE: all commands, or only PUBLISH, wait until then.
@@ -83,6 +89,11 @@ class Server:
     reply_after_save: Callable[[bool], None] | None = None
     # Returns the fields of INFO cpu. Only a real process has any.
     cpu_seconds: Callable[[], dict[str, float]] = dict
+    # Only a real process has a log whose level can change.
+    set_log_level: Callable[[str], None] = lambda _level: None
+    supervised: str = "no"
+    # The fields of INFO about the sockets that clients can connect to.
+    listeners: dict[str, str] = attrs.field(factory=dict)
 
     @property
     def sentinel(self) -> Sentinel:
@@ -93,13 +104,13 @@ class Server:
         client = Client(self.next_client_id, address, local_address, now_ms, user, is_open, fd, last_command_ms=now_ms)
         self.clients[client.id] = client
         self.next_client_id += 1
-        self.connections_received += 1
+        self.stats.connections_received += 1
         return client
 
     def disconnect(self, client: Client) -> None:
         self.clients.pop(client.id, None)
         self.to_flush.pop(client, None)
-        self.earlier_errors += int(client.reply.errors)
+        self.stats.earlier_errors += int(client.reply.errors)
 
     def close(self, victims: list[Client]) -> None:
         """Close clients. They still get the replies that they have, also the one to the present command."""

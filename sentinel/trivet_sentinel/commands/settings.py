@@ -1,8 +1,8 @@
 """SENTINEL SET, CONFIG and FLUSHCONFIG: change the options of groups and of the sentinel, and save them."""
 
+from collections.abc import Callable
+from itertools import zip_longest
 from typing import Final
-
-import attrs
 
 from trivet_sentinel.commands.sessions import NO_SUCH_GROUP, Client, Command, Server, text
 from trivet_sentinel.config.options import (
@@ -14,10 +14,12 @@ from trivet_sentinel.config.options import (
     yes_no,
     yes_or_no,
 )
+from trivet_sentinel.config.process_options import log_level
 from trivet_sentinel.config.state_file import settings_named
 from trivet_sentinel.machine import groups
 from trivet_sentinel.machine.state import Options
 from trivet_wire.config_text import to_bytes
+from trivet_wire.errors import CommandError
 from trivet_wire.glob import glob_match
 
 
@@ -75,71 +77,79 @@ def _flush_config(server: Server, client: Client, _arguments: list[bytes]) -> No
     server.save_before_reply(client)
 
 
-@attrs.frozen
-class GlobalOption:
-    """An option of SENTINEL CONFIG: its field in Options, and the type of its value."""
-
-    field: str
-    kind: type
-
-
-_GLOBAL_OPTIONS: Final = {
-    "resolve-hostnames": GlobalOption("resolve_hostnames", bool),
-    "announce-hostnames": GlobalOption("announce_hostnames", bool),
-    "announce-ip": GlobalOption("announce_ip", str),
-    "announce-port": GlobalOption("announce_port", int),
-    "sentinel-user": GlobalOption("sentinel_user", str),
-    "sentinel-pass": GlobalOption("sentinel_pass", str),
+# The options of SENTINEL CONFIG, each with the parser of its value. Their fields in Options have the same names.
+_GLOBAL_OPTIONS: Final[dict[str, Callable[[str], object]]] = {
+    "resolve-hostnames": yes_or_no,
+    "announce-hostnames": yes_or_no,
+    "announce-ip": str,
+    "announce-port": lambda word: port_number(word, lowest=0),
+    "sentinel-user": str,
+    "sentinel-pass": str,
+    "loglevel": log_level,
 }
 
 
 def _config(server: Server, client: Client, arguments: list[bytes]) -> None:
     action = arguments[2].lower()
-    if action == b"get" and len(arguments) == 4:
-        _config_get(server.sentinel.options, client, arguments[3])
-    elif action == b"set" and len(arguments) == 5:
-        _config_set(server, client, text(arguments[3]), text(arguments[4]))
+    if action == b"get":
+        _config_get(server.sentinel.options, client, arguments[3:])
+    elif action == b"set" and len(arguments) >= 5:
+        _config_set(server, client, [text(argument) for argument in arguments[3:]])
     else:
-        client.reply.error(b"ERR Only SENTINEL CONFIG GET <option> / SET <option> <value> are supported.")
+        client.reply.error(
+            b"ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> <value> [<param> <value> ...] "
+            b"are supported."
+        )
 
 
-def _config_get(options: Options, client: Client, pattern: bytes) -> None:
-    names = [name for name in _GLOBAL_OPTIONS if glob_match(pattern.lower(), name.encode())]
+def _config_get(options: Options, client: Client, patterns: list[bytes]) -> None:
+    names = dict.fromkeys(
+        name for pattern in patterns for name in _GLOBAL_OPTIONS if glob_match(pattern.lower(), name.encode())
+    )
     client.reply.map(len(names))
     for name in names:
-        value = getattr(options, _GLOBAL_OPTIONS[name].field)
+        value = getattr(options, name.replace("-", "_"))
         client.reply.bulk_text(name)
         client.reply.bulk(to_bytes(yes_no(value) if isinstance(value, bool) else str(value)))
 
 
-def _config_set(server: Server, client: Client, name: str, word: str) -> None:
-    option = _GLOBAL_OPTIONS.get(name.lower())
-    if option is None:
-        client.reply.error(f"ERR Invalid argument '{name}' to SENTINEL CONFIG SET".encode())
-        return
-    try:
-        value: str | int | bool = word
-        if option.kind is bool:
-            value = yes_or_no(word)
-        elif option.kind is int:
-            value = port_number(word, lowest=0)
-    except BadOption:
-        client.reply.error(f"ERR Invalid value '{word}' to SENTINEL CONFIG SET '{name}'".encode())
-        return
-    setattr(server.sentinel.options, option.field, value)
-    groups.reconnect_peers(server.sentinel)
+def _config_set(server: Server, client: Client, words: list[str]) -> None:
+    """Change all options, or none if one is wrong."""
+    options, values = server.sentinel.options, _parse_options(words)
+    for name, value in values.items():
+        setattr(options, name.replace("-", "_"), value)
+    server.set_log_level(options.loglevel)
+    if values.keys() != {"loglevel"}:
+        groups.reconnect_peers(server.sentinel)
     server.save_before_reply(client)
+
+
+def _parse_options(words: list[str]) -> dict[str, object]:
+    """Return the values of SENTINEL CONFIG SET by the names of their options. Raises CommandError."""
+    values: dict[str, object] = {}
+    for name, word in zip_longest(words[::2], words[1::2]):
+        parse = _GLOBAL_OPTIONS.get(name.lower())
+        if parse is None or name.lower() in values:
+            fault = "Invalid" if parse is None else "Duplicate"
+            raise CommandError(f"ERR {fault} argument '{name}' to SENTINEL CONFIG SET".encode())
+        if word is None:
+            raise CommandError(f"ERR Missing argument '{name}' value".encode())
+        try:
+            values[name.lower()] = parse(word)
+        except BadOption as error:
+            raise CommandError(f"ERR Invalid value '{word}' to SENTINEL CONFIG SET '{name}'".encode()) from error
+    return values
 
 
 _ADMIN: Final = "admin"
 SUBCOMMANDS: Final = (
     Command(
         "sentinel|config",
-        -3,
+        -4,
         _config,
-        "Read or change an option of this sentinel",
+        "Read or change options of this sentinel",
         _ADMIN,
-        usage="GET <pattern> | SET <option> <value>",
+        usage="GET <pattern> [<pattern> ...] | SET <option> <value> [<option> <value> ...]",
     ),
     Command("sentinel|flushconfig", 2, _flush_config, "Write the configuration file", _ADMIN),
     Command(

@@ -42,7 +42,7 @@ def _run_with_replies(server: Server, caller: Client, request: list[bytes]) -> N
 
 
 def _dispatch(server: Server, caller: Client, request: list[bytes]) -> None:
-    server.commands_processed += 1
+    server.stats.totals.commands += 1
     caller.last_command_ms = server.sentinel.now_ms
     row = TABLE.get(text(request[0]).lower())
     if row is not None and row.subcommands and len(request) > 1:

@@ -12,8 +12,8 @@ from trivet_sentinel.machine.state import Options
 from trivet_wire.addresses import Address, fits_in_address
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.tls import TlsSettings
-from trivet_wire.newer_options import FIXED_OPTIONS, OLDER_NAMES, older_value, refusal
-from trivet_wire.process.log import LEVELS
+from trivet_wire.newer_options import FIXED_OPTIONS, OLDER_NAMES, refusal
+from trivet_wire.process.log import LEVEL_NAMES
 
 WRONG_ARITY: Final = "Bad directive or wrong number of arguments"
 _SUPERVISORS: Final = ("no", "upstart", "systemd", "auto")
@@ -59,7 +59,6 @@ class Config:
     protected_mode: bool = False
     max_clients: int = 10_000
     logfile: str = ""
-    loglevel: str = "notice"
     syslog_enabled: bool = False
     syslog_ident: str = "redis"
     syslog_facility: str = "local0"
@@ -123,6 +122,9 @@ def _one_of(*choices: str) -> Callable[[str], str]:
         return text.lower()
 
     return parse
+
+
+log_level: Final = _one_of(*LEVEL_NAMES)
 
 
 def _permissions(text: str) -> int:
@@ -198,10 +200,7 @@ def _set_directory(config: Config, values: list[str]) -> None:
 
 
 def _set_loglevel(config: Config, values: list[str]) -> None:
-    older = older_value("loglevel", values)
-    if older:
-        config.without_effect.add("loglevel")
-    config.loglevel = older or _one_of(*LEVELS)(_single(values))
+    config.options.loglevel = log_level(_single(values))
 
 
 def _set_password(config: Config, values: list[str]) -> None:

@@ -11,7 +11,6 @@ from trivet_wire.newer_options import NO_EFFECT_REASONS
 WITHOUT_EFFECT: Final = {
     "client-output-buffer-limit": "the limit is 32 MiB for every client",
     "rename-command": "commands keep their names",
-    "loglevel": "'nothing' counts as 'warning'",
     **{name: NO_EFFECT_REASONS[name] for name in ("log-format", "log-timestamp-format", "mptcp", "rdma-port")},
     "tls-auto-reload-interval": "a restart reloads certificates",
 }

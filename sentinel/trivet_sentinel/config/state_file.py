@@ -213,18 +213,21 @@ _STATE: Final[dict[str, tuple[int, int, Restorer]]] = {
 
 
 def render(lines: list[str], sentinel: Sentinel, user_lines: Sequence[str] = ()) -> str:
-    """Return the file's new text: its `lines`, with the present state in the directives `sentinel` and `user`."""
+    """Return the file's new text: its `lines`, with the current directives `sentinel`, `user` and `loglevel`."""
     fresh = {_key(words): config_line("sentinel", *words) for words in _state_words(sentinel)}
     fresh.update({("user", line.split(" ")[1]): line for line in user_lines})
+    level = config_line("loglevel", sentinel.options.loglevel)
+    if sentinel.options.loglevel != Options().loglevel:
+        fresh["loglevel",] = level
     rendered = []
     for line in lines:
         words = words_of(line) or []
         kind = words[0].lower() if len(words) > 1 and not line.lstrip().startswith("#") else ""
-        if kind not in ("sentinel", "user"):
+        if kind == "loglevel":
+            rendered.append(fresh.pop((kind,), level))
+        elif kind not in ("sentinel", "user"):
             rendered.append(line)
-            continue
-        replacement = fresh.pop(_key(words[1:]) if kind == "sentinel" else ("user", words[1]), None)
-        if replacement is not None:
+        elif replacement := fresh.pop(_key(words[1:]) if kind == "sentinel" else ("user", words[1]), None):
             rendered.append(replacement)
     if fresh and GENERATED_MARK not in rendered:
         rendered += ["", GENERATED_MARK]

@@ -119,6 +119,7 @@ def _is_responsive(sentinel: Sentinel, link: Link) -> bool:
 def _handle_cluster_info(sentinel: Sentinel, cluster: Cluster, reply: Reply) -> None:
     """Raise our epoch to the cluster's. A promoted node takes our epoch as its config epoch."""
     cluster.is_cut_off = isolation.seems_cut_off(reply)
+    cluster.loading_error = reply if isinstance(reply, Exception) and str(reply).startswith("LOADING") else None
     if isinstance(reply, bytes):
         epoch = info_fields(reply).get("cluster_current_epoch", "")
         if epoch.isdigit():
@@ -134,8 +135,8 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
     if sentinel.clusters.get(cluster.name) is not cluster:
         return
     cluster.answered_ms = sentinel.now_ms
-    if isinstance(reply, Exception):
-        _handle_refusal(sentinel, cluster, link, str(reply))
+    if cluster.loading_error is not None or isinstance(reply, Exception):
+        _handle_refusal(sentinel, cluster, link, str(cluster.loading_error or reply))
         return
     cluster.refusal = ""
     shards = _monitored_shards(sentinel, cluster, parse_shards(reply, link.address)) if isinstance(reply, list) else []

@@ -382,6 +382,8 @@ class Cluster:
     refusal: str = ""
     # The last node that was asked reaches no majority, so its view may be old.
     is_cut_off: bool = False
+    # Its reply to CLUSTER INFO, if that was LOADING. Its shards may then be those from before its restart.
+    loading_error: Exception | None = None
     missing_polls: dict[str, int] = attrs.field(factory=dict)
 
 
@@ -418,6 +420,7 @@ class Options:
     sentinel_user: str = ""
     sentinel_pass: str = ""
     requirepass: str = ""
+    loglevel: str = "notice"
     port: int = 26379
     # Clients of this port get the external endpoints of nodes; 0: there is no such port.
     external_port: int = 0

@@ -62,7 +62,7 @@ class Clients:
             with contextlib.suppress(OSError), unwrap_group(OSError):
                 refusal = self._refusal(stream)
                 if refusal:
-                    self._server.connections_rejected += 1
+                    self._server.stats.connections_rejected += 1
                     await stream.send_all(b"-%s\r\n" % refusal)
                 else:
                     await self._serve(stream)
@@ -96,7 +96,7 @@ class Clients:
     async def _serve_requests(self, client: Client, incoming: _Incoming) -> None:
         with incoming.scope:
             async with self._host.open_nursery() as nursery:
-                nursery.start_soon(self._write, incoming)
+                nursery.start_soon(self._write, client, incoming)
                 await self._read(client, incoming.stream)
                 nursery.cancel_scope.cancel()
         with self._host.cancel_scope(_CLOSE_TIMEOUT_S):
@@ -105,6 +105,8 @@ class Clients:
     async def _read(self, client: Client, stream: Stream) -> None:
         parser = RequestParser(authenticated=client.is_authenticated)
         while data := await self._receive(client, stream):
+            self._server.stats.reads += 1
+            self._server.stats.totals.input_bytes += len(data)
             parser.feed(data)
             try:
                 while (request := parser.next()) is not None:
@@ -116,6 +118,7 @@ class Clients:
             except ProtocolError as error:
                 client.reply.error(errors.protocol(str(error)))
                 client.must_close = True
+            client.unparsed_bytes = parser.unparsed()
             self.flush(client)
             if client.must_close:
                 return
@@ -135,10 +138,11 @@ class Clients:
             if not client.subscriptions:
                 return b""
 
-    async def _write(self, incoming: _Incoming) -> None:
+    async def _write(self, client: Client, incoming: _Incoming) -> None:
         while True:
             await incoming.has_unsent.wait()
             await _send_unsent(self._host, incoming)
+            client.unsent_bytes = 0
             incoming.has_unsent = self._host.event()
 
     def flush_others(self) -> None:
@@ -155,6 +159,8 @@ class Clients:
         data = client.reply.take()
         if incoming is None or not data:
             return
+        self._server.stats.writes += 1
+        self._server.stats.totals.output_bytes += len(data)
         try:
             sent = 0 if incoming.unsent else _send_now(incoming.stream.sock, data)
         except OSError:
@@ -163,7 +169,11 @@ class Clients:
         if sent < len(data):
             incoming.unsent += data[sent:]
             incoming.has_unsent.set()
+        client.unsent_bytes = len(incoming.unsent)
+        if len(incoming.unsent) > UNSENT_MAX_BYTES and not client.must_close:
+            self._server.stats.output_limit_disconnections += 1
         if len(incoming.unsent) > UNSENT_MAX_BYTES:
+            client.must_close = True
             incoming.scope.cancel()
 
 

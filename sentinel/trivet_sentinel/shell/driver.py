@@ -42,6 +42,7 @@ from trivet_wire.config_text import to_bytes
 from trivet_wire.host.host import Host
 from trivet_wire.host.streams import accept_streams
 from trivet_wire.host.tasks import Nursery
+from trivet_wire.server_info import listener_fields
 from trivet_wire.units import MS_PER_S
 
 # Redis ends with the same code.
@@ -109,6 +110,7 @@ class SentinelDriver:
             config.acl_file,
             config.max_clients,
             acl_log=AclLog(config.acl_log_max),
+            listeners=dict(listener_fields(config.bind, config.port, config.unix_socket, config.tls_port)),
         )
         self._clients = Clients(host, self.server, config, self._execute)
         self._next_tick_changed = host.event()
@@ -161,22 +163,27 @@ class SentinelDriver:
 
     def deliver(self, event: Event) -> None:
         """Pass an event to the machine and carry out the effects. After an exception the process goes on."""
+        begin_ms = self._host.monotonic_ms()
         try:
-            effects = self.machine.step(event, self._host.monotonic_ms())
+            effects = self.machine.step(event, begin_ms)
         except Exception:
             self._host.log_exception(f"Failed to handle {event!r}")
             effects = []
         self.carry_out(effects)
+        self.server.stats.count_step(begin_ms, self._host.monotonic_ms())
 
     def _execute(self, client: Client, request: list[bytes]) -> None:
         """Run a client's request and carry out the effects. The reply is in `client.reply`."""
+        begin_ms = self._host.monotonic_ms()
         try:
-            effects = execute(self.server, client, request, self._host.monotonic_ms())
+            effects = execute(self.server, client, request, begin_ms)
         except Exception:
             self._host.log_exception(f"Failed to run {request!r:.1000}")
             client.reply.error(b"ERR internal error; the sentinel's log tells more")
             return
+        self.server.stats.command_ms += self._host.monotonic_ms() - begin_ms
         self.carry_out(effects)
+        self.server.stats.count_step(begin_ms, self._host.monotonic_ms())
 
     def carry_out(self, effects: list[Effect]) -> None:
         """Carry out the machine's effects, in order."""
@@ -224,7 +231,7 @@ class SentinelDriver:
         self._clients.flush_others()
 
     def _warn(self, text: str) -> None:
-        """Log a line at the highest level, so that every `loglevel` shows it."""
+        """Log a line at the highest level, which only `loglevel nothing` hides."""
         self._host.log("warning", text)
 
     def _announce(self, effect: Announce) -> None:

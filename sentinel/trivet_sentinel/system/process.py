@@ -28,7 +28,7 @@ _INFORMATION: Final = {"-h": USAGE, "--help": USAGE, "-v": _VERSION, "--version"
 
 
 def _warn(text: str) -> None:
-    """Log a line at the highest level, so that every `loglevel` shows it."""
+    """Log a line at the highest level, which only `loglevel nothing` hides."""
     log.log("warning", text)
 
 
@@ -69,6 +69,8 @@ def _run_process(saved: SavedSentinel) -> int:
         log_failed_start(error, config.port)
         return 1
     driver.server.cpu_seconds = _cpu_seconds
+    driver.server.set_log_level = log.set_level
+    driver.server.supervised = config.supervised
     _warn(f"Running mode=sentinel, port={config.port}, pid={host.pid}.")
     if warning(config):
         _warn(warning(config))
@@ -78,7 +80,7 @@ def _run_process(saved: SavedSentinel) -> int:
 
 
 def _start_logging(config: Config) -> None:
-    log.start_logging(config.logfile, config.loglevel, role="X")
+    log.start_logging(config.logfile, config.options.loglevel, role="X")
     if config.syslog_enabled:
         log.log_to_syslog_as_well(config.syslog_ident, config.syslog_facility)
 

@@ -9,8 +9,8 @@ _BLOBS: Final = b"$=!"
 _OLD_VERSION: Final = b"7.0.15"
 # Fields of COMMAND DOCS and COMMAND INFO whose values are sentences.
 _SENTENCES: Final = (b"summary", b"complexity", b"replaced_by", b"notes")
-# Fields that Redis 7.2 has added to XINFO and COMMAND DOCS.
-_NEWER_FIELDS: Final = (b"inactive", b"active-time", b"display_text")
+# Fields that Redis 7.2 has added to XINFO and COMMAND DOCS, and two that Redis 7.4 has corrected.
+_NEWER_FIELDS: Final = (b"inactive", b"active-time", b"display_text", b"entries-read", b"lag")
 
 
 class Reply(NamedTuple):
@@ -45,12 +45,9 @@ def without_client_ids(reply: Reply) -> Reply:
 
 
 def items_of_7_0(reply: Reply) -> list[Reply]:
-    """Return the items of a reply, without the field that Redis 7.0 lacks, if there is one."""
+    """Return the items of a reply, without the fields that are newer than Redis 7.0."""
     items = reply.items()
-    for place in range(0, len(items), 2):
-        if items[place].value in _NEWER_FIELDS:
-            return items[:place] + items[place + 2 :]
-    return items
+    return [item for place, item in enumerate(items) if items[place - place % 2].value not in _NEWER_FIELDS]
 
 
 def with_sorted_rules(reply: Reply) -> Reply:

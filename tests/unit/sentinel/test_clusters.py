@@ -187,6 +187,20 @@ def test_another_node_is_asked_if_one_refuses() -> None:
     assert [f"{SEED} refuses CLUSTER SHARDS for cluster c: NOPERM" in line.text for line in refusals] == [True]
 
 
+def test_the_shards_of_a_loading_node_are_not_used() -> None:
+    """They may be those from before its restart."""
+    harness = ClusterHarness()
+    harness.loading = {f"10.2.0.{number}" for number in range(1, 5)}
+    harness.account = two_shards()
+    harness.account[0][3].append(node("10.2.0.6", "replica"))
+    replicas = harness.sentinel.groups["c-22222222"].replicas
+    harness.run(5000)
+    assert Address("10.2.0.6", 7000) not in replicas
+    harness.loading = set()
+    harness.run(5000)
+    assert Address("10.2.0.6", 7000) in replicas
+
+
 def test_nodes_that_all_refuse_are_not_asked_more_often() -> None:
     harness = ClusterHarness()
     harness.refusing = {f"10.2.0.{number}" for number in range(1, 5)}

@@ -20,6 +20,8 @@ LEVELS: Final = {
     "notice": ("*", logging.INFO),
     "warning": ("#", logging.WARNING),
 }
+# The values of `loglevel`.
+LEVEL_NAMES: Final = (*LEVELS, "nothing")
 _MARKS: Final = {number: mark for mark, number in LEVELS.values()}
 
 _SYSLOG_PRIORITIES: Final = {
@@ -102,8 +104,8 @@ def log_to_syslog_as_well(ident: str, facility: str) -> None:
 
 
 def set_level(loglevel: str) -> None:
-    """Log lines of `loglevel` and above: debug, verbose, notice or warning."""
-    _logger.setLevel(LEVELS[loglevel][1])
+    """Log lines of `loglevel` and above: one of LEVEL_NAMES."""
+    _logger.setLevel(logging.CRITICAL if loglevel == "nothing" else LEVELS[loglevel][1])
 
 
 def file_descriptor() -> int:

@@ -13,7 +13,7 @@ from trivet_node.cluster.nodes import FAIL, ClusterNode
 from trivet_node.cluster.options import ENDPOINT_HOSTNAME, ENDPOINT_IP
 from trivet_node.cluster.slots import slot_ranges
 from trivet_node.cluster.state import ClusterState, Link
-from trivet_node.command import ADMIN, STALE, Command, CommandError
+from trivet_node.command import ADMIN, LOADING, STALE, Command, CommandError
 from trivet_node.commands.cluster.lookup import as_text, cluster_state
 from trivet_node.server.state import Server
 from trivet_wire.places import HOST_ID, ZONE
@@ -231,8 +231,9 @@ SUBCOMMANDS: Final[tuple[Command, ...]] = (
     Command("cluster|myshardid", 2, my_shard_id, STALE),
     Command("cluster|nodes", 2, nodes, STALE),
     Command("cluster|replicas", 3, replicas, ADMIN | STALE),
-    Command("cluster|shard-ids", 2, shard_ids, STALE),
-    Command("cluster|shards", 2, shards, STALE),
+    # Sentinels name the shards of CLUSTER SHARDS by this reply, so a node answers both or neither.
+    Command("cluster|shard-ids", 2, shard_ids, LOADING | STALE),
+    Command("cluster|shards", 2, shards, LOADING | STALE),
     Command("cluster|slaves", 3, replicas, ADMIN | STALE),
-    Command("cluster|slots", 2, slots, STALE),
+    Command("cluster|slots", 2, slots, LOADING | STALE),
 )

@@ -178,8 +178,8 @@ COMMANDS: Final[tuple[Command, ...]] = (
         subcommands=(
             Command("command|count", 2, count, LOADING | STALE, "connection"),
             Command("command|docs", -2, docs, LOADING | STALE, "connection"),
-            Command("command|getkeys", -4, getkeys, LOADING | STALE, "connection"),
-            Command("command|getkeysandflags", -4, getkeysandflags, LOADING | STALE, "connection"),
+            Command("command|getkeys", -3, getkeys, LOADING | STALE, "connection"),
+            Command("command|getkeysandflags", -3, getkeysandflags, LOADING | STALE, "connection"),
             Command("command|help", 2, help_, LOADING | STALE, "connection"),
             Command("command|info", -2, info, LOADING | STALE, "connection"),
             Command("command|list", -2, list_, LOADING | STALE, "connection"),

@@ -183,7 +183,7 @@ COMMANDS: Final[tuple[Command, ...]] = (
         sinterstore,
         WRITE | DENYOOM,
         "set",
-        KeySpec("RW update"),
+        KeySpec("OW update"),
         KeySpec("RO access", begin=2, last=-1),
     ),
     Command("sintercard", -3, sintercard, READONLY, "set", KeySpec("RO access", keynum=0)),

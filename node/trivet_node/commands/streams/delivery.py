@@ -112,7 +112,9 @@ class Delivery:
         """Record that the group has read up to this ID."""
         group = self._group
         stream = self._stream
-        if group.entries_read != UNKNOWN_READ and not stream.has_deleted_from(entry_id):
+        # If the group has missed trimmed or deleted entries, counting on would leave it with a lag for ever.
+        has_missed = group.last_id < stream.first_id or stream.has_deleted_from(group.last_id)
+        if group.entries_read != UNKNOWN_READ and not has_missed:
             group.entries_read = signed(group.entries_read + 1)
         elif stream.entries_added:
             group.entries_read = stream.entries_until(entry_id)

@@ -1,5 +1,5 @@
 """INFO: a file for each group of sections. sections.py lists the sections.
 
-The fields have the order of Redis. Fields that mean nothing in Trivet are left out.
+The fields have the order of Redis. Those that count something that Trivet never does are 0.
 (Redis: INFO; server.c genRedisInfoString.)
 """

@@ -25,6 +25,11 @@ def size_fields(name: str, size: int) -> Fields:
     return [(name, str(size)), (f"{name}_human", human_size(size))]
 
 
+def zero_fields(names: str) -> Fields:
+    """Return the fields of parts that a node does not have. Their names are separated by spaces."""
+    return [(name, "0") for name in names.split()]
+
+
 def flag(value: bool) -> str:
     return "1" if value else "0"
 

@@ -2,18 +2,16 @@
 
 from typing import Final
 
-from trivet_node.config.settings import Config
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.info.fields import Fields, flag
 from trivet_node.server.state import Server
 from trivet_node.version import BUILD, EXECUTABLE, OPERATING_SYSTEM, TRIVET_VERSION
 from trivet_wire.places import published_name
+from trivet_wire.server_info import COMPILER_FIELDS, LRU_CLOCK_SIZE, SOURCE_FIELDS, listener_fields
 from trivet_wire.units import MS_PER_S, US_PER_S
 from trivet_wire.version import MULTIPLEXING_API
 
 _S_PER_DAY: Final = 86400
-# The LRU clock of Redis counts seconds in 24 bits.
-_LRU_CLOCK_SIZE: Final = 1 << 24
 # How many keys of a database are sampled to estimate the average time to live.
 _EXPIRY_SAMPLES: Final = 100
 
@@ -26,11 +24,13 @@ def server_info(server: Server) -> Fields:
         ("redis_version", config.advertised_version),
         ("trivet_version", TRIVET_VERSION),
         ("trivet_build", BUILD),
+        *SOURCE_FIELDS,
         ("redis_mode", "cluster" if config.cluster_enabled else "standalone"),
         ("os", OPERATING_SYSTEM),
         ("arch_bits", "64"),
         ("monotonic_clock", "POSIX clock_gettime"),
         ("multiplexing_api", MULTIPLEXING_API),
+        *COMPILER_FIELDS,
         ("process_id", str(server.drivers.process.process_id())),
         ("process_supervised", config.supervised),
         ("run_id", server.run_id),
@@ -40,7 +40,7 @@ def server_info(server: Server) -> Fields:
         ("uptime_in_days", str(uptime_s // _S_PER_DAY)),
         ("hz", str(config.hz)),
         ("configured_hz", str(config.hz)),
-        ("lru_clock", str(now_ms // MS_PER_S % _LRU_CLOCK_SIZE)),
+        ("lru_clock", str(now_ms // MS_PER_S % LRU_CLOCK_SIZE)),
         ("executable", EXECUTABLE),
         ("config_file", config.config_file),
         ("io_threads_active", "0"),
@@ -49,23 +49,7 @@ def server_info(server: Server) -> Fields:
     fields += [(name, published_name(value)) for name, value in place.items() if value]
     if server.shutdown.is_waiting():
         fields.append(("shutdown_in_milliseconds", str(server.shutdown.timeout_at_ms - now_ms)))
-    return fields + _listener_fields(config)
-
-
-def _listener_fields(config: Config) -> Fields:
-    """Return a field for each kind of socket that clients can connect to. As in Redis, a kind has a fixed number."""
-    addresses = "".join([f",bind={_one_line(address)}" for address in config.bind])
-    fields = [("listener0", f"name=tcp{addresses},port={config.port}")] if config.port and addresses else []
-    if config.unixsocket:
-        fields.append(("listener1", f"name=unix,bind={_one_line(config.unixsocket)}"))
-    if config.tls_port and addresses:
-        fields.append(("listener2", f"name=tls{addresses},port={config.tls_port}"))
-    return fields
-
-
-def _one_line(text: str) -> str:
-    """Return a value that cannot break the lines and lists of INFO."""
-    return "".join([letter if letter.isprintable() and letter != "," else "_" for letter in text])
+    return fields + listener_fields(config.bind, config.port, config.unixsocket, config.tls_port)
 
 
 def clients_info(server: Server) -> Fields:

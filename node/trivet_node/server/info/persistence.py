@@ -4,7 +4,7 @@ from trivet_node.persistence.aof import OFF
 from trivet_node.persistence.aof_rewrites import NOT_YET
 from trivet_node.replication.primary_link import TRANSFER
 from trivet_node.replication.replicas import SNAPSHOT_UNDER_WAY
-from trivet_node.server.info.fields import Fields, flag, ratio
+from trivet_node.server.info.fields import Fields, flag, ratio, zero_fields
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.units import MS_PER_S
 
@@ -43,6 +43,7 @@ def persistence_info(server: Server) -> Fields:
         ("aof_rewrites_consecutive_failures", str(aof.rewrites.failures)),
         ("aof_last_write_status", "err" if aof.error() else "ok"),
         ("aof_last_cow_size", str(aof.rewrites.last_copied_bytes)),
+        *zero_fields("module_fork_in_progress module_fork_last_cow_size"),
         *_aof_fields(server),
         *_loading_fields(server),
     ]

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from trivet_node.server.info.fields import Fields
+from trivet_node.server.info.fields import Fields, ratio, zero_fields
 from trivet_node.server.state import Server
 from trivet_wire.units import US_PER_MS
 
@@ -59,6 +59,7 @@ def _key_fields(server: Server) -> Fields:
 
 def _other_fields(server: Server) -> Fields:
     stats = server.stats
+    burst_us = ratio(stats.burst_us_rate.per_second(), stats.burst_rate.per_second())
     return [
         ("pubsub_channels", str(len(server.pubsub.channels.subscribers))),
         ("pubsub_patterns", str(len(server.pubsub.patterns.subscribers))),
@@ -67,6 +68,8 @@ def _other_fields(server: Server) -> Fields:
         ("total_forks", str(int(stats.forks))),
         ("migrate_cached_sockets", str(server.drivers.migrate.connection_count())),
         ("slave_expires_tracked_keys", str(len(server.keyspace.replica_expiries))),
+        *zero_fields("active_defrag_hits active_defrag_misses active_defrag_key_hits active_defrag_key_misses"),
+        *zero_fields("total_active_defrag_time current_active_defrag_time"),
         ("tracking_total_keys", str(server.tracking.key_count())),
         ("tracking_total_items", str(int(server.tracking.items))),
         ("tracking_total_prefixes", str(len(server.tracking.prefixes))),
@@ -75,10 +78,15 @@ def _other_fields(server: Server) -> Fields:
         ("dump_payload_sanitizations", str(int(stats.payloads_checked))),
         ("total_reads_processed", str(int(stats.reads))),
         ("total_writes_processed", str(int(stats.writes))),
+        *zero_fields("io_threaded_reads_processed io_threaded_writes_processed"),
         ("client_output_buffer_limit_disconnections", str(int(stats.output_buffer_limit_disconnections))),
         ("client_query_buffer_limit_disconnections", str(int(stats.query_buffer_limit_disconnections))),
+        *zero_fields("reply_buffer_shrinks reply_buffer_expands"),
         ("eventloop_cycles", str(int(stats.bursts))),
+        ("eventloop_duration_sum", str(int(stats.burst_us))),
+        ("eventloop_duration_cmd_sum", str(_command_us(server))),
         ("instantaneous_eventloop_cycles_per_sec", f"{stats.burst_rate.per_second():.0f}"),
+        ("instantaneous_eventloop_duration_usec", f"{burst_us:.0f}"),
         ("acl_access_denied_auth", str(stats.denials["auth"])),
         ("acl_access_denied_cmd", str(stats.denials["command"])),
         ("acl_access_denied_key", str(stats.denials["key"])),
@@ -86,6 +94,12 @@ def _other_fields(server: Server) -> Fields:
         # Trivet's own.
         ("total_sentinel_hellos", str(int(stats.sentinel_hellos))),
     ]
+
+
+def _command_us(server: Server) -> int:
+    """Return the time of all commands. Transactions and scripts are left out, because their commands count."""
+    commands = server.commands_with_subcommands()
+    return sum([int(each.microseconds) for each in commands if each.name != "exec" and not each.is_scripting])
 
 
 def _stale_percentage(server: Server) -> float:

@@ -76,7 +76,7 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
         or (acl.refusal(server, client, command, arguments) if client.flags & RESTRICTED != 0 else None)
         or (_redirected(server, client, command, arguments, flags) if checks & CHECK_CLUSTER != 0 else None)
         or (
-            _refused_without_memory(client, command, flags)
+            _refused_without_memory(server, client, command, flags)
             if checks & CHECK_MEMORY and server.memory.is_exhausted
             else None
         )
@@ -170,9 +170,10 @@ def _declared_flags(server: Server, command: Command, arguments: list[bytes]) ->
     return flags
 
 
-def _refused_without_memory(client: Client, command: Command, flags: i64) -> bytes | None:
-    """Refuse commands that may need more memory, and to queue any command."""
-    if flags & DENYOOM != 0 or (client.flags & IN_TRANSACTION != 0 and command.name not in _NEVER_QUEUED):
+def _refused_without_memory(server: Server, client: Client, command: Command, flags: i64) -> bytes | None:
+    """Refuse commands that may need more memory. A transaction may queue others up to client-query-buffer-limit."""
+    is_queue_full = client.queued_bytes > server.config.client_query_buffer_limit
+    if flags & DENYOOM != 0 or (is_queue_full and command.name not in _NEVER_QUEUED):
         return errors.OUT_OF_MEMORY
     return None
 

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from tests.support.documented_arguments import arguments_of_7_0
+from tests.support.documented_arguments import CHANGED_SINCE_7_0, arguments_of_7_0
 from tests.support.processes import ServerProcess, read_reply
 from trivet_node.command import FLAG_NAMES, Command, KeySpec
 from trivet_node.commands.documentation import load
@@ -96,7 +96,7 @@ def words(names: list[Any]) -> set[str]:
     return {(name if isinstance(name, str) else name.decode()).removeprefix("@") for name in names}
 
 
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
+@pytest.mark.parametrize("row", [row for row in ROWS if row.name not in CHANGED_SINCE_7_0], ids=lambda row: row.name)
 def test_row_says_what_command_info_says(row: Command, real: RedisCommands) -> None:
     _, arity, flags, first, last, step, categories, tips, key_specs, subcommands = found(real.info, row)
     assert row.arity == arity
@@ -122,13 +122,15 @@ def test_documentation_has_the_structure_of_command_docs(row: Command, real: Red
     docs = {name.decode(): _decoded(value) for name, value in found(real.docs, row).items()}
     assert entry["summary"]
     assert ("complexity" in entry) == ("complexity" in docs)
+    arguments = [argument for argument in entry.get("arguments", []) if argument["name"] != OWN_ARGUMENTS.get(row.name)]
+    assert arguments_of_7_0(arguments) == [_real_argument(argument) for argument in docs.get("arguments", [])]
+    if row.name in CHANGED_SINCE_7_0:
+        return
     assert [version for version, _ in entry.get("history", [])] == [version for version, _ in docs.get("history", [])]
     for field in ("since", "group", "doc_flags", "deprecated_since"):
         assert entry.get(field) == docs.get(field), field
     # Both name the same commands and options.
     assert re.findall("[A-Z]+", entry.get("replaced_by", "")) == re.findall("[A-Z]+", docs.get("replaced_by", ""))
-    arguments = [argument for argument in entry.get("arguments", []) if argument["name"] != OWN_ARGUMENTS.get(row.name)]
-    assert arguments_of_7_0(arguments) == [_real_argument(argument) for argument in docs.get("arguments", [])]
 
 
 def _decoded(value: Any) -> Any:

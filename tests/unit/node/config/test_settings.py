@@ -145,7 +145,7 @@ def test_errors_name_line_and_text() -> None:
         ('proc-title-template ""', "template format is invalid or contains unknown variables"),
         ("unixsocketperm 778", "argument couldn't be parsed as an octal number"),
         ("unixsocketperm 7777", "argument must be between 0 and 777 inclusive"),
-        ("loglevel loud", "argument(s) must be one of the following: debug, verbose, notice, warning"),
+        ("loglevel loud", "argument(s) must be one of the following: debug, verbose, notice, warning, nothing"),
         ("rdbcompression maybe", "argument must be 'yes' or 'no'"),
         ("dbfilename a/b", "dbfilename can't be a path, just a filename"),
         ('requirepass "abc', "Unbalanced quotes in configuration line"),

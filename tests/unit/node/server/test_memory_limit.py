@@ -132,3 +132,13 @@ def test_a_limit_below_the_size_of_the_interpreter_leaves_room_for_keys(database
     node.run("CONFIG SET maxmemory 1mb")
     for number in range(1000):
         assert node.first.run_all(f"SELECT {number % databases}\nSET {number} v") == [b"OK", b"OK"]
+
+
+def test_a_transaction_above_the_limit_cannot_grow_without_bound():
+    node = TestNode(Config(client_query_buffer_limit=_MB))
+    node.first.run_all("SET k v\nCONFIG SET maxmemory 1")
+    node.tick(100)
+    assert node.run("SET k v") == _OUT_OF_MEMORY
+    node.run("MULTI")
+    assert [node.call("GET", "k" * 600_000) for _ in range(3)] == [b"QUEUED", b"QUEUED", _OUT_OF_MEMORY]
+    assert node.run("DISCARD") == b"OK"
