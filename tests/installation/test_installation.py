@@ -42,7 +42,11 @@ for name in ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "t
     package = importlib.import_module(name)
     assert package.__file__.startswith(sys.prefix), package
     for module in pkgutil.walk_packages(package.__path__, name + "."):
-        importlib.import_module(module.name)
+        try:
+            importlib.import_module(module.name)
+        except ModuleNotFoundError as error:
+            if error.name not in ("bullmq", "cacheops", "celery", "dramatiq", "huey", "limits", "rq"):
+                raise
 """
 
 
@@ -134,11 +138,11 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     oldest = PROJECT["requires-python"].removeprefix(">=")
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
     optional = PROJECT["optional-dependencies"]
-    # The README's test needs a newer redis-py than the benchmarks do.
-    left_out = {"test", "docs", "compile", "bench", "libraries"}
-    extras = [each for name in optional.keys() - left_out for each in optional[name]]
+    # The README's test needs a newer redis-py than the benchmarks do, and Celery needs a newer click than Trivet does.
+    omitted = {"test", "docs", "compile", "bench", "libraries", "frameworks"}
+    extras = [each for name in optional.keys() - omitted for each in optional[name]]
     lowest = [each.replace(">=", "==") for each in (*PROJECT["dependencies"], *extras)]
-    install(folder, built["wheel"], *lowest, "redis", *TEST_PACKAGES, python=python)
+    install(folder, built["wheel"], *lowest, "redis", "django==5.2", *TEST_PACKAGES, python=python)
     run(folder, "venv/bin/python", "-c", IMPORT_ALL)
     check_first_steps(folder)
     tests = [source / "tests" / path for path in LOWEST_TESTS]
