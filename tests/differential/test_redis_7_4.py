@@ -283,7 +283,7 @@ def test_loglevel_nothing_silences_the_log(pair):
     for server in pair:
         for level in ("nothing", "notice"):
             assert server.call("CONFIG", "SET", "loglevel", level) == b"OK"
-            server.call("EVAL", "redis.log(redis.LOG_WARNING, 'at level ' .. ARGV[1])", 0, level)
+            assert server.call("EVAL", "redis.log(redis.LOG_WARNING, 'at level ' .. ARGV[1]) return 1", 0, level) == 1
         assert re.findall(r"at level (\w+)", server.log()) == ["notice"]
     ours, real = (converse(server, ["CONFIG SET loglevel loud"]) for server in pair)
     assert ours == real

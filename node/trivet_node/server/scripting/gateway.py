@@ -60,7 +60,7 @@ _ENDED_BY_SIGNAL_MS: Final = 1_000
 # A busy script runs at least this long before other clients are served again.
 _TURN_US: Final = 2_000
 _LEVELS: Final = ("debug", "verbose", "notice", "warning")
-_LEVEL_NUMBERS: Final = {name: number for number, name in enumerate(_LEVELS)}
+_LEVEL_NUMBERS: Final = {name: number for number, name in enumerate((*_LEVELS, "nothing"))}
 _NO_SLOT: Final = -1
 # The client address that the slow log shows for commands of scripts.
 _ADDRESS: Final = "?:0"
