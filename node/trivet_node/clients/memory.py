@@ -30,10 +30,14 @@ _FEW_HOLDERS: Final = 16
 def memory_bytes(client: Client) -> int:
     """Return the memory that a client uses: output, unread requests, queued commands, subscriptions, watched keys."""
     buffers = client.parser.buffered() + int(client.unsent_bytes) + len(client.reply)
-    queued = client.queued_bytes + len(client.queued) * _COMMAND_BYTES + client.queued_arguments * _ARGUMENT_BYTES
     names = len(client.channels) + len(client.patterns) + len(client.shard_channels) + len(client.watch.keys)
     buffers += 0 if client.numbering is None else int(client.numbering.kept_bytes)
-    return buffers + queued + names * _NAME_BYTES
+    return buffers + queue_bytes(client) + names * _NAME_BYTES
+
+
+def queue_bytes(client: Client) -> int:
+    """Return the memory of the commands that a transaction has queued."""
+    return client.queued_bytes + len(client.queued) * _COMMAND_BYTES + client.queued_arguments * _ARGUMENT_BYTES
 
 
 def _held_bytes(client: Client) -> i64:

@@ -21,6 +21,7 @@ from trivet_node.clients.client import (
     UNAUTHENTICATED,
     Client,
 )
+from trivet_node.clients.memory import queue_bytes
 from trivet_node.cluster.redirect import channel_redirection, redirection
 from trivet_node.command import (
     ALLOW_BUSY,
@@ -172,7 +173,7 @@ def _declared_flags(server: Server, command: Command, arguments: list[bytes]) ->
 
 def _refused_without_memory(server: Server, client: Client, command: Command, flags: i64) -> bytes | None:
     """Refuse commands that may need more memory. A transaction may queue others up to client-query-buffer-limit."""
-    is_queue_full = client.queued_bytes > server.config.client_query_buffer_limit
+    is_queue_full = queue_bytes(client) > server.config.client_query_buffer_limit
     if flags & DENYOOM != 0 or (is_queue_full and command.name not in _NEVER_QUEUED):
         return errors.OUT_OF_MEMORY
     return None

@@ -142,3 +142,12 @@ def test_a_transaction_above_the_limit_cannot_grow_without_bound():
     node.run("MULTI")
     assert [node.call("GET", "k" * 600_000) for _ in range(3)] == [b"QUEUED", b"QUEUED", _OUT_OF_MEMORY]
     assert node.run("DISCARD") == b"OK"
+
+
+def test_a_transaction_above_the_limit_counts_the_memory_of_short_commands():
+    node = TestNode(Config(client_query_buffer_limit=_MB))
+    node.first.run_all("SET k v\nCONFIG SET maxmemory 1")
+    node.tick(100)
+    node.run("MULTI")
+    replies = [node.call("GET", "k") for _ in range(10_000)]
+    assert (replies[1000], replies[-1]) == (b"QUEUED", _OUT_OF_MEMORY)
