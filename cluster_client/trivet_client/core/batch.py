@@ -253,7 +253,7 @@ class Batch(Job):
             return
         else:
             self._read_part(exchange, link, calls)
-            if self._needs_decisions and isinstance(exchange, CoveredExchange):
+            if isinstance(exchange, CoveredExchange) and any(call.decision is not _RETURN for call in calls):
                 self._hold_acknowledgement(exchange.session, link)
         del self._parts[exchange]
         if exchange.block_s:
@@ -267,7 +267,7 @@ class Batch(Job):
             self._withdraw_wait()
 
     def _hold_acknowledgement(self, session: Session | None, link: Link) -> None:
-        """Until a refusal is acknowledged, the node lets no later part of the pipeline overtake the refused call."""
+        """Send the rest of the pipeline before the acknowledgement, which would let it overtake a refused call."""
         if session is None or session.last_held_part is not None or link.is_closed:
             return
         last = next(part for part, (its_link, _) in reversed(self._parts.items()) if its_link is link)
