@@ -24,12 +24,18 @@ GROUPS = {
         "node/trivet_node/receipts/*.py",
         "node/trivet_node/server/**/*.py",
         "node/trivet_node/shell/clock.py",
+        "node/trivet_node/shell/other_tasks.py",
         "node/trivet_node/shell/reactor.py",
         "node/trivet_node/system/clock.py",
+        "node/trivet_node/system/other_tasks.py",
         "wire/trivet_wire/build.py",
+        "wire/trivet_wire/commands/arguments.py",
+        "wire/trivet_wire/commands/client.py",
+        "wire/trivet_wire/commands/connection.py",
         "wire/trivet_wire/decimals.py",
         "wire/trivet_wire/errors.py",
         "wire/trivet_wire/glob.py",
+        "wire/trivet_wire/host/acceptor.py",
         "wire/trivet_wire/pushes.py",
         "wire/trivet_wire/quoting.py",
         "wire/trivet_wire/replies.py",
@@ -109,6 +115,8 @@ def extensions() -> list[Extension]:
     sources, headers = (sorted(glob(f"node/trivet_node/scripting/*.{ending}")) for ending in "ch")
     options = ["-fvisibility=hidden", "-fno-plt"]
     made.append(Extension("trivet_node.scripting.bridge", sources, depends=headers, extra_compile_args=options))
+    if sys.platform == "linux":
+        made.append(Extension("trivet_wire.process.quick_io", ["wire/trivet_wire/process/quick_io.c"]))
     # Compile the largest ones first, so that all processors are busy until the end.
     return sorted(made, key=lambda extension: -Path(extension.sources[0]).stat().st_size)
 

@@ -62,5 +62,7 @@ class Cron:
             await self._host.sleep(tick_s)
             return
         self._wake = self._host.event()
+        self._reactor.is_cron_idle = True
         with self._host.cancel_scope(max(tick_s, _IDLE_TICK_S)):
             await self._wake.wait()
+        self._reactor.is_cron_idle = False

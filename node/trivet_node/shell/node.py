@@ -137,6 +137,7 @@ class Node:
         return True
 
     async def _serve_clients(self) -> None:
+        self.reactor.other_tasks = self.process.other_tasks(self.reactor.poller)
         while True:
             if self.reactor.engine.unfinished:
                 await self._host.sleep(0)

@@ -6,7 +6,9 @@ from typing import Final
 from trivet_node.server.drivers import Log, ProcessControl
 from trivet_node.server.state import Server
 from trivet_node.shell.clock import HostClock
+from trivet_node.shell.other_tasks import OtherTasks
 from trivet_wire.host.host import Host
+from trivet_wire.host.sockets import Poller
 
 _MEMORY_FIELDS: Final = (
     "used_memory",
@@ -46,6 +48,10 @@ class NodeProcess(ProcessControl):
 
     async def attend(self, server: Server, shut_down: Callable[[frozenset[str]], None]) -> None:
         """Do what the process needs beside the node, until cancelled. `shut_down` takes the options of SHUTDOWN."""
+
+    def other_tasks(self, poller: Poller) -> OtherTasks:
+        """Return what the reactor with this poller can know about the other tasks. Call it in the reactor's task."""
+        return OtherTasks()
 
     def apply_settings(self, attributes: list[str], is_replica: bool) -> tuple[str, str] | None:
         """Apply the settings that concern the process; see ConfigControl.apply()."""

@@ -2,7 +2,7 @@
 
 One poller watches all sockets; there is no task for a client or a request. A burst reads each socket that is
 ready, lets the engine run the requests, and then writes all replies. A task waits until the poller is
-readable, and then runs bursts. Everything that is slow or rare is done by other tasks.
+readable, and then runs bursts until another task has work. Everything that is slow or rare is done by other tasks.
 
 Within a burst, all requests run before the first reply is sent. The replication stream is sent before the replies: if
 the process is killed in between, no acknowledged write is lost. A script that exceeds `busy-reply-threshold` may never
@@ -37,14 +37,16 @@ from trivet_node.server.cluster import check_absence, holds_writes, lost_slots
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.server.synchronous.output_commit import let_pass
+from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.values.progress import PROGRESS
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import host_and_port
+from trivet_wire.host.acceptor import Acceptor
 from trivet_wire.host.host import Host
-from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE, set_keepalive
+from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE
 from trivet_wire.host.tls import HandshakeError, TlsListener
 from trivet_wire.requests import ProtocolError
 
-# How long a burst waits for the next requests, before the other tasks run.
+# While other tasks may have work: how long a burst waits for the next requests, and for how long bursts go on.
 _LINGER_S: Final = 0.001
 _RUN_S: Final = 0.005
 # If the time of day has moved further than this, or back, the exact check for an absence follows. It is slower.
@@ -126,24 +128,26 @@ class Reactor(SocketControl):
         self.poller: Any = host.open_poller()
         # Whether a burst waits for more requests. False while other tasks have much to do.
         self.lingers: bool = True
-        self._listeners: dict[int, socket.socket] = {}
+        self.other_tasks: OtherTasks = OtherTasks()
+        # True while cron makes a long pause. It cannot see that a request needs ticks before run() has returned.
+        self.is_cron_idle: bool = False
+        self._listeners: dict[int, Acceptor] = {}
         self._sockets: dict[int, ClientSocket] = {}
         # The number of changes when the last burst began.
         self._dirty: i64 = 0
 
     def listen(self, sock: socket.socket) -> None:
         """Accept connections on a listening socket."""
-        sock.setblocking(False)
-        self._listeners[sock.fileno()] = sock
+        self._listeners[sock.fileno()] = Acceptor(sock)
         self.poller.register(sock.fileno(), READABLE)
 
     def stop_listening(self, *families: int) -> None:
         """Close the listening sockets of these address families."""
-        for fd, listener in list(self._listeners.items()):
-            if listener.family in families:
+        for fd, acceptor in list(self._listeners.items()):
+            if acceptor.family in families:
                 self.poller.unregister(fd)
                 del self._listeners[fd]
-                listener.close()
+                acceptor.listener.close()
 
     def add(self, sock: socket.socket, client: Client) -> None:
         """Serve a connection as `client`. The socket does not block."""
@@ -159,7 +163,8 @@ class Reactor(SocketControl):
 
     def close_all(self) -> None:
         """Close all sockets."""
-        for listener in self._listeners.values():
+        for acceptor in self._listeners.values():
+            listener = acceptor.listener
             if listener.family == socket.AF_UNIX:
                 with contextlib.suppress(OSError):
                     self._host.disk.delete(Path(listener.getsockname()))
@@ -169,13 +174,20 @@ class Reactor(SocketControl):
         self.poller.close()
 
     def run(self) -> None:
-        """Run bursts until no more requests come, for at most about _RUN_S."""
+        """Run bursts until no more requests come. If other tasks may have work, stop after about _RUN_S."""
         clock = self._host.monotonic_s
         end = clock() + _RUN_S
         wait_s = 0.0
-        while self.burst(wait_s) != 0 and clock() < end:
-            # A task sends the keys of slots that move. It must have its turn soon.
-            wait_s = _LINGER_S if self.lingers and not self.engine.server.slot_exports else 0.0
+        try:
+            while self.burst(wait_s) != 0:
+                wait_s = 0.0 if self.is_cron_idle and self.engine.needs_ticks() else self.other_tasks.idle_s()
+                if wait_s == 0.0:
+                    if clock() >= end:
+                        break
+                    # A task sends the keys of slots that move. It must have its turn soon.
+                    wait_s = _LINGER_S if self.lingers and not self.engine.server.slot_exports else 0.0
+        finally:
+            self.other_tasks.end_watch()
 
     def burst(self, wait_s: float) -> int:
         """Wait for requests for at most `wait_s`, and serve them. Return the number of sockets that were ready."""
@@ -208,7 +220,9 @@ class Reactor(SocketControl):
             if mask & BROKEN and entry is not None and entry.client.is_sentinel():
                 # The sentinel has withdrawn the orders that still wait here (trivet_sentinel/machine/orders.py).
                 entry.client.flags |= CLOSE_NOW
-            if mode == _SENTINELS:
+            if entry is None and fd == self.other_tasks.fd:
+                self.other_tasks.have_io = True
+            elif mode == _SENTINELS:
                 if entry is not None and _is_idle_sentinel(entry.client) and not entry.unsent:
                     self._answer_sentinel(entry)
             elif entry is None:
@@ -376,23 +390,22 @@ class Reactor(SocketControl):
         return int(client.unsent_bytes) + len(client.reply)
 
     def _accept(self, fd: int) -> None:
-        listener = self._listeners.get(fd)
-        if listener is None:
+        acceptor = self._listeners.get(fd)
+        if acceptor is None:
             return
         config = self.engine.server.config
-        is_tls = isinstance(listener, TlsListener)
+        is_tls = isinstance(acceptor.listener, TlsListener)
         for _ in range(config.max_new_tls_connections_per_cycle if is_tls else config.max_new_connections_per_cycle):
             try:
-                sock, address = listener.accept()
-            except BlockingIOError:
-                return
+                accepted = acceptor.accept(config.tcp_keepalive)
             except OSError as error:
                 self.engine.server.log.warning(f"Accepting client connection: {error.strerror}")
                 return
-            self._accept_client(sock, address)
+            if accepted is None:
+                return
+            self._accept_client(accepted[0], accepted[1])
 
     def _accept_client(self, sock: socket.socket, address: object) -> None:
-        sock.setblocking(False)
         server = self.engine.server
         refusal = server.connection_refusal(_host(address))
         if refusal:
@@ -400,14 +413,6 @@ class Reactor(SocketControl):
                 sock.send(b"-" + refusal + b"\r\n")
             sock.close()
             return
-        if sock.family != socket.AF_UNIX:
-            try:
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                set_keepalive(sock, server.config.tcp_keepalive)
-            except OSError:
-                # macOS refuses options for a connection that the client has reset.
-                sock.close()
-                return
         local_address = _address_text(sock.getsockname())
         # Clients on a unix socket have no address. Like Redis, show the path of the socket.
         client = server.add_client(_address_text(address) if address else local_address, local_address)
@@ -554,7 +559,7 @@ def _is_idle_sentinel(client: Client) -> bool:
 def _address_text(address: object) -> str:
     """Return an address in the format of CLIENT LIST: `host:port`, `[v6]:port` or `path:0`."""
     if isinstance(address, tuple):
-        return str(Address(address[0], address[1]))
+        return host_and_port(address[0], address[1])
     return f"{address}:0"
 
 

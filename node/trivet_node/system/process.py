@@ -19,13 +19,16 @@ import trio
 from trivet_node.config.settings import Config
 from trivet_node.server.shutdown_state import NOT_REQUESTED
 from trivet_node.server.state import Server
+from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.shell.process import NodeProcess
 from trivet_node.system.clock import SystemClock
 from trivet_node.system.free_memory import FreeMemory
 from trivet_node.system.garbage import GarbageCollector, empty_free_lists
 from trivet_node.system.huge_pages import use_huge_pages
 from trivet_node.system.os_tuning import CHILD, PRIMARY, REPLICA, OomScore, keep_crash_log, set_affinity, title_of
+from trivet_node.system.other_tasks import watch_trio
 from trivet_wire.host.host import Host
+from trivet_wire.host.sockets import Poller
 from trivet_wire.process import linux, log
 from trivet_wire.process.imports import module_command
 from trivet_wire.process.open_files import raise_open_files_limit
@@ -142,6 +145,9 @@ class SystemProcess(NodeProcess):
             for number in _END_SIGNALS:
                 signal.signal(number, handle)
             yield received
+
+    def other_tasks(self, poller: Poller) -> OtherTasks:
+        return watch_trio(poller)
 
     def apply_settings(self, attributes: list[str], is_replica: bool) -> tuple[str, str] | None:
         config = self._config

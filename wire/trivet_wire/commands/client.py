@@ -1,12 +1,15 @@
 """The subcommands of CLIENT, except LIST and KILL. (Redis: networking.c. SETINFO is from Redis 7.2.)"""
 
 from collections.abc import Container
+from typing import Final
 
 from trivet_wire import errors
 from trivet_wire.commands.arguments import integer, option, printable, require_at_most
 from trivet_wire.commands.sessions import AnyClient, AnyServer
 from trivet_wire.errors import CommandError
 from trivet_wire.tracking import Tracking, parse_tracking, redirection_of, reply_tracking_info, set_caching
+
+_NOT_PRINTABLE: Final = b" cannot contain spaces, newlines or special characters."
 
 
 def id_(_server: AnyServer, client: AnyClient, _arguments: list[bytes]) -> None:
@@ -27,14 +30,13 @@ def setname(_server: AnyServer, client: AnyClient, arguments: list[bytes]) -> No
 
 def setinfo(_server: AnyServer, client: AnyClient, arguments: list[bytes]) -> None:
     """CLIENT SETINFO LIB-NAME|LIB-VER value."""
-    name = option(arguments[2]).lower()
-    if name not in (b"lib-name", b"lib-ver"):
-        raise CommandError(b"ERR Unrecognized option '%s'" % arguments[2])
-    value = printable(arguments[3], b"ERR %s cannot contain spaces, newlines or special characters." % name)
-    if name == b"lib-name":
-        client.library_name = value
+    name = option(arguments[2])
+    if name == b"LIB-NAME":
+        client.library_name = printable(arguments[3], b"ERR lib-name" + _NOT_PRINTABLE)
+    elif name == b"LIB-VER":
+        client.library_version = printable(arguments[3], b"ERR lib-ver" + _NOT_PRINTABLE)
     else:
-        client.library_version = value
+        raise CommandError(b"ERR Unrecognized option '%s'" % arguments[2])
     client.reply.ok()
 
 

@@ -1,6 +1,6 @@
 """AUTH and HELLO. (Redis: acl.c, networking.c.)"""
 
-from typing import NamedTuple
+from typing import final
 
 from trivet_wire import errors
 from trivet_wire.acl.users import DEFAULT, Users
@@ -10,12 +10,14 @@ from trivet_wire.errors import CommandError
 from trivet_wire.replies import RESP2, RESP3
 
 
-class Hello(NamedTuple):
+@final
+class Hello:
     """What a client asks for. `credentials` are the user and the password."""
 
-    protocol: int
-    name: bytes
-    credentials: tuple[bytes, bytes] | None
+    def __init__(self, protocol: int, name: bytes, credentials: tuple[bytes, bytes] | None) -> None:
+        self.protocol: int = protocol
+        self.name: bytes = name
+        self.credentials: tuple[bytes, bytes] | None = credentials
 
 
 def parse_auth(users: Users, arguments: list[bytes]) -> tuple[bytes, bytes]:
@@ -50,15 +52,19 @@ def accept_hello(client: AnyClient, hello: Hello, version: str, mode: str, role:
     """Give a client that has logged in its name and protocol, and describe the server. A sentinel has no `role`."""
     reply = client.reply
     client.name, reply.protocol = hello.name, hello.protocol
-    fields = {"server": "redis", "version": version, "proto": hello.protocol, "id": client.id, "mode": mode}
+    reply.map(6 if role is None else 7)
+    reply.bulk(b"server")
+    reply.bulk(b"redis")
+    reply.bulk(b"version")
+    reply.bulk_text(version)
+    reply.bulk(b"proto")
+    reply.integer(hello.protocol)
+    reply.bulk(b"id")
+    reply.integer(client.id)
+    reply.bulk(b"mode")
+    reply.bulk_text(mode)
     if role is not None:
-        fields["role"] = role
-    reply.map(len(fields) + 1)
-    for name, value in fields.items():
-        reply.bulk_text(name)
-        if isinstance(value, int):
-            reply.integer(value)
-        else:
-            reply.bulk_text(str(value))
+        reply.bulk(b"role")
+        reply.bulk_text(role)
     reply.bulk(b"modules")
     reply.array(0)

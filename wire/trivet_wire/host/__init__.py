@@ -3,6 +3,7 @@
     host.py       Host: time, tasks, sockets, the log, background jobs
     disk.py       Disk: files and directories
     tasks.py      the types that a host's tasks work with
+    acceptor.py   accepts the connections of clients
     streams.py    connections that tasks can wait for
     tls.py        TLS for servers and for links between them
     file_lock.py  the lock of a file with the identity of a process

@@ -43,6 +43,8 @@ THREAD_USAGE: Final = resource.RUSAGE_SELF if IS_PORTABLE else resource.RUSAGE_T
 HOLD_FILE: Final = os.O_RDONLY | os.O_NONBLOCK if IS_PORTABLE else os.O_PATH
 # The TCP option for the idle seconds before the first keepalive probe.
 KEEPALIVE_IDLE: Final[int] = getattr(socket, "TCP_KEEPALIVE", None) or socket.TCP_KEEPIDLE
+# With this event, epoll reports a descriptor only once.
+REPORT_ONCE: Final[int] = getattr(select, "EPOLLONESHOT", 0)
 
 # The C library of this process. Each object of this class belongs to a cycle, so there is only one.
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)

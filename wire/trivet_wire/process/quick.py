@@ -1,0 +1,22 @@
+"""The types of quick_io.c, or Python's own ones if this build or this system does not have that module."""
+
+import importlib
+import socket
+from collections.abc import Callable
+from typing import Any, Final
+
+from trivet_wire.process import linux
+
+
+def _load() -> Any:
+    try:
+        return None if linux.IS_PORTABLE else importlib.import_module("trivet_wire.process.quick_io")
+    except ImportError:
+        return None
+
+
+_MODULE: Final = _load()
+# Takes the family, the type, the protocol and the descriptor. The socket lacks what socket.socket adds in Python.
+make_socket: Final[Callable[[int, int, int, int], Any]] = socket.SocketType if _MODULE is None else _MODULE.Socket
+# Returns None if the system has no epoll.
+open_epoll: Final[Callable[[], Any]] = linux.open_epoll if _MODULE is None else _MODULE.Poller
