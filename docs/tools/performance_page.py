@@ -15,6 +15,7 @@ from statistics import median
 from typing import Any, Final
 
 from trivet_deploy.bench.cases import leading_cases
+from trivet_deploy.bench.libraries.loads import LIBRARIES
 from trivet_deploy.bench.replication import SYNC
 
 PAGE: Final = Path(__file__).parents[1] / "performance.md"
@@ -105,6 +106,19 @@ def leading(results: Results) -> str:
     means = [f"**{results.speed('leading', build)['geometric_mean']['leading']:.2f}**" for build in _BUILDS]
     headings = ("CPU in µs: compiled / interpreted / peer", "p99 latency in ms: compiled / peer", "fastest peer")
     return table(("case", *_BUILDS, *headings), [*rows, ("geometric mean", *means, "", "", "")])
+
+
+def libraries(results: Results) -> str:
+    result = results.newest(lambda result: len(result.get("libraries", ())) == len(LIBRARIES))
+    peers = _peers(result)
+
+    def cells(row: Result) -> tuple[str, ...]:
+        times = (_number(median(row["cpu_us"][server])) for server in ("node", *peers))
+        return row["load"], f"{row['ratio']['median']:.2f}", *times
+
+    mean = ("geometric mean", f"**{result['libraries_mean']:.2f}**", *[""] * (len(peers) + 1))
+    rows = [*map(cells, result["libraries"]), mean, *map(cells, result["handshakes"])]
+    return table(("load", "ratio", "CPU in µs: Trivet", *peers.values()), rows)
 
 
 def others(results: Results) -> str:
@@ -266,7 +280,7 @@ def chart(results: Results) -> str:
 
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
-    for make in (leading, others, memory, growth, delays, synchronous, large, clients, recipes, embedded):
+    for make in (leading, libraries, others, memory, growth, delays, synchronous, large, clients, recipes, embedded):
         try:
             rows = make(results)
         except NoResult:
