@@ -133,9 +133,13 @@ class RedisApi:
             return b"!%s\r\n" % INTERNAL
 
     def serve(self, service: int, number: int, words: list[bytes] | None) -> bytes:
-        """Do the work of redis.log(), setresp(), set_repl() or acl_check_cmd() for bridge.c, which checks `number`.
+        """Do the part of redis.log(), setresp(), set_repl() or acl_check_cmd() that needs the server, for bridge.c.
 
-        Return an encoded reply as run() does, or b"" if the function has no result. False: the log takes no such lines.
+        `service` says which function it is. `number` is the log level, the protocol or the targets of propagation,
+        which bridge.c has checked. `words` are the texts to log, or the command to check.
+
+        Return the function's result or error, encoded as by run(), or b"" if it has none. For a level that is not
+        logged, return an encoded false. bridge.c then drops such lines itself until the script ends.
         """
         try:
             if service == _LOG:

@@ -7,7 +7,7 @@
 
 enum {
     /* Fields of `host` in sandbox.lua. */
-    EXPLAIN = 1, SUBJECT_MAX, SLOW_FORM,
+    EXPLAIN = 1, RUN_HOOK, SLOW_FORM,
     HOST, PLAIN_NEXT, PROXY_NEXT, PCALL_HANDLER, XPCALL_HANDLER,
     /* The handler that a script has given to the innermost xpcall(). */
     SCRIPT_HANDLER,
@@ -18,6 +18,9 @@ static struct {
     lua_CFunction getmetatable, setmetatable, rawget, rawset, next, insert, foreach, create, resume;
     lua_CFunction find, match, gmatch, gsub;
 } plain;
+
+/* STEPS_MAX of patterns.lua. It is the same in all states. */
+static double pattern_steps_max;
 
 static void push_own(lua_State *L, int which)
 {
@@ -109,6 +112,28 @@ static void explain(lua_State *L, int thread)
     lua_call(L, thread != 0 ? 2 : 1, 1);
 }
 
+#define HANDLER_FAILED "error in error handling"
+
+static int ends_with(const char *text, size_t size, const char *end)
+{
+    return size >= strlen(end) && memcmp(text + size - strlen(end), end, strlen(end)) == 0;
+}
+
+/* Calls run_hook() of sandbox.lua if the error on top of the stack may come from a full stack. Returns 0 if that has
+   returned false. */
+static int run_hook_after_overflow(lua_State *L)
+{
+    size_t size;
+    const char *text = lua_type(L, -1) == LUA_TSTRING ? lua_tolstring(L, -1, &size) : NULL;
+    if (text == NULL || !(ends_with(text, size, "stack overflow") || ends_with(text, size, HANDLER_FAILED)))
+        return 1;
+    push_own(L, RUN_HOOK);
+    lua_call(L, 0, 1);
+    int has_run = lua_toboolean(L, -1);
+    lua_settop(L, -2);
+    return has_run;
+}
+
 static int handle_for_pcall(lua_State *L)
 {
     explain(L, 0);
@@ -126,6 +151,7 @@ static int protected_call(lua_State *L)
     lua_insert(L, HANDLER);
     if (lua_pcall(L, lua_gettop(L) - BODY, LUA_MULTRET, HANDLER) == 0)
         return lua_gettop(L) - HANDLER;
+    run_hook_after_overflow(L);
     lua_pushboolean(L, 0);
     lua_replace(L, IS_OK);
     if (lua_type(L, BODY) == LUA_TTABLE) {
@@ -149,10 +175,15 @@ static int handle_for_xpcall(lua_State *L)
 {
     explain(L, 0);
     /* If the hook has raised the error, it could not interrupt the script's handler. */
-    if (!must_stop(L)) {
-        push_own(L, SCRIPT_HANDLER);
+    if (must_stop(L))
+        return 1;
+    int is_interruptible = run_hook_after_overflow(L);
+    push_own(L, SCRIPT_HANDLER);
+    if (is_interruptible && lua_type(L, -1) == LUA_TFUNCTION) {
         lua_insert(L, 1);
         lua_call(L, 1, 1);
+    } else {
+        lua_pushstring(L, HANDLER_FAILED);
     }
     return 1;
 }
@@ -169,13 +200,15 @@ static int call_with_handler(lua_State *L)
     lua_rawseti(L, UPVALUE(OWN_STATE), SCRIPT_HANDLER);
     lua_pushboolean(L, 1);
     lua_pushvalue(L, BODY);
-    if (lua_pcall(L, 0, LUA_MULTRET, lua_type(L, GIVEN) == LUA_TFUNCTION ? HANDLER : GIVEN) != 0) {
-        lua_pushboolean(L, 0);
-        lua_replace(L, IS_OK);
-    }
+    int has_failed = lua_pcall(L, 0, LUA_MULTRET, HANDLER) != 0;
     /* The results may have filled the stack, but Lua keeps five spare places beyond its end. */
     lua_pushvalue(L, OUTER);
     lua_rawseti(L, UPVALUE(OWN_STATE), SCRIPT_HANDLER);
+    if (has_failed) {
+        run_hook_after_overflow(L);
+        lua_pushboolean(L, 0);
+        lua_replace(L, IS_OK);
+    }
     return lua_gettop(L) - HANDLER;
 }
 
@@ -207,8 +240,10 @@ static int create(lua_State *L)
 static int resume(lua_State *L)
 {
     int count = plain.resume(L);
-    if (!lua_toboolean(L, -count))
+    if (!lua_toboolean(L, -count)) {
+        run_hook_after_overflow(L);
         explain(L, 1);
+    }
     return count;
 }
 
@@ -240,27 +275,26 @@ static int wrap(lua_State *L)
 
 /* ---------------------------------------------------------------- patterns */
 
-/* STEPS_MAX of patterns.lua. */
-#define PATTERN_STEPS_MAX 1e10
+/* Each repetition takes a level of C's stack. Beyond this number, patterns.lua decides. */
+#define REPETITIONS_MAX 32
 
-/* Returns whether a rough bound shows that C is fast enough. It is the second one of patterns.subject_max(). */
-static int is_surely_fast(lua_State *L, size_t size, const char *pattern, size_t pattern_size, int is_text)
+/* Returns whether a rough bound shows that C is fast enough: each way to divide the subject among the repetitions reads the
+   whole pattern. patterns.subject_max() has a closer one. */
+static int is_surely_fast(size_t size, const char *pattern, size_t pattern_size, int is_text)
 {
-    if ((double)size * (double)pattern_size > PATTERN_STEPS_MAX)
-        return 0;
     /* The start of the match counts as a repetition. */
     int repetitions = 1;
-    for (const char *at = pattern; !is_text && *at != '\0' && repetitions < INT16_MAX; at++) {
-        repetitions += *at == '-' || *at == '*' || *at == '+' || *at == '?'
-            || (*at == '%' && (at[1] == 'b' || (at[1] >= '0' && at[1] <= '9')));
+    double steps = (double)pattern_size * (double)(size + 1), allowed = pattern_steps_max;
+    for (const char *at = pattern; !is_text && *at != '\0'; at++) {
+        if (*at == '-' || *at == '*' || *at == '+' || *at == '?'
+            || (*at == '%' && (at[1] == 'b' || (at[1] >= '0' && at[1] <= '9')))) {
+            if (++repetitions > REPETITIONS_MAX)
+                return 0;
+            steps *= (double)(size + repetitions);
+            allowed *= repetitions;
+        }
     }
-    if (repetitions == 1)
-        return 1;
-    push_own(L, SUBJECT_MAX);
-    lua_rawgeti(L, -1, repetitions);
-    int is_fast = lua_type(L, -1) == LUA_TNUMBER && (double)size <= lua_tonumber(L, -1);
-    lua_settop(L, -3);
-    return is_fast;
+    return steps <= allowed;
 }
 
 /* Calls Lua's function `name`, or the one of patterns.lua if C could take too long. `is_text`: nothing in the pattern is
@@ -269,7 +303,7 @@ static int search(lua_State *L, lua_CFunction function, const char *name, int is
 {
     size_t size, pattern_size;
     const char *pattern = lua_type(L, 2) == LUA_TSTRING ? lua_tolstring(L, 2, &pattern_size) : NULL;
-    if (pattern != NULL && lua_tolstring(L, 1, &size) != NULL && !is_surely_fast(L, size, pattern, pattern_size, is_text)) {
+    if (pattern != NULL && lua_tolstring(L, 1, &size) != NULL && !is_surely_fast(size, pattern, pattern_size, is_text)) {
         push_own(L, SLOW_FORM);
         lua_pushstring(L, name);
         lua_pushvalue(L, 1);
@@ -381,7 +415,10 @@ static void keep(lua_State *L, int which)
 
 void fill_base(lua_State *L)
 {
-    static const char *const fields[] = {[EXPLAIN] = "explain", [SUBJECT_MAX] = "SUBJECT_MAX", [SLOW_FORM] = "slow_form"};
+    static const char *const fields[] = {[EXPLAIN] = "explain", [RUN_HOOK] = "run_hook", [SLOW_FORM] = "slow_form"};
+    lua_getfield(L, HOST_TABLE, "STEPS_MAX");
+    pattern_steps_max = lua_tonumber(L, -1);
+    lua_settop(L, HOST_TABLE);
     lua_getfield(L, HOST_TABLE, "stand_ins");
     /* The list has all its places from the start, so a store needs no memory. */
     lua_createtable(L, SCRIPT_HANDLER, 0);

@@ -5,18 +5,18 @@
 
 local host = ...
 local real_table, environment = host.real_table, host.environment
-local explain, interruptible = host.explain, host.interruptible
+local explain, interruptible, run_hook = host.explain, host.interruptible, host.run_hook
 local getinfo, debug_metatable = debug.getinfo, debug.getmetatable
 local PRELUDE = host.PRELUDE
 local setfenv, error, unpack, select, type, xpcall = setfenv, error, unpack, select, type, xpcall
 local next, tonumber, tostring = next, tonumber, tostring
-local sub, byte, gsub, rawget = string.sub, string.byte, string.gsub, rawget
+local sub, byte, find, gsub, rawget = string.sub, string.byte, string.find, string.gsub, rawget
 
 -- Number and length of the patterns whose cost is remembered.
 local KNOWN_MAX, KNOWN_BYTES_MAX = 500, 200
 local CARET = 94
--- Number of steps after which C takes too long to find a plain text.
-local PLAIN_STEPS_MAX = 1e10
+-- The end of Lua's messages for a full stack, and its message if it cannot call an error handler.
+local OVERFLOW, HANDLER_FAILED = 'stack overflow', 'error in error handling'
 -- In a longer source, the length of a bracket such as `[==[` could overflow in the compiler.
 local SOURCE_BYTES_MAX, TOO_LONG = 1e9, 'chunk is too long'
 
@@ -89,6 +89,7 @@ end
 -- follows the error. (Redis: luaRedisPcall)
 local function pcall_results(ok, ...)
   if ok then return true, ... end
+  run_hook()
   local err = ...
   if type(err) ~= 'table' then return false, err end
   local text = err.err
@@ -121,16 +122,21 @@ end
 
 do
   local xpcall = xpcall
+  local function xpcall_results(ok, ...)
+    if not ok then run_hook() end
+    return ok, ...
+  end
   function base.xpcall(...)
     if select('#', ...) < 2 then error("bad argument #2 to 'xpcall' (value expected)") end
     local body, handler = ...
-    if type(handler) ~= 'function' then return xpcall(body, handler) end
-    return xpcall(body, function(err)
+    return xpcall_results(xpcall(body, function(err)
       err = explain(err)
       -- If the hook has raised the error, it could not interrupt the handler.
       if host.killed then return err end
+      if type(err) == 'string' and find(err, OVERFLOW, -#OVERFLOW, true) and not run_hook() then return HANDLER_FAILED end
+      if type(handler) ~= 'function' then return HANDLER_FAILED end
       return handler(err)
-    end)
+    end))
   end
 end
 
@@ -176,7 +182,10 @@ do
       if size > SOURCE_BYTES_MAX then error(TOO_LONG, 0) end
       return piece
     end, name)
-    if not chunk then return in_sandbox(nil, message, byte(first) == 27) end
+    if not chunk then
+      run_hook()
+      return in_sandbox(nil, message, byte(first) == 27)
+    end
     local text = pieces and concat(pieces) or first
     local safe = guards.with_safe_varargs(text)
     if safe ~= text then chunk, message = loadstring(safe, name) end
@@ -195,6 +204,7 @@ do
   end
   local function resume_results(thread, ok, ...)
     if ok then return true, ... end
+    run_hook()
     return false, explain((...), thread)
   end
   base.coroutine = {
@@ -243,7 +253,7 @@ do
   local function is_slow(subject, pattern, plain)
     if type(subject) == 'number' then subject = tostring(subject) end
     if type(subject) ~= 'string' or type(pattern) ~= 'string' then return false end
-    local is_slow_text = #subject * #pattern > PLAIN_STEPS_MAX
+    local is_slow_text = #subject * #pattern > host.STEPS_MAX
     if plain and (#pattern > KNOWN_BYTES_MAX or subject_max[pattern]) then return is_slow_text end
     local longest = patterns.subject_max(pattern, #subject)
     if #pattern <= KNOWN_BYTES_MAX then

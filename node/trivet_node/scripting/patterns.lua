@@ -26,16 +26,14 @@ local OPEN, TEXT, POSITION = 1, 2, 3
 -- C takes one to two minutes for this number of steps. Lua is up to 25 times slower than C for ordinary patterns, so it
 -- gets only those that could take longer.
 local STEPS_MAX = 1e10
--- The length of a subject that C may match, by the number of repetitions.
-local SUBJECT_MAX = {[0] = STEPS_MAX}
-do
-  local factorial = 1
-  for count = 1, 50 do
-    factorial = factorial * count
-    SUBJECT_MAX[count] = (STEPS_MAX * factorial) ^ (1 / count) - (count + 1) / 2
-  end
-end
-host.SUBJECT_MAX = SUBJECT_MAX
+host.STEPS_MAX = STEPS_MAX
+-- Number of bytes of a pattern that C reads in one step.
+local STEP_BYTES = 8
+-- Each repetition also needs a level of C's stack, so C gets no more than these.
+local FACTORIALS = {1}
+for count = 2, 50 do FACTORIALS[count] = FACTORIALS[count - 1] * count end
+-- Every set can be written in so many bytes.
+local SET_BYTES = 520
 local CHARACTERS = ''
 for code = 0, 255 do CHARACTERS = CHARACTERS .. char(code) end
 
@@ -66,6 +64,17 @@ local function class_end(pattern, at)
   return at
 end
 
+-- Returns a short set with the same characters as a long one. C reads the set again for each character of a repetition.
+local function shortened(set)
+  local members, anchored = {}, '^' .. set
+  for code = 0, 255 do
+    host.stop_if_killed()
+    local member = char(code)
+    if find(member, anchored) then members[#members + 1] = code == 0 and '%z' or gsub(member, '%W', '%%%0') end
+  end
+  return members[1] and '[' .. concat(members) .. ']' or '[^%z%Z]'
+end
+
 -- Returns the part of a pattern that starts at a position: its kind, its text, and the position after it.
 local function next_part(pattern, at)
   local mark, after = match(pattern, '^(%(?%)?)()', at)
@@ -83,6 +92,7 @@ local function next_part(pattern, at)
   if not last then return nil end
   local text = sub(pattern, at, last)
   if is_frontier then return 'text', text, last + 1 end
+  if #text > SET_BYTES then text = shortened(text) end
   if match(text, '^[^%w.]$') then text = '%' .. text end
   local repetition = match(pattern, '^[-*+?]', last + 1)
   return repetition or 'class', text, last + (repetition and 2 or 1)
@@ -373,21 +383,29 @@ local function are_disjoint(class, other)
   return count == count_outside
 end
 
+-- Returns the length of a subject that C may match with so many repetitions. If n characters are divided among k
+-- repetitions, there are about n^k / k! ways, and each may read the whole pattern.
+local function length_max(count, pattern)
+  local linear = STEPS_MAX / max(#pattern, 1)
+  if count == 0 then return linear end
+  if not FACTORIALS[count] then return -1 end
+  local ways = STEPS_MAX / max(#pattern / STEP_BYTES, 1)
+  return min(linear, (ways * FACTORIALS[count]) ^ (1 / count) - (count + 1) / 2)
+end
+
 -- Returns the length up to which C matches every subject in less than about STEPS_MAX steps, or a lower bound that is
 -- enough for a subject of `size` bytes.
 --
--- If n characters are divided among k repetitions, there are about n^k / k! ways. The start of the match counts as a
--- repetition. One that can end at a single position only, such as `%d+` before `:`, does not. Nor does one that is never
--- repeated, because the rest of the pattern matches everywhere.
+-- The start of the match counts as a repetition. One that can end at a single position only, such as `%d+` before `:`,
+-- does not. Nor does one that is never repeated, because the rest of the pattern matches everywhere.
 function patterns.subject_max(pattern, size)
   -- Each repetition has at least two characters.
-  local lower = SUBJECT_MAX[ceil(#pattern / 2) + 1] or -1
+  local lower = length_max(ceil(#pattern / 2) + 1, pattern)
   if size <= lower then return lower end
   pattern = match(pattern, '^%Z*')
-  local longest = STEPS_MAX / #pattern
   local _, marks = gsub(pattern, '[-*+?]', '')
   local _, others = gsub(pattern, '%%[b%d]', '')
-  lower = min(longest, SUBJECT_MAX[marks + others + 1] or -1)
+  lower = length_max(marks + others + 1, pattern)
   if size <= lower then return lower end
   local parts = split(pattern, '^')
   local count, linear, first, is_end = 0, 0, '', true
@@ -410,7 +428,7 @@ function patterns.subject_max(pattern, size)
     end
   end
   if can_fail and not parts.is_anchored then count = count + 1 end
-  return min(longest, SUBJECT_MAX[count + linear] or -1)
+  return length_max(count + linear, pattern)
 end
 
 return patterns

@@ -117,7 +117,10 @@ else
   end
 end
 
+local has_hook_run
+
 function hook(event)
+  has_hook_run = true
   if not host.running then return end
   if not host.killed then
     host.killed = host.interrupt()
@@ -126,6 +129,16 @@ function hook(event)
   if event ~= 'line' then sethook(hook, 'l', INSTRUCTIONS) end
   -- If the script catches this error, the hook raises it again at the next line.
   if getinfo(2, 'S').source ~= PRELUDE then error({err = host.killed}) end
+end
+
+-- Makes the hook run now, or as soon as Lua allows it. Returns whether it has run and the script may go on.
+--
+-- This is needed after a stack has overflowed. The call of the hook itself may have failed, and may fail there every time.
+-- Or the error has replaced a Python exception, so the limit on memory stays lifted until the hook runs (memory.py).
+function host.run_hook()
+  has_hook_run = false
+  sethook(hook, '', 1)
+  return has_hook_run and not host.killed
 end
 
 -- The hook does not end the sandbox's own functions. Those that can run for long call this one.

@@ -119,6 +119,9 @@ def test_random_patterns_match_as_in_c(lua: Any, compare: Any, seed: int) -> Non
         (b"gsub", b"aaa", b"a", b"b", 1.9),
         (b"gsub", b"aaa", b"a"),
         (b"find", b"a" * 300 + b"b" * 300, b"a" * 300 + b"b" * 300),
+        (b"gsub", bytes(range(256)), b"[" + b"%d%z%]^x-z\xf0%%-" * 50 + b"]+", b"<%0>"),
+        (b"gsub", bytes(range(256)), b"[^" + b"%l" * 300 + b"]", b""),
+        (b"gsub", bytes(range(256)), b"[^" + b"%a%A" * 300 + b"]", b""),
         (b"find", b"x\0y.*", b"\0y.*", 1, True),
     ],
 )
