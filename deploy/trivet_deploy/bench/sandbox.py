@@ -1,7 +1,8 @@
 """Compares the CPU time of every function that scripts can call.
 
 The node lists its functions, and each needs a row in CALLS. A script repeats the row's statement in a loop, so the time
-includes the look-up of the function's name. A peer that lacks a function is left out for that row.
+includes the look-up of the function's name. Before that, the servers' results are compared once. A peer that fails or
+has another result than the node is left out for that row, with a note. If all peers have another, the run fails.
 """
 
 import statistics
@@ -38,16 +39,36 @@ end
 return names
 """
 # The statements use these values, and the number `i` of the repetition.
-_LOOP: Final = """
+_VALUES: Final = """
 local key, list, meta = 'bull:mail:1234:lock', {5, 3, 8, 1, 9, 2, 7, 4}, {}
 local job = {id = 1234, name = 'send', data = {to = 'ann@example.org', tags = {'a', 'b'}}, delay = 0.5}
 local json, packed, binary = cjson.encode(job), cmsgpack.pack(job), struct.pack('>I4d', 7, 0.5)
+local large = '[' .. string.rep(json .. ',', 11) .. json .. ']'
 local object, source = setmetatable({}, meta), 'local a, b = 1, 2 return a + b'
 local function add(a, b) return a end
 local function nothing() end
 local function forever() while true do coroutine.yield(1) end end
 local thread, resume = coroutine.create(forever), coroutine.wrap(forever)
-for i = 1, tonumber(ARGV[1]) do %s end
+"""
+_LOOP: Final = _VALUES + "for i = 1, tonumber(ARGV[1]) do %s end"
+# Returns the values of an expression as a text.
+_RESULT: Final = f"""{_VALUES}
+local function shown(value)
+  local kind = type(value)
+  if kind == 'string' or kind == 'number' or kind == 'boolean' then return kind .. ' ' .. tostring(value) end
+  if kind ~= 'table' then return kind end
+  local fields = {{}}
+  for name, field in pairs(value) do fields[#fields + 1] = shown(name) .. ' = ' .. shown(field) end
+  table.sort(fields)
+  return '{{' .. table.concat(fields, ', ') .. '}}'
+end
+local function all(...)
+  local found = {{}}
+  for first, second in ... do found[#found + 1] = {{first, second}} end
+  return found
+end
+local i = 10
+return shown({{%s}})
 """
 
 
@@ -76,12 +97,14 @@ CALLS: Final[dict[str, str]] = {
     "setmetatable": "setmetatable(object, meta)",
     "tonumber": "tonumber('1700000000')",
     "tostring": "tostring(i)",
+    "tostring fraction": "tostring(i / 7)",
     "type": "type(key)",
     "unpack": "unpack(list, 2, 7)",
     "xpcall": "xpcall(nothing, add)",
     **_same_arguments("bit", "tobit bnot bswap tohex", "i"),
     **_same_arguments("bit", "band bor bxor lshift rshift arshift rol ror", "i, 5"),
     "cjson.decode": "cjson.decode(json)",
+    "cjson.decode 1 KB": "cjson.decode(large)",
     "cjson.encode": "cjson.encode(job)",
     **_same_arguments("cjson", "new encode_sparse_array encode_max_depth decode_max_depth encode_keep_buffer", ""),
     **_same_arguments("cjson", "encode_number_precision encode_invalid_numbers decode_invalid_numbers", ""),
@@ -132,6 +155,22 @@ CALLS: Final[dict[str, str]] = {
     # This function only raises an error.
     "table.setn": "pcall(table.setn, list, 1)",
 }
+# The expression to compare, for rows whose statement is no expression, or whose result may differ between servers.
+_COMPARED: Final[dict[str, str]] = {
+    **{name: f"type({CALLS[name]})" for name in ("collectgarbage", "gcinfo", "math.random", "os.clock", "string.dump")},
+    **{name: f"all({name}(key, '[^:]+'))" for name in ("string.gfind", "string.gmatch")},
+    # The servers differ in the order of keys, and in the functions of cjson.
+    "cjson.encode": "cjson.decode(cjson.encode(job))",
+    "cmsgpack.pack": "cmsgpack.unpack(cmsgpack.pack(job))",
+    "cjson.new": "cjson.new().encode(list)",
+    "ipairs": "all(ipairs(list))",
+    "pairs": "#all(pairs(job))",
+    "load": "load(function() local piece = source source = nil return piece end)()",
+    "loadstring": "loadstring(source)()",
+    "table.insert": "table.insert(list, i), list",
+    "table.remove": "table.remove(list), list",
+    "table.sort": "table.sort(list), list",
+}
 
 
 @attrs.frozen
@@ -150,6 +189,11 @@ def script_for(name: str) -> str:
     return _LOOP % CALLS[name]
 
 
+def result_script_for(name: str) -> str:
+    """Return a script that returns the result of a row as a text."""
+    return _RESULT % _COMPARED.get(name, CALLS[name])
+
+
 def bench_sandbox(commands: Mapping[str, list[str]], rounds: int, only: str, console: Console) -> dict[str, Any]:
     """Measure the rows with `only` in their name, and print them. The first command is the node. Raises BenchError."""
     names = [name for name in CALLS if only in name]
@@ -161,9 +205,7 @@ def bench_sandbox(commands: Mapping[str, list[str]], rounds: int, only: str, con
         assert isinstance(listed, list)
         if missing := {name.decode() for name in listed if isinstance(name, bytes)} - set(CALLS):
             raise BenchError(f"the benchmark has no call of {', '.join(sorted(missing))}")
-        for server in servers:
-            server.call("HSET", "hash", "at", 1, "count", 2, "tokens", 3)
-        measured = {name: _measure(name, servers, rounds) for name in names}
+        measured = {name: _measure(name, _agreeing(name, servers, console), rounds) for name in names}
     costs = sorted((cost for cost in measured.values() if cost is not None), key=lambda cost: cost.ratio)
     console.print(_table(costs, rounds))
     if alone := [name for name, cost in measured.items() if cost is None]:
@@ -171,20 +213,34 @@ def bench_sandbox(commands: Mapping[str, list[str]], rounds: int, only: str, con
     return {"sandbox": [attrs.asdict(cost) for cost in costs]}
 
 
-def _measure(name: str, servers: Sequence[Server], rounds: int) -> Cost | None:
-    """Return the cost of a row, or None if no peer can run it."""
-    script, node = script_for(name), servers[0]
-    counts = {}
+def _agreeing(name: str, servers: Sequence[Server], console: Console) -> list[Server]:
+    """Return the node and the peers that have its result for a row. Print why the others are left out."""
+    node, results = servers[0], {}
     for server in servers:
+        server.call("HSET", "hash", "at", 1, "count", 2, "tokens", 3)
         try:
-            counts[server] = max(_TRIAL_CALLS, int(_SAMPLE_S * _TRIAL_CALLS / _cpu_s(server, script, _TRIAL_CALLS)))
+            results[server] = server.call("EVAL", result_script_for(name), 0)
         except ErrorReply as error:
             if server is node:
                 raise BenchError(f"{name} fails on the node: {error}") from error
-    if len(counts) == 1:
+            console.print(f"{server.name} is left out for {name}: {error}", markup=False)
+    for server, result in results.items():
+        if result != results[node]:
+            console.print(f"{server.name} is left out for {name}: its result is {result!r}", markup=False)
+    able = [server for server, result in results.items() if result == results[node]]
+    if len(able) == 1 < len(results):
+        raise BenchError(f"no peer has the node's result for {name}: {results[node]!r}")
+    return able
+
+
+def _measure(name: str, able: list[Server], rounds: int) -> Cost | None:
+    """Return the cost of a row, or None if the node is the only server."""
+    if len(able) == 1:
         return None
+    script, node = script_for(name), able[0]
     # All servers get the same numbers as arguments.
-    able, count = list(counts), min(counts.values()) * 2
+    slowest_s = max(_cpu_s(server, script, _TRIAL_CALLS) for server in able)
+    count = 2 * max(_TRIAL_CALLS, int(_SAMPLE_S * _TRIAL_CALLS / slowest_s))
     times_ns: dict[Server, list[float]] = {server: [] for server in able}
     for round_number in range(rounds):
         first = round_number % len(able)

@@ -22,7 +22,7 @@ from trivet_deploy.bench.memory import KINDS, Kind, measure_growth
 from trivet_deploy.bench.proxy import HAPROXY, bench_proxy
 from trivet_deploy.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
-from trivet_deploy.bench.sandbox import CALLS, bench_sandbox, script_for
+from trivet_deploy.bench.sandbox import CALLS, bench_sandbox, result_script_for, script_for
 from trivet_deploy.bench.servers import Server, node_command, redis_server_command, require_compiled, running
 from trivet_deploy.bench.subscribers import Subscribers
 from trivet_deploy.bench.summary import mean_ratio, summarize
@@ -249,6 +249,15 @@ def test_every_function_of_scripts_has_a_call_that_runs(tmp_path, monkeypatch) -
     assert cost["ratio"] == pytest.approx(cost["peer_ns"] / cost["node_ns"])
     with running("node", commands["node"], tmp_path) as node:
         assert [node.call("EVAL", script_for(name), 0, 2) for name in CALLS] == [None] * len(CALLS)
+        assert all(node.call("EVAL", result_script_for(name), 0) for name in CALLS)
+        assert node.call("EVAL", result_script_for("string.sub"), 0) == b"{number 1 = string mail}"
+    monkeypatch.setitem(CALLS, "rawget", "server.sha1hex(key)")
+    console = Console(record=True, width=200)
+    assert bench_sandbox(commands, 1, "rawget", console)["sandbox"] == []
+    assert "redis is left out for rawget: ERR" in console.export_text()
+    monkeypatch.setitem(CALLS, "rawget", "redis.call('INFO', 'server')")
+    with pytest.raises(BenchError, match="no peer has the node's result for rawget"):
+        bench_sandbox(commands, 1, "rawget", Console(quiet=True))
     monkeypatch.delitem(CALLS, "math.abs")
     with pytest.raises(BenchError, match=r"no call of math\.abs"):
         bench_sandbox(commands, 1, "rawget", Console(quiet=True))
