@@ -12,6 +12,7 @@ from mypy_extensions import i64
 
 from trivet_node.keyspace.entries import LargeEntry
 from trivet_node.keyspace.segments import Segment
+from trivet_node.values.buckets import Page
 from trivet_node.values.types import part_lists
 
 # The largest number of elements in a part of a large value.
@@ -149,6 +150,9 @@ class LazyFree:
             if self._arguments > 0 and isinstance(part, bytes):
                 self._arguments -= 1
                 budget -= 1
+            elif isinstance(part, Page):
+                for parts in part.part_lists():
+                    self._parts.extend(parts)
             else:
                 self.freed_total += 1
                 budget -= _effort(part)

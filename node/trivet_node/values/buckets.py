@@ -12,6 +12,9 @@ A bucket has two parts, and each of its keys is in one of them:
   for which the pack has no room. Most buckets have none. Clients cannot predict the hash of a dict, so keys chosen to
   collide make only random keys slower.
 
+Neighboring buckets form a page. Copies of the table share a page until one of them changes it, so neither a copy nor a
+deletion has to visit every bucket in one step.
+
 In contrast to one large dict:
 
 - A resize never blocks for long.
@@ -36,12 +39,19 @@ from trivet_node.values.draws import draw_texts
 from trivet_node.values.hashing import stable_hash
 from trivet_node.values.progress import PROGRESS
 
-# The load of a table is the length of its packs, and this much for each key.
-_KEY_LOAD: Final = 48
-# The average load of a bucket above which one is split, and below which two are merged. No key has as much as the
-# second, so one step for each change is enough.
-_FULL_LOAD: Final = 1024
-_SPARSE_LOAD: Final = 384
+# The weight of a table is the length of its packs, plus this much for each key.
+_KEY_WEIGHT: Final = 48
+# A bucket is split if the average bucket weighs more than this.
+_SPLIT_WEIGHT: Final = 1024
+# Two buckets are merged if the average bucket weighs less than this. It exceeds the weight of the longest packed entry,
+# so one merge for each removed key keeps up.
+_MERGE_WEIGHT: Final = 384
+# The lowest bits of a bucket's index are its place in a page. The others select the page.
+_PAGE_BITS: Final = 6
+_PAGE_BUCKETS: Final = 64
+_PLACE_MASK: Final = 63
+# Up to this number of pages, part_lists() returns the buckets themselves.
+_FEW_PAGES: Final = 16
 # A bucket that grows to this size counts as progress.
 _REPORTED_KEYS: Final = 3
 # reserve() does nothing for fewer new keys, or if the table would not grow that many times.
@@ -52,10 +62,32 @@ _LARGE_FRACTION: Final = 3
 # Python never shrinks a dict. A spill is replaced if it needs more than a dict of five keys and this much for each key.
 _SMALL_DICT_BYTES: Final = 272
 _BYTES_PER_KEY_MAX: Final = 70
-# The memory of a table without buckets, of a bucket's places in its arrays, and what a dict does not report.
-_TABLE_BYTES: Final = 320
+# The memory of a table and of a page without buckets, of a bucket's places in arrays, and what a dict does not report.
+_TABLE_BYTES: Final = 272
+_PAGE_BYTES: Final = 184
 _BUCKET_BYTES: Final = 18
 _DICT_HEADER_BYTES: Final = 32
+
+
+@final
+@mypyc_attr(acyclic=True)
+class Page:
+    """The parts of neighboring buckets. Only the table with the same `owner` may change it."""
+
+    def __init__(self, packs: list[bytes], owner: object) -> None:
+        self.packs: list[bytes] = packs
+        # Empty until one of the buckets needs a spill.
+        self.spills: list[dict[bytes, object] | None] = []
+        self.owner: object = owner
+
+    def copy(self, owner: object) -> "Page":
+        other = Page(self.packs[:], owner)
+        other.spills = self.spills[:]
+        return other
+
+    def part_lists(self) -> list[list[object]]:
+        """Return the lists that contain the parts of the page, for lazy freeing."""
+        return [cast("list[object]", self.packs), cast("list[object]", self.spills)]
 
 
 @final
@@ -65,9 +97,8 @@ class Buckets:
 
     def __init__(self) -> None:
         self.size: i64 = 0
-        self._packs: list[bytes] = [b""]
-        # Empty until a bucket needs a spill.
-        self._spills: list[dict[bytes, object] | None] = []
+        self._owner: object = None
+        self._pages: list[Page] = [Page([b""], None)]
         # The number of keys in each bucket.
         self._lengths: vec[i64] = vec[i64]([0])
         # The largest power of two that is not above the number of buckets.
@@ -79,7 +110,7 @@ class Buckets:
         self._largest: i64 = 0
         self._examined: i64 = 0
         self._examined_largest: i64 = 0
-        # The length of all packs, and the memory of all packs and spills.
+        # The length of all packs, and the memory of all packs, spills and places for spills.
         self._packed_bytes: i64 = 0
         self._bytes: i64 = 0
 
@@ -88,33 +119,40 @@ class Buckets:
 
         A value that is not bytes counts as a number. What copies share counts in each of them.
         """
-        return _TABLE_BYTES + _BUCKET_BYTES * len(self._packs) + REFERENCE_BYTES * len(self._spills) + self._bytes
+        return _TABLE_BYTES + _PAGE_BYTES * len(self._pages) + _BUCKET_BYTES * len(self._lengths) + self._bytes
 
     def recount_bytes(self) -> i64:
         """Return what memory_bytes() must be, by visiting every bucket."""
         total = self.memory_bytes() - self._bytes
-        for pack in self._packs:
-            total += _value_bytes(pack)
-        for spill in self._spills:
-            if spill is not None:
-                total += _spill_bytes(spill)
+        for page in self._pages:
+            for pack in page.packs:
+                total += _value_bytes(pack)
+            for spill in page.spills:
+                total += REFERENCE_BYTES
+                if spill is not None:
+                    total += _spill_bytes(spill)
         return total
 
     def bucket_count(self) -> i64:
-        return len(self._packs)
+        return len(self._lengths)
 
     def bucket_lengths(self) -> list[int]:
         return [int(length) for length in self._lengths]
 
     def part_lists(self) -> list[list[object]]:
-        """Return the lists that contain the parts of the table, for lazy freeing."""
-        return [cast("list[object]", self._packs), cast("list[object]", self._spills)]
+        """Return the lists that contain the parts of the table, for lazy freeing. A part may be a Page."""
+        if len(self._pages) > _FEW_PAGES:
+            return [cast("list[object]", self._pages)]
+        found: list[list[object]] = []
+        for page in self._pages:
+            found.extend(page.part_lists())
+        return found
 
     def get(self, key: bytes) -> object:
         """Return the value of `key`, or None."""
         hashed = stable_hash(key)
         index = self._index(hashed)
-        pack = self._packs[index]
+        pack = self._pack(index)
         at, start = bucket_packs.find(pack, hashed, key)
         if at >= 0:
             return bucket_packs.value_at(pack, at, start)
@@ -123,41 +161,52 @@ class Buckets:
     def has(self, key: bytes) -> bool:
         hashed = stable_hash(key)
         index = self._index(hashed)
-        at, _ = bucket_packs.find(self._packs[index], hashed, key)
+        at, _ = bucket_packs.find(self._pack(index), hashed, key)
         return at >= 0 or self._spilled(index, key) is not None
 
     def put(self, key: bytes, value: object) -> bool:
         """Store a value. Return whether the key is new."""
+        return self._put(key, value, False) is None
+
+    def exchange(self, key: bytes, value: object) -> object:
+        """Store a value. Return the old one, or None."""
+        return self._put(key, value, True)
+
+    def _put(self, key: bytes, value: object, wants_old: bool) -> object:
+        """Store a value, unless it equals the old one. Return None for a new key, else the old value if wanted."""
         hashed = stable_hash(key)
         index = self._index(hashed)
-        pack = self._packs[index]
+        pack = self._pack(index)
         at, start = bucket_packs.find(pack, hashed, key)
         is_short = isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES
-        is_new = False
+        old: object = value
+        if at < 0:
+            old = self._spilled(index, key)
+        elif wants_old:
+            old = bucket_packs.value_at(pack, at, start)
         if at >= 0 and is_short:
             changed = bucket_packs.replaced(pack, at, start, cast(bytes, value))
             if changed is pack:
-                return False
+                return old
             self._store(index, changed)
         elif at >= 0:
             self._store(index, bucket_packs.removed(pack, at, start))
             self._put_spilled(index, key, value)
-        elif (old := self._spilled(index, key)) is None:
-            is_new = True
+        elif old is None:
             self.size += 1
             if self._insert(hashed, key, value) == _REPORTED_KEYS:
                 PROGRESS.step()
-        elif old is value:
-            return False
+        elif old == value:
+            return old
         elif is_short:
             self._pop_spilled(index, key)
             self._lengths[index] -= 1
             self._insert(hashed, key, value)
         else:
             self._put_spilled(index, key, value)
-        if self._load() > _FULL_LOAD * len(self._packs):
+        if self._weight() > _SPLIT_WEIGHT * len(self._lengths):
             self._split_bucket()
-        return is_new
+        return old
 
     def reserve(self, more: i64) -> None:
         """Make room for `more` keys like the present ones, if those are few. That is faster than splitting buckets.
@@ -166,21 +215,26 @@ class Buckets:
         """
         if more < _RESERVED_MIN or more < _RESERVED_GROWTH * self.size:
             return
-        count = more * (self._load() + _KEY_LOAD) // (self.size + 1) // _FULL_LOAD
-        packs, spills = self._packs, self._spills
-        self._packs = [b""] * int(count)
-        self._spills = []
+        count = more * (self._weight() + _KEY_WEIGHT) // (self.size + 1) // _SPLIT_WEIGHT
+        pages = self._pages
+        self._pages = []
+        left: i64 = count
+        while left > 0:
+            length: i64 = _PAGE_BUCKETS if left > _PAGE_BUCKETS else left
+            self._pages.append(Page([b""] * int(length), self._owner))
+            left -= length
         self._lengths = vec[i64]([0] * count)
         self._own = None
         self._largest = self._examined = self._examined_largest = self._packed_bytes = self._bytes = 0
         self._round = 1
         while 2 * self._round <= count:
             self._round *= 2
-        for pack in packs:
-            PROGRESS.step()
-            self._insert_packed(pack)
-        for spill in spills:
-            self._insert_spilled(spill)
+        for page in pages:
+            for pack in page.packs:
+                PROGRESS.step()
+                self._insert_packed(pack)
+            for spill in page.spills:
+                self._insert_spilled(spill)
 
     def trim(self) -> None:
         """Remove unused buckets after reserve()."""
@@ -191,7 +245,7 @@ class Buckets:
         """Remove `key`. Return whether it existed."""
         hashed = stable_hash(key)
         index = self._index(hashed)
-        pack = self._packs[index]
+        pack = self._pack(index)
         at, start = bucket_packs.find(pack, hashed, key)
         if at >= 0:
             self._store(index, bucket_packs.removed(pack, at, start))
@@ -208,7 +262,7 @@ class Buckets:
 
     def collect(self, index: i64, found: list[bytes], with_values: bool) -> None:
         """Append the keys of a bucket to `found`, if wanted each followed by its value, which must be bytes."""
-        bucket_packs.collect(self._packs[index], found, with_values)
+        bucket_packs.collect(self._pack(index), found, with_values)
         spill = self._spill(index)
         if spill is None:
             return
@@ -221,7 +275,7 @@ class Buckets:
         """Append the keys at `cursor` to `found`. Return the next cursor, 0 at the end."""
         index: i64 = cursor & int(self._round - 1)
         self.collect(index, found, False)
-        if index + self._round < len(self._packs):
+        if index + self._round < len(self._lengths):
             self.collect(index + self._round, found, False)
         # Add one to the cursor with reversed bits.
         bit = self._round >> 1
@@ -260,11 +314,12 @@ class Buckets:
         return self._all(True)
 
     def copy(self) -> "Buckets":
-        """Return a copy. Each bucket is copied when one of the two tables changes it."""
+        """Return a copy. Each page and each spill is copied when one of the two tables changes it."""
         other = Buckets()
         other.size = self.size
-        other._packs = self._packs[:]
-        other._spills = self._spills[:]
+        other._pages = self._pages[:]
+        self._owner = object()
+        other._owner = object()
         other._lengths = self._lengths[:]
         other._round = self._round
         self._own = set()
@@ -290,31 +345,43 @@ class Buckets:
                 if position == 0:
                     return key
                 position -= 1
-        return bucket_packs.key_at(self._packs[index], position)
+        return bucket_packs.key_at(self._pack(index), position)
 
     def _index(self, hashed: i64) -> i64:
         """Return the index of the bucket for a hash."""
         index = hashed & (2 * self._round - 1)
-        return index if index < len(self._packs) else index - self._round
+        return index if index < len(self._lengths) else index - self._round
 
-    def _load(self) -> i64:
-        return self._packed_bytes + _KEY_LOAD * self.size
+    def _weight(self) -> i64:
+        return self._packed_bytes + _KEY_WEIGHT * self.size
 
     def _is_sparse(self) -> bool:
-        return self._load() < _SPARSE_LOAD * len(self._packs) and len(self._packs) > 1
+        return self._weight() < _MERGE_WEIGHT * len(self._lengths) and len(self._lengths) > 1
+
+    def _pack(self, index: i64) -> bytes:
+        return self._pages[index >> _PAGE_BITS].packs[index & _PLACE_MASK]
+
+    def _own_page(self, index: i64) -> Page:
+        """Return the page of a bucket, which no other table shares."""
+        page = self._pages[index >> _PAGE_BITS]
+        if page.owner is not self._owner:
+            page = page.copy(self._owner)
+            self._pages[index >> _PAGE_BITS] = page
+        return page
 
     def _store(self, index: i64, pack: bytes) -> None:
-        old = self._packs[index]
+        packs = self._own_page(index).packs
+        old = packs[index & _PLACE_MASK]
         self._packed_bytes += len(pack) - len(old)
         self._bytes += _value_bytes(pack) - _value_bytes(old)
-        self._packs[index] = pack
+        packs[index & _PLACE_MASK] = pack
 
     def _insert(self, hashed: i64, key: bytes, value: object) -> i64:
         """Add a key to its bucket, which lacks it. Return the new length of the bucket."""
         index = self._index(hashed)
         length = self._lengths[index] + 1
         if isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES and length <= ENTRIES_MAX:
-            self._store(index, bucket_packs.added(self._packs[index], hashed, key, value))
+            self._store(index, bucket_packs.added(self._pack(index), hashed, key, value))
         else:
             self._put_spilled(index, key, value)
         self._set_length(index, length)
@@ -334,7 +401,15 @@ class Buckets:
                 self._insert(stable_hash(key), key, value)
 
     def _spill(self, index: i64) -> dict[bytes, object] | None:
-        return self._spills[index] if self._spills else None
+        spills = self._pages[index >> _PAGE_BITS].spills
+        return spills[index & _PLACE_MASK] if spills else None
+
+    def _set_spill(self, index: i64, spill: dict[bytes, object] | None) -> None:
+        page = self._own_page(index)
+        if not page.spills:
+            page.spills = [None] * len(page.packs)
+            self._bytes += REFERENCE_BYTES * len(page.packs)
+        page.spills[index & _PLACE_MASK] = spill
 
     def _spilled(self, index: i64, key: bytes) -> object:
         """Return the value of a key in a spill, or None."""
@@ -343,9 +418,7 @@ class Buckets:
 
     def _own_spill(self, index: i64) -> dict[bytes, object]:
         """Return a spill that no other table shares, perhaps a new one. The caller counts its dict again."""
-        if not self._spills:
-            self._spills = [None] * len(self._packs)
-        spill = self._spills[index]
+        spill = self._spill(index)
         own = self._own
         if spill is None:
             spill = {}
@@ -354,7 +427,7 @@ class Buckets:
             if own is None or index in own:
                 return spill
             spill = spill.copy()
-        self._spills[index] = spill
+        self._set_spill(index, spill)
         if own is not None:
             own.add(index)
         return spill
@@ -371,12 +444,12 @@ class Buckets:
         self._bytes -= bytes_object_size(key) + _value_bytes(spill[key])
         del spill[key]
         if not spill:
-            self._spills[index] = None
+            self._set_spill(index, None)
             return
         size = _dict_bytes(spill)
         if size > _SMALL_DICT_BYTES + _BYTES_PER_KEY_MAX * len(spill):
             smaller = dict(spill.items())
-            self._spills[index] = smaller
+            self._set_spill(index, smaller)
             size = _dict_bytes(smaller)
         self._bytes += size
 
@@ -384,7 +457,7 @@ class Buckets:
         """Take the spill out of a bucket. The caller must not change it."""
         spill = self._spill(index)
         if spill is not None:
-            self._spills[index] = None
+            self._set_spill(index, None)
             self._lengths[index] -= len(spill)
             self._bytes -= _spill_bytes(spill)
         return spill
@@ -392,14 +465,18 @@ class Buckets:
     def _split_bucket(self) -> None:
         """Add a bucket, and move the keys there that belong to it."""
         PROGRESS.step()
-        last: i64 = len(self._packs)
+        last: i64 = len(self._lengths)
         index = last - self._round
         spill = self._take_spill(index)
-        lower, upper, moved = bucket_packs.split(self._packs[index], self._round)
-        self._packs.append(b"")
+        lower, upper, moved = bucket_packs.split(self._pack(index), self._round)
+        if last & _PLACE_MASK == 0:
+            self._pages.append(Page([], self._owner))
+        page = self._own_page(last)
+        page.packs.append(b"")
+        if page.spills:
+            page.spills.append(None)
+            self._bytes += REFERENCE_BYTES
         self._lengths = append(self._lengths, 0)
-        if self._spills:
-            self._spills.append(None)
         self._store(index, lower)
         self._store(last, upper)
         self._lengths[index] -= moved
@@ -412,20 +489,24 @@ class Buckets:
     def _merge_buckets(self) -> None:
         """Undo the last split."""
         PROGRESS.step()
-        last: i64 = len(self._packs) - 1
+        last: i64 = len(self._lengths) - 1
         if last < self._round:
             self._round >>= 1
         index = last - self._round
         spill = self._take_spill(last)
-        pack = self._packs[last]
+        pack = self._pack(last)
         self._store(last, b"")
-        self._packs.pop()
+        page = self._own_page(last)
+        page.packs.pop()
+        if page.spills:
+            page.spills.pop()
+            self._bytes -= REFERENCE_BYTES
+        if not page.packs:
+            self._pages.pop()
         self._lengths, moved = pop(self._lengths)
-        if self._spills:
-            self._spills.pop()
         length = self._lengths[index] + moved
         if length <= ENTRIES_MAX:
-            self._store(index, bucket_packs.joined(self._packs[index], pack, moved))
+            self._store(index, bucket_packs.joined(self._pack(index), pack, moved))
             self._set_length(index, length)
         else:
             self._insert_packed(pack)
@@ -440,7 +521,7 @@ class Buckets:
 
     def _examine_bucket(self) -> None:
         """Examine the next bucket, to lower the bound after all of them."""
-        if self._examined >= len(self._packs):
+        if self._examined >= len(self._lengths):
             self._largest = self._examined_largest
             self._examined = 0
             self._examined_largest = 0

@@ -13,6 +13,7 @@ from trivet_node.values import listpack
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.draws import draw_positions, draw_texts
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.progress import PROGRESS
 
 # No listpack exceeds this size, even if the limits allow it.
 _LARGEST_PACK: Final = 1 << 30
@@ -110,6 +111,7 @@ class Hash:
             return pairs
         found: list[bytes] = []
         for index in range(0, len(pairs), 2):
+            PROGRESS.step()
             if pairs[index] not in excluded:
                 found.append(pairs[index])
                 found.append(pairs[index + 1])

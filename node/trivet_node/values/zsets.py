@@ -76,15 +76,16 @@ class SortedSet:
         scores = self.scores
         order = self.order
         assert scores is not None and order is not None
-        stored = scores.get(member)
+        # 0 and -0 are equal, but their bytes differ. The old one must stay.
+        if score == 0.0 and self.score(member) == 0.0:
+            return UNCHANGED
+        stored = scores.exchange(member, _stored(member, score))
         if stored is None:
-            scores.put(member, _stored(member, score))
             order.insert(score, member)
             return ADDED
         known = _score_of(stored)
         if known == score:
             return UNCHANGED
-        scores.put(member, _stored(member, score))
         order.move(member, known, score)
         return UPDATED
 

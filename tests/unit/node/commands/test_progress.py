@@ -66,6 +66,15 @@ def test_long_commands_report_progress(node: TestNode, reports: list[None], line
     assert reports
 
 
+def test_leaving_out_fields_reports_progress(node: TestNode, reports: list[None]) -> None:
+    hashed = node.database.find(b"hash")
+    hashed.pairs()
+    for_all = len(reports)
+    reports.clear()
+    assert len(hashed.pairs(frozenset([b"1"]))) == 2 * COUNT - 2
+    assert len(reports) > for_all + 1
+
+
 def test_sorting_in_runs_is_sorting() -> None:
     source = random.Random(1)
     items = [(source.randrange(1000), number) for number in range(200_000)]

@@ -6,6 +6,7 @@ import random
 import pytest
 
 from tests.support.amount import scaled
+from trivet_node.keyspace.lazyfree import LazyFree
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.hashing import hash_of_part, stable_hash
 
@@ -53,7 +54,10 @@ def test_a_table_and_its_copies_behave_like_dicts(seed: int, kind: str) -> None:
         # First it grows, then it shrinks.
         if rng.random() < (0.8 if step < 4000 else 0.1):
             value = random_value(rng, kind)
-            assert buckets.put(key, value) == (key not in model)
+            if step % 2:
+                assert buckets.put(key, value) == (key not in model)
+            else:
+                assert buckets.exchange(key, value) == model.get(key)
             model[key] = value
         else:
             assert buckets.pop(key) == (model.pop(key, None) is not None)
@@ -68,6 +72,45 @@ def test_a_table_and_its_copies_behave_like_dicts(seed: int, kind: str) -> None:
         assert buckets.pop(key)
     check(buckets, {})
     assert buckets.bucket_count() == 1
+
+
+def table_of_many_pages() -> tuple[Buckets, dict[bytes, object]]:
+    model: dict[bytes, object] = {b"%d" % number: bytes(230 if number % 20 else 300) for number in range(5000)}
+    buckets = Buckets()
+    for key, value in model.items():
+        buckets.put(key, value)
+    return buckets, model
+
+
+def test_copies_share_their_pages_until_they_change() -> None:
+    buckets, model = table_of_many_pages()
+    copy, copied = buckets.copy(), dict(model)
+    buckets.put(b"1", b"x" * 230)
+    model[b"1"] = b"x" * 230
+    (pages,), (copied_pages,) = buckets.part_lists(), copy.part_lists()
+    assert sum(page is not other for page, other in zip(pages, copied_pages, strict=True)) == 1
+    # One table gains pages, and the other loses them.
+    for number in range(1000):
+        value = model[b"new:%d" % number] = bytes(200 + number % 60)
+        buckets.put(b"new:%d" % number, value)
+    for key in list(copied)[500:]:
+        assert copy.pop(key)
+        del copied[key]
+    check(buckets, model)
+    check(copy, copied)
+
+
+def test_pages_are_freed_in_steps_and_stay_valid_for_other_users() -> None:
+    buckets, model = table_of_many_pages()
+    assert sum(map(len, buckets.part_lists())) < buckets.bucket_count() / 50
+    lazyfree = LazyFree()
+    lazyfree.discard_parts(buckets.part_lists())
+    steps = 0
+    while lazyfree.free_some(1000):
+        steps += 1
+    assert steps > 50
+    assert lazyfree.freed_total >= buckets.bucket_count()
+    check(buckets, model)
 
 
 def test_keys_come_with_their_values() -> None:

@@ -59,6 +59,15 @@ def test_as_a_dict(entries: int) -> None:
     assert zset.items() == in_order(model)
 
 
+@pytest.mark.parametrize("member", [b"short", b"long" * 30])
+@pytest.mark.parametrize("zero", [0.0, -0.0])
+def test_the_other_zero_is_no_new_score(member: bytes, zero: float) -> None:
+    limits = limits_of(0)
+    zset = from_items([(member, zero)], limits)
+    assert zset.add(member, -zero, limits) == UNCHANGED
+    assert repr(zset.score(member)) == repr(zset.items()[0][1]) == repr(zero)
+
+
 def test_the_limits_decide_when_a_member_is_added() -> None:
     zset = from_items([(b"a", 1.0), (b"b", 2.0)], limits_of(2))
     assert zset.encoding() == b"listpack"
