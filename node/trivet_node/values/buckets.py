@@ -30,7 +30,7 @@ from random import Random
 from typing import Final, cast, final
 
 from librt.vecs import append, pop, vec
-from mypy_extensions import i64, mypyc_attr
+from mypy_extensions import i32, i64, mypyc_attr
 
 from trivet_node.values import bucket_packs
 from trivet_node.values.allocation import NUMBER_BYTES, REFERENCE_BYTES, bytes_object_size
@@ -65,7 +65,7 @@ _BYTES_PER_KEY_MAX: Final = 70
 # The memory of a table and of a page without buckets, of a bucket's places in arrays, and what a dict does not report.
 _TABLE_BYTES: Final = 272
 _PAGE_BYTES: Final = 184
-_BUCKET_BYTES: Final = 18
+_BUCKET_BYTES: Final = 14
 _DICT_HEADER_BYTES: Final = 32
 
 
@@ -100,7 +100,7 @@ class Buckets:
         self._owner: object = None
         self._pages: list[Page] = [Page([b""], None)]
         # The number of keys in each bucket.
-        self._lengths: vec[i64] = vec[i64]([0])
+        self._lengths: vec[i32] = vec[i32]([0])
         # The largest power of two that is not above the number of buckets.
         self._round: i64 = 1
         # After copy(), the indexes of the spills that the other table does not share. None: all of them.
@@ -223,7 +223,7 @@ class Buckets:
             length: i64 = _PAGE_BUCKETS if left > _PAGE_BUCKETS else left
             self._pages.append(Page([b""] * int(length), self._owner))
             left -= length
-        self._lengths = vec[i64]([0] * count)
+        self._lengths = vec[i32]([0] * count)
         self._own = None
         self._largest = self._examined = self._examined_largest = self._packed_bytes = self._bytes = 0
         self._round = 1
@@ -294,7 +294,7 @@ class Buckets:
         while True:
             place: i64 = int(draw() * places)
             index, position = place // largest, place % largest
-            if position < lengths[index]:
+            if position < i64(lengths[index]):
                 return self._key_at(index, position)
 
     def random_keys(self, count: int, random: Random) -> list[bytes]:
@@ -379,7 +379,7 @@ class Buckets:
     def _insert(self, hashed: i64, key: bytes, value: object) -> i64:
         """Add a key to its bucket, which lacks it. Return the new length of the bucket."""
         index = self._index(hashed)
-        length = self._lengths[index] + 1
+        length = i64(self._lengths[index]) + 1
         if isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES and length <= ENTRIES_MAX:
             self._store(index, bucket_packs.added(self._pack(index), hashed, key, value))
         else:
@@ -458,7 +458,7 @@ class Buckets:
         spill = self._spill(index)
         if spill is not None:
             self._set_spill(index, None)
-            self._lengths[index] -= len(spill)
+            self._lengths[index] -= i32(len(spill))
             self._bytes -= _spill_bytes(spill)
         return spill
 
@@ -479,7 +479,7 @@ class Buckets:
         self._lengths = append(self._lengths, 0)
         self._store(index, lower)
         self._store(last, upper)
-        self._lengths[index] -= moved
+        self._lengths[index] -= i32(moved)
         self._set_length(last, moved)
         if last + 1 == 2 * self._round:
             self._round *= 2
@@ -503,8 +503,9 @@ class Buckets:
             self._bytes -= REFERENCE_BYTES
         if not page.packs:
             self._pages.pop()
-        self._lengths, moved = pop(self._lengths)
-        length = self._lengths[index] + moved
+        moved = i64(self._lengths[last])
+        self._lengths, _ = pop(self._lengths)
+        length = i64(self._lengths[index]) + moved
         if length <= ENTRIES_MAX:
             self._store(index, bucket_packs.joined(self._pack(index), pack, moved))
             self._set_length(index, length)
@@ -514,7 +515,7 @@ class Buckets:
 
     def _set_length(self, index: i64, length: i64) -> None:
         """Record that a bucket has grown, and raise the bounds."""
-        self._lengths[index] = length
+        self._lengths[index] = i32(length)
         if length > self._examined_largest:
             self._examined_largest = length
             self._largest = max(self._largest, length)
@@ -525,7 +526,7 @@ class Buckets:
             self._largest = self._examined_largest
             self._examined = 0
             self._examined_largest = 0
-        self._examined_largest = max(self._examined_largest, self._lengths[self._examined])
+        self._examined_largest = max(self._examined_largest, i64(self._lengths[self._examined]))
         self._examined += 1
 
 
