@@ -49,6 +49,8 @@ from trivet_wire.requests import ProtocolError
 # While other tasks may have work: how long a burst waits for the next requests, and for how long bursts go on.
 _LINGER_S: Final = 0.001
 _RUN_S: Final = 0.005
+# After a wait in the host's place, the host registers the poller anew, and the kernel then visits all its sockets.
+_WAITING_SOCKETS_MAX: Final = 256
 # If the time of day has moved further than this, or back, the exact check for an absence follows. It is slower.
 _GAP_MS: Final = 250
 _READ_BYTES: Final = 16 * 1024
@@ -180,7 +182,10 @@ class Reactor(SocketControl):
         wait_s = 0.0
         try:
             while self.burst(wait_s) != 0:
-                wait_s = 0.0 if self.is_cron_idle and self.engine.needs_ticks() else self.other_tasks.idle_s()
+                may_wait = len(self._sockets) <= _WAITING_SOCKETS_MAX and not (
+                    self.is_cron_idle and self.engine.needs_ticks()
+                )
+                wait_s = self.other_tasks.idle_s() if may_wait else 0.0
                 if wait_s == 0.0:
                     if clock() >= end:
                         break

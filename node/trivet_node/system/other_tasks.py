@@ -23,7 +23,7 @@ _IDLE_MAX_S: Final = 60.0
 
 
 def watch_trio(poller: Poller) -> OtherTasks:
-    """Return the tasks of the running trio. The caller must pass a checkpoint before it uses them."""
+    """Return the tasks of the running trio."""
     if linux.IS_PORTABLE:
         return OtherTasks()
     try:
@@ -59,12 +59,14 @@ class TrioTasks(OtherTasks):
         deadlines.next_deadline()
         self._clock_offset_s: float = trio.current_time() - perf_counter()
         self._is_watching: bool = False
+        # The instrument misses the tasks that were scheduled before it. They have run when the reactor runs again.
+        self._knows_all_tasks: bool = False
         self._scheduled: _ScheduledTasks = _ScheduledTasks()
         instrument: Any = self._scheduled
         trio.lowlevel.add_instrument(instrument)
 
     def idle_s(self) -> float:
-        if self.have_io or self._scheduled.tasks:
+        if self.have_io or self._scheduled.tasks or not self._knows_all_tasks:
             return 0.0
         if not self._is_watching:
             # This drops outdated entries. trio replaces the list only between tasks.
@@ -86,6 +88,7 @@ class TrioTasks(OtherTasks):
 
     def end_watch(self) -> None:
         self.have_io = False
+        self._knows_all_tasks = True
         if self._is_watching:
             self._is_watching = False
             self._poller.unregister(self.fd)

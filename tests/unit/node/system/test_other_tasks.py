@@ -19,8 +19,15 @@ pytestmark = pytest.mark.skipif(linux.IS_PORTABLE, reason="it needs epoll")
 async def watched():
     with closing(open_poller()) as poller:
         tasks = watch_trio(poller)
+        tasks.end_watch()
         await trio.lowlevel.checkpoint()
         yield poller, tasks
+
+
+async def test_a_task_that_was_scheduled_before_the_watch_counts(nursery):
+    with closing(open_poller()) as poller:
+        nursery.start_soon(trio.sleep_forever)
+        assert watch_trio(poller).idle_s() == 0
 
 
 async def test_the_idle_time_ends_at_a_deadline_also_if_that_moves(watched):
