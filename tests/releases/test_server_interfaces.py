@@ -25,13 +25,13 @@ def command_forms(server):
 def test_commands_settings_and_info_fields(release, tmp_path, kind, config):
     with running(server_of(release, kind, tmp_path), server_of(CHECKOUT, kind, tmp_path)) as (old, new):
         assert (b"ping", 1) in command_forms(old)
-        # Old sentinels list SENTINEL CONFIG with three words, as Redis 7.0 does, but they refuse it too.
-        assert all(isinstance(old.call(*config, word), ErrorReply) for word in ("GET", "SET"))
         # COMMAND of a sentinel omits what redis-sentinel does not list.
         for name, count in command_forms(old) - command_forms(new) - {(b"sentinel|config", 3)}:
             request = [*name.split(b"|"), *[b""] * count][:count]
             assert not re.search("unknown|wrong number", str(new.call(*request)), re.I), name
         assert info(old, "default").keys() - info(new, "default").keys() == set()
+        # The reason for the exception above: old sentinels list SENTINEL CONFIG with three words, but refuse it too.
+        assert all(isinstance(old.call(*config, word), ErrorReply) for word in ("GET", "SET"))
         settings = as_dict(old.call(*config, "GET", "*"))
         assert settings.keys() - as_dict(new.call(*config, "GET", "*")).keys() == set()
         for name, value in settings.items():
