@@ -80,11 +80,13 @@ INTERPRETED = [
     "node/trivet_node/persistence/aof_manifest.py",
     "node/trivet_node/replication/handshake.py",
     "node/trivet_node/server/config.py",
-    "node/trivet_node/server/info/*.py",
-    # Of synchronous replication, only what runs in each burst is compiled.
+    # Of INFO, only the section `replication` is compiled: a lock of the client asks for it.
+    *(f"node/trivet_node/server/info/{name}.py" for name in ("commands", "general", "memory*", "persistence")),
+    *(f"node/trivet_node/server/info/{name}.py" for name in ("__init__", "fields", "receipts", "stats")),
+    # Of synchronous replication, only what runs in each burst or for INFO is compiled.
     *(
         f"node/trivet_node/server/synchronous/**/{name}.py"
-        for name in ("driver", "effects", "facts", "handshake", "identity", "in_sync_set", "info", "machine")
+        for name in ("driver", "effects", "facts", "handshake", "identity", "in_sync_set", "machine")
     ),
     "node/trivet_node/server/synchronous/machine/voting.py",
     "node/trivet_node/server/synchronous/shard_claim.py",
