@@ -140,7 +140,7 @@ class CommandError(Exception):
     """
 
     def __init__(self, text: bytes) -> None:
-        super().__init__(text)
+        # Exception.__new__() has already set `args`. In compiled code, super() would cost more than all the rest.
         self.text: bytes = text
 
 

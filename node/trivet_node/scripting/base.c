@@ -220,6 +220,12 @@ static void check_body(lua_State *L)
     lua_Debug info;
     if (lua_type(L, 1) != LUA_TFUNCTION)
         return;
+    /* A script's functions have another environment than the sandbox's, and that is cheaper to look up than the source. */
+    lua_getfenv(L, 1);
+    int has_own_environment = !lua_rawequal(L, -1, LUA_GLOBALSINDEX);
+    lua_settop(L, -2);
+    if (has_own_environment)
+        return;
     lua_pushvalue(L, 1);
     lua_getinfo(L, ">S", &info);
     if (strcmp(info.source, PRELUDE) == 0)

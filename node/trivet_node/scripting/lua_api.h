@@ -69,6 +69,7 @@ extern void lua_pushstring(lua_State *, const char *);
 extern const char *lua_pushfstring(lua_State *, const char *, ...);
 extern void *lua_newuserdata(lua_State *, size_t);
 extern void lua_getfield(lua_State *, int, const char *);
+extern void lua_getfenv(lua_State *, int);
 extern void lua_insert(lua_State *, int);
 extern void lua_replace(lua_State *, int);
 extern int lua_isstring(lua_State *, int);
