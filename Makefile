@@ -14,7 +14,7 @@ help:
 	@echo "make test      run lint, type checks and the quick tests, in about four minutes"
 	@echo "make test-all  also run the long, compiled and container tests, as CI does"
 	@echo "make test-release  also run the variants: Kubernetes, older releases, installers, all seeds"
-	@echo "make wheel     compile Trivet into build/wheels, in about three minutes"
+	@echo "make wheel     compile Trivet into build/wheels, in about four minutes"
 	@echo "make soak      put a compiled node under mixed load for ten minutes, then check it"
 	@echo "make crashes   kill a compiled node 200 times while clients write, and look for lost writes"
 	@echo "make fuzz      feed invented bytes to parsers and a node for ten minutes"

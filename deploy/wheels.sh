@@ -41,7 +41,7 @@ show_progress() {
     done
 }
 
-echo "Compiling Trivet with mypyc: this takes about three minutes on two processors."
+echo "Compiling Trivet with mypyc: this takes about four minutes on two processors."
 # Files of an earlier build would get into the wheel.
 rm -rf build/lib* build/bdist* $wheels
 started=$(date +%s)
