@@ -276,7 +276,7 @@ def benchmarks(run: Run) -> None:
     tests(run, Stage.BENCHMARKS)
     run.step("the work of a cache", *bench, "--leading", "--rounds=15", *peers)
     run.step("the same, interpreted", *bench, "--leading", *interpreted, *peers)
-    run.step("libraries", *bench, "--libraries", *peers)
+    run.step("libraries", *bench, "--libraries", "--rounds=9", *peers)
     run.step("the functions of scripts", *bench, "--sandbox", "--rounds=9", *peers)
     run.step("single commands", *bench, "--quick", "--rounds=3", "--only=50 -P 16")
     run.step("memory", *bench, "--memory", *peers)
