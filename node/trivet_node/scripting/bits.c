@@ -30,12 +30,12 @@ static int bswap(lua_State *L)
     return push_bits(L, __builtin_bswap32(bits_at(L, 1)));
 }
 
-/* Defines a function that combines all its arguments. */
+/* Defines a function that combines all its arguments. Of several wrong ones after the first, Redis names the last. */
 #define COMBINATION(name, operator)                            \
     static int name(lua_State *L)                              \
     {                                                          \
         uint32_t bits = bits_at(L, 1);                         \
-        for (int i = 2, last = lua_gettop(L); i <= last; i++)  \
+        for (int i = lua_gettop(L); i > 1; i--)                \
             bits = bits operator bits_at(L, i);                \
         return push_bits(L, bits);                             \
     }

@@ -23,6 +23,11 @@ def _bits(arguments: tuple[object, ...], index: int) -> int:
     return mantissa & _BITS
 
 
+def _others(arguments: tuple[object, ...]) -> range:
+    """Return the indexes after the first, backwards: of several wrong arguments, Redis names the last."""
+    return range(len(arguments) - 1, 0, -1)
+
+
 def _signed(bits: int) -> int:
     bits &= _BITS
     return bits - 2**32 if bits & _SIGN else bits
@@ -38,21 +43,21 @@ def _bnot(*arguments: object) -> int:
 
 def _band(*arguments: object) -> int:
     bits = _bits(arguments, 0)
-    for index in range(1, len(arguments)):
+    for index in _others(arguments):
         bits &= _bits(arguments, index)
     return _signed(bits)
 
 
 def _bor(*arguments: object) -> int:
     bits = _bits(arguments, 0)
-    for index in range(1, len(arguments)):
+    for index in _others(arguments):
         bits |= _bits(arguments, index)
     return _signed(bits)
 
 
 def _bxor(*arguments: object) -> int:
     bits = _bits(arguments, 0)
-    for index in range(1, len(arguments)):
+    for index in _others(arguments):
         bits ^= _bits(arguments, index)
     return _signed(bits)
 

@@ -442,6 +442,12 @@ return {bit.bswap(1), bit.rol(1,33), bit.ror(1,1), bit.arshift(-8,1), bit.rshift
 return bit.lshift(1)
 return bit.bnot(1e300)
 return bit.bor(1,{})
+return bit.bor(1,'x','y')
+return bit.band(1,{},'y',2)
+return bit.bxor('x',{},'y')
+return bit.bxor(1,nil,nil)
+return bit.rol('x','y')
+return bit.tohex('x','y')
 """
 
 _ONE: Final = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
