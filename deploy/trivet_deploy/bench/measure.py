@@ -1,6 +1,5 @@
 """Measures one case on one server."""
 
-import csv
 import shutil
 import subprocess
 from collections.abc import Iterable
@@ -72,8 +71,10 @@ def _redis_benchmark(case: Case, server: Server) -> Rates:
         done = subprocess.run(arguments, capture_output=True, text=True, timeout=_RUN_TIMEOUT_S, check=False)
     except subprocess.TimeoutExpired as error:
         raise BenchError(f"{case.name} on {server.name} did not end within {_RUN_TIMEOUT_S:.0f} s") from error
-    rows = list(csv.DictReader(done.stdout.splitlines()))
-    if done.returncode != 0 or len(rows) != 1:
+    header, _, figures = done.stdout.strip().partition("\n")
+    if done.returncode != 0 or not figures:
         raise BenchError(f"{case.name} on {server.name} failed:\n{done.stdout}{done.stderr}")
-    row = rows[0]
+    # The first column has the command, whose quotes and commas redis-benchmark does not escape. So read from the end.
+    names, values = (reversed(line.strip('"').split('","')) for line in (header, figures))
+    row = dict(zip(names, values, strict=False))
     return Rates(float(row["rps"]), float(row["p50_latency_ms"]), float(row["p99_latency_ms"]))
