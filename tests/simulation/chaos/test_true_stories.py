@@ -213,7 +213,7 @@ def test_the_writes_that_are_told_as_lost_are_those_that_are_missing(story):
             stored = client.lrange("jobs", 0, -1)
         ran = [each for each in story.entries if isinstance(each, Attempt) and each.outcome is Outcome.RAN]
         assert [each.words.split()[-1].encode() for each in ran if not each.is_lost] == stored, chaos.story
-        assert ("the failover lost" in chaos.story) == (len(ran) > len(stored)) or "more lines" in chaos.story
+        assert ("the failover lost" in chaos.story) == (len(ran) > len(stored))
         lost += len(ran) - len(stored)
     assert lost
 

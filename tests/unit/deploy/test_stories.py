@@ -76,6 +76,19 @@ def test_a_long_story_keeps_its_beginning_and_its_end():
     assert (len(told), told[0], told[30], told[-1]) == (61, "0", "... 940 more lines", "999")
 
 
+def test_a_long_story_keeps_what_has_happened_to_the_servers():
+    repeats = [attempt(number, is_repeat=True) for number in range(200)]
+    events = Event(0.5, "fault", "node was killed"), Event(0.5, "nodes", "replica had become a primary")
+    told = texts(*repeats[:80], events[0], *repeats[80:100], events[1], *repeats[100:])
+    assert told[30:-30] == [
+        "... 50 more lines",
+        "node was killed",
+        "... 20 more lines",
+        "replica had become a primary",
+        "... 70 more lines",
+    ]
+
+
 def test_the_bytes_of_users_are_escaped_and_shortened():
     words = [b"SET", b"\x1b[2J\n\xff", b"", b'a "b"', "tee\u202e".encode(), b"x" * 10**6]
     assert command_text([words]) == rf'SET \x1b[2J\n\xff "" "a \"b\"" tee\u202e {"x" * 37}...'

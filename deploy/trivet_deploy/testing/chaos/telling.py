@@ -20,6 +20,7 @@ class Line:
     time_s: float
     kind: str
     text: str
+    is_event: bool = False
 
 
 @attrs.define
@@ -34,11 +35,27 @@ class _Series:
 
 
 def tell(story: Story) -> str:
-    lines = [f"{line.time_s:8.3f} s  {line.text}" for line in lines_of(story)]
+    lines = lines_of(story)
+    texts = [_with_time(line) for line in lines]
     if len(lines) > _LINES_MAX + 1:
         half = _LINES_MAX // 2
-        lines[half:-half] = [f"{'':12}... {len(lines) - _LINES_MAX} more lines"]
-    return "\n".join(lines) or "The application has sent no command during chaos()."
+        texts[half:-half] = _shortened(lines[half:-half])
+    return "\n".join(texts) or "The application has sent no command during chaos()."
+
+
+def _with_time(line: Line) -> str:
+    return f"{line.time_s:8.3f} s  {line.text}"
+
+
+def _shortened(lines: Sequence[Line]) -> Iterator[str]:
+    """Yield the events, such as kills and promotions, unless they are too many. Count the other lines."""
+    tells_events = sum(line.is_event for line in lines) <= _LINES_MAX
+    for is_told, group in groupby(lines, lambda line: tells_events and line.is_event):
+        run = list(group)
+        if is_told or len(run) == 1:
+            yield from map(_with_time, run)
+        else:
+            yield f"{'':12}... {len(run)} more lines"
 
 
 def doubts(story: Story) -> list[str]:
@@ -105,7 +122,7 @@ def _lines(folded: Sequence[_Series | Event], context: int, names_clients: bool)
         for index, entry in enumerate(entries):
             if isinstance(entry, Event):
                 sender = f"  (sent by {entry.client})" if entry.client and names_clients else ""
-                yield Line(entry.time_s, entry.kind, entry.text + sender)
+                yield Line(entry.time_s, entry.kind, entry.text + sender, is_event=True)
                 subject = 0
             elif not context <= index < context + len(untold):
                 yield _line(entry, subject, names_clients)
