@@ -23,6 +23,9 @@ SUITES = {
     ),
     "rq": ("3.1.0", "34c72fd08421a4271bc64257041ec1de3a82f0522e3b9434a1aa370e3910b71c", "tests", 500),
 }
+# This test of rq signals a worker that has only just started. If the signal's exception interrupts `logging`, the
+# worker keeps that module's lock, and never ends.
+RACY = "tests/test_worker_pool.py::TestWorkerPool::test_check_workers"
 ISOLATED = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
@@ -46,7 +49,7 @@ def test_a_public_suite_passes_unchanged(tmp_path, name, server):
     *_, tests, least = SUITES[name]
     folder = fetched(name, tmp_path)
     plugins = ["-p", "trivet_deploy.pytest_plugin", "-p", "no:cacheprovider"]
-    options = ["--trivet-at", "localhost:6379", "--trivet-server", server]
+    options = ["--trivet-at", "localhost:6379", "--trivet-server", server, "--deselect", RACY]
     variables = {
         "PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
         "PYTHONPATH": str(folder),
