@@ -9,6 +9,8 @@ One common secret suffices. Until then, an end that requires it holds the messag
 - The end that has connected proves first. A stranger who connects gets no HMAC against which to test guesses.
 - The role is part of the HMAC, so a proof cannot be sent back. The nonces bind it to this link.
 - When settings change, the ends send new proofs over the open link. No message is lost.
+- A proof that was on its way during such a change can be outdated. So an end whose settings have just changed does not
+  close the link for a wrong proof, but waits for the next one.
 
 Later messages are not signed: only TLS protects against somebody who can intercept connections.
 """
@@ -48,6 +50,8 @@ class SecretCheck:
         self._peer_proofs: list[bytes] | None = None
         self._sent_proofs: list[bytes] | None = None
         self._timeout_at_ms: int = 0
+        self._is_configured: bool = False
+        self._outdated_proofs_until_ms: int = 0
         self._problem: str = ""
         self._output: list[bytes] = []
         self._held_output: list[bytes] = []
@@ -56,6 +60,9 @@ class SecretCheck:
 
     def configure(self, secrets: list[bytes], is_required: bool, now_ms: int) -> None:
         """Apply the settings: when the link opens, and when they change. Without secrets, none is required."""
+        if self._is_configured:
+            self._outdated_proofs_until_ms = now_ms + PROOF_TIMEOUT_MS
+        self._is_configured = True
         self._secrets = secrets
         self._is_required = is_required and len(secrets) != 0
         self._advance(now_ms)
@@ -79,7 +86,7 @@ class SecretCheck:
                 self._problem = "its proof is invalid"
             else:
                 self._peer_proofs = message[1:]
-                if self._is_required and not self._is_proven():
+                if self._is_required and now_ms >= self._outdated_proofs_until_ms and not self._is_proven():
                     self._problem = "it has another secret, or none"
         else:
             self._messages.append(message)

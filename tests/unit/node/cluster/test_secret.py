@@ -1,6 +1,7 @@
 """The proof of `cluster-secret` between the two ends of a link."""
 
 import itertools
+import random
 
 import pytest
 
@@ -71,6 +72,40 @@ def test_introduction_rotation_and_removal_lose_no_message(order):
         end.check.configure(*step, 0)
         talk(*ends)
     assert [len(end.handled) for end in ends] == [12, 12]
+
+
+@pytest.mark.parametrize("first_step", [0, 2])
+def test_proofs_that_are_outdated_when_they_arrive_close_no_link(first_step):
+    """The steps follow each other faster than messages travel, on an open link or on one that is just opening."""
+    steps = [([], False), ([OLD], False), ([OLD], True), ([NEW, OLD], True), ([NEW], True), ([NEW], False), ([], False)]
+    for seed in range(200):
+        rng = random.Random(seed)
+        ends = End(True, *steps[first_step]), End(False, *steps[first_step])
+        in_flight, words = ([], []), ([], [])
+        for step in steps[first_step + 1 : rng.randint(5, 7)]:
+            for changed in rng.sample(ends, 2):
+                changed.check.configure(*step, 0)
+                for side in rng.choices([0, 1], k=rng.randrange(5)):
+                    words[side].append([b"%d" % len(words[side])])
+                    ends[side].send(*words[side][-1])
+                    in_flight[side].extend(ends[side].output())
+                    for _ in range(rng.randint(0, len(in_flight[side]))):
+                        ends[1 - side].receive([in_flight[side].pop(0)])
+        ends[1].receive(in_flight[0])
+        ends[0].receive(in_flight[1])
+        talk(*ends)
+        assert [end.check.problem(PROOF_TIMEOUT_MS, LIMIT) for end in ends] == ["", ""], seed
+        assert [end.handled for end in ends] == [[*words[1], [b"PONG"]], [*words[0], [b"PING"]]], seed
+
+
+def test_a_wrong_proof_after_a_change_passes_nothing_and_the_link_closes():
+    initiator, acceptor = End(True, [OLD], False), End(False, [])
+    acceptor.check.configure([NEW], True, 0)
+    talk(initiator, acceptor)
+    assert acceptor.handled == initiator.handled == []
+    assert acceptor.check.problem(PROOF_TIMEOUT_MS, LIMIT)
+    acceptor.check.receive(initiator.sent[-1], PROOF_TIMEOUT_MS)
+    assert "another secret" in acceptor.check.problem(PROOF_TIMEOUT_MS, LIMIT)
 
 
 def test_an_open_link_closes_when_its_secret_is_withdrawn():
