@@ -11,7 +11,7 @@ help:
 	@echo "make up        compile Trivet and start a cluster; OPTIONS=... go to \`trivet up\`"
 	@echo "make compiled  only compile Trivet, and install it into .venv-compiled"
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drills.md"
-	@echo "make test      run lint, type checks and the quick tests, in four to six minutes"
+	@echo "make test      run lint, type checks and the quick tests, in three to six minutes"
 	@echo "make test-all  also run the long, compiled and container tests, as CI does"
 	@echo "make test-release  also run the variants: Kubernetes, older releases, installers, all seeds"
 	@echo "make wheel     compile Trivet into build/wheels, in about four minutes"
