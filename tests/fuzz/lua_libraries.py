@@ -6,17 +6,14 @@ The command compiles the C files with gcc, AddressSanitizer and UBSan, so it nee
 """
 
 import argparse
-import os
 import random
-import subprocess
 import sys
-import sysconfig
-import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from tests.fuzz.sanitizers import run_sanitized
 from tests.support import lua_inputs
 from tests.support.node import TestNode
 from trivet_node import scripting
@@ -46,7 +43,6 @@ for index, code in ipairs(ARGV) do out[index] = described(pcall(assert(loadstrin
 return out
 """
 _ODD_VALUES: Final = ("nil", "true", "{}", "'x'", "''", "'12'", "' 0x1f '", "'1e2'", "type", "cjson.null", "0/0")
-_SANITIZERS: Final = ("-fsanitize=address,undefined,float-cast-overflow", "-fno-sanitize-recover=all")
 _BATCH: Final = 200
 
 
@@ -330,19 +326,6 @@ class Forms:
         return [(case, one, other) for case, one, other in zip(cases, *results, strict=True) if one != other]
 
 
-def run_sanitized() -> int:
-    """Compile the C files, and run this command again with them. Return its exit status."""
-    sources = sorted((Path(__file__).parents[2] / "node/trivet_node/scripting").glob("*.c"))
-    runtime = subprocess.check_output(["gcc", "-print-file-name=libasan.so"], text=True).strip()
-    with tempfile.TemporaryDirectory() as folder:
-        options = ["-shared", "-fPIC", "-O1", "-g", *_SANITIZERS, "-I", sysconfig.get_path("include")]
-        subprocess.run(["gcc", *options, *sources, "-o", f"{folder}/bridge.so"], check=True)
-        # Python does not free everything at its end.
-        variables = {**os.environ, "LD_PRELOAD": runtime, "ASAN_OPTIONS": "detect_leaks=0"}
-        command = [sys.executable, "-m", "tests.fuzz.lua_libraries", *sys.argv[1:], "--built", folder]
-        return subprocess.run(command, env=variables, check=False).returncode
-
-
 def main() -> int:
     """Run the command line. The exit status is 0 if neither the comparison nor a sanitizer has found a fault."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -355,7 +338,8 @@ def main() -> int:
     if unknown := set(libraries) - set(CASES):
         parser.error(f"there is no library {', '.join(unknown)}")
     if options.built is None:
-        return run_sanitized()
+        sources = sorted((Path(__file__).parents[2] / "node/trivet_node/scripting").glob("*.c"))
+        return run_sanitized("tests.fuzz.lua_libraries", sources, "bridge")
     scripting.__path__.insert(0, options.built)
     forms, seed, end = Forms(), options.seed, time.monotonic() + options.seconds
     while time.monotonic() < end:

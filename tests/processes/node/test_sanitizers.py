@@ -1,4 +1,4 @@
-"""The C files of the sandbox, built with sanitizers and fuzzed."""
+"""The C files, built with sanitizers and fuzzed."""
 
 import subprocess
 import sys
@@ -9,6 +9,7 @@ import pytest
 
 @pytest.mark.release
 @pytest.mark.skipif(sys.platform != "linux", reason="the sanitizers are those of gcc")
-def test_the_sanitizers_find_no_fault():
-    command = [sys.executable, "-m", "tests.fuzz.lua_libraries", "--seconds", "60"]
+@pytest.mark.parametrize("fuzzer", ["lua_libraries", "quick_io"])
+def test_the_sanitizers_find_no_fault(fuzzer):
+    command = [sys.executable, "-m", f"tests.fuzz.{fuzzer}"]
     subprocess.run(command, cwd=Path(__file__).parents[3], check=True)
