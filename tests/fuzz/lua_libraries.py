@@ -8,12 +8,11 @@ The command compiles the C files with gcc, AddressSanitizer and UBSan, so it nee
 import argparse
 import random
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from tests.fuzz.sanitizers import run_sanitized
+from tests.fuzz.sanitizers import add_options, run_sanitized, seeds
 from tests.support import lua_inputs
 from tests.support.node import TestNode
 from trivet_node import scripting
@@ -330,9 +329,7 @@ def main() -> int:
     """Run the command line. The exit status is 0 if neither the comparison nor a sanitizer has found a fault."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("libraries", nargs="*", metavar="LIBRARY", help=f"{', '.join(CASES)} (default: all)")
-    parser.add_argument("--seconds", type=int, default=60)
-    parser.add_argument("--seed", type=int, default=0, help="the first seed")
-    parser.add_argument("--built", help=argparse.SUPPRESS)
+    add_options(parser, seconds=60)
     options = parser.parse_args()
     libraries = options.libraries or list(CASES)
     if unknown := set(libraries) - set(CASES):
@@ -341,14 +338,14 @@ def main() -> int:
         sources = sorted((Path(__file__).parents[2] / "node/trivet_node/scripting").glob("*.c"))
         return run_sanitized("tests.fuzz.lua_libraries", sources, "bridge")
     scripting.__path__.insert(0, options.built)
-    forms, seed, end = Forms(), options.seed, time.monotonic() + options.seconds
-    while time.monotonic() < end:
+    forms, count = Forms(), 0
+    for seed in seeds(options):
         for library in libraries:
             for case, one, other in forms.differences(library, seed):
                 sys.stdout.write(f"seed {seed}: {case}\nin C:      {one!r}\notherwise: {other!r}\n")
                 return 1
-        seed += 1
-    sys.stdout.write(f"no difference in {(seed - options.seed) * _BATCH} cases of each library\n")
+        count += 1
+    sys.stdout.write(f"no difference in {count * _BATCH} cases of each library\n")
     return 0
 
 

@@ -8,10 +8,9 @@ import resource
 import select
 import socket
 import sys
-import time
 from pathlib import Path
 
-from tests.fuzz.sanitizers import run_sanitized
+from tests.fuzz.sanitizers import add_options, run_sanitized, seeds
 from trivet_wire import process
 
 # Around the size of the module's buffer, and around the number of events that one poll returns.
@@ -60,9 +59,7 @@ def outcomes(seed, make_socket, poller, poll):
 def main():
     """Run the command line. The exit status is 0 if neither the comparison nor a sanitizer has found a fault."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=int, default=10)
-    parser.add_argument("--seed", type=int, default=0, help="the first seed")
-    parser.add_argument("--built", help=argparse.SUPPRESS)
+    add_options(parser, seconds=10)
     options = parser.parse_args()
     if options.built is None:
         source = Path(__file__).parents[2] / "wire/trivet_wire/process/quick_io.c"
@@ -72,15 +69,15 @@ def main():
     assert module.__file__.startswith(options.built), "the module without sanitizers was imported earlier"
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    seed, end = options.seed, time.monotonic() + options.seconds
-    while time.monotonic() < end:
+    count = 0
+    for seed in seeds(options):
         quick, plain = module.Poller(), select.epoll()
         results = outcomes(seed, module.Socket, quick, quick.poll)
         if results != outcomes(seed, socket.SocketType, plain, lambda wait_s, plain=plain: plain.poll(wait_s, 1024)):
             sys.stdout.write(f"The results differ for the seed {seed}.\n")
             return 1
-        seed += 1
-    sys.stdout.write(f"The results are the same for {seed - options.seed} seeds.\n")
+        count += 1
+    sys.stdout.write(f"The results are the same for {count} seeds.\n")
     return 0
 
 

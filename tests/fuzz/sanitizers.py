@@ -1,14 +1,32 @@
 """Runs a fuzzer with a C module that is built with AddressSanitizer and UBSan."""
 
+import argparse
 import os
 import subprocess
 import sys
 import sysconfig
 import tempfile
+import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 _SANITIZERS: Final = ("-fsanitize=address,undefined,float-cast-overflow", "-fno-sanitize-recover=all")
+
+
+def add_options(parser: argparse.ArgumentParser, seconds: int) -> None:
+    """Add the options for seeds() and run_sanitized(). `seconds` is the default duration."""
+    parser.add_argument("--seconds", type=int, default=seconds)
+    parser.add_argument("--seed", type=int, default=0, help="the first seed")
+    parser.add_argument("--built", help=argparse.SUPPRESS)
+
+
+def seeds(options: argparse.Namespace) -> Iterator[int]:
+    """Yield one seed after the other until the time is over."""
+    seed, end = options.seed, time.monotonic() + options.seconds
+    while time.monotonic() < end:
+        yield seed
+        seed += 1
 
 
 def run_sanitized(fuzzer: str, sources: list[Path], module: str) -> int:
