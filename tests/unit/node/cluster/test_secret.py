@@ -11,6 +11,8 @@ from trivet_wire.replies import encode_command
 from trivet_wire.requests import RequestParser
 
 OLD, NEW = b"the old secret", b"the new secret"
+# The secrets, and whether one is required, while a secret is introduced, changed and removed.
+STEPS = [([OLD], False), ([OLD], True), ([NEW, OLD], True), ([NEW], True), ([NEW], False), ([], False)]
 LIMIT = 10_000
 _nonces = itertools.count()
 
@@ -67,8 +69,7 @@ def test_messages_pass_only_with_a_common_secret_or_if_none_is_required():
 @pytest.mark.parametrize("order", [1, -1])
 def test_introduction_rotation_and_removal_lose_no_message(order):
     ends = End(True, []), End(False, [])
-    steps = [([OLD], False), ([OLD], True), ([NEW, OLD], True), ([NEW], True), ([NEW], False), ([], False)]
-    for step, end in itertools.product(steps, ends[::order]):
+    for step, end in itertools.product(STEPS, ends[::order]):
         end.check.configure(*step, 0)
         talk(*ends)
     assert [len(end.handled) for end in ends] == [12, 12]
@@ -77,7 +78,7 @@ def test_introduction_rotation_and_removal_lose_no_message(order):
 @pytest.mark.parametrize("first_step", [0, 2])
 def test_proofs_that_are_outdated_when_they_arrive_close_no_link(first_step):
     """The steps follow each other faster than messages travel, on an open link or on one that is just opening."""
-    steps = [([], False), ([OLD], False), ([OLD], True), ([NEW, OLD], True), ([NEW], True), ([NEW], False), ([], False)]
+    steps = [([], False), *STEPS]
     for seed in range(200):
         rng = random.Random(seed)
         ends = End(True, *steps[first_step]), End(False, *steps[first_step])
