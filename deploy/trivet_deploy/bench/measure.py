@@ -71,10 +71,10 @@ def _redis_benchmark(case: Case, server: Server) -> Rates:
         done = subprocess.run(arguments, capture_output=True, text=True, timeout=_RUN_TIMEOUT_S, check=False)
     except subprocess.TimeoutExpired as error:
         raise BenchError(f"{case.name} on {server.name} did not end within {_RUN_TIMEOUT_S:.0f} s") from error
-    header, _, figures = done.stdout.strip().partition("\n")
-    if done.returncode != 0 or not figures:
+    lines = done.stdout.strip().splitlines()
+    if done.returncode != 0 or len(lines) != 2:
         raise BenchError(f"{case.name} on {server.name} failed:\n{done.stdout}{done.stderr}")
     # The first column has the command, whose quotes and commas redis-benchmark does not escape. So read from the end.
-    names, values = (reversed(line.strip('"').split('","')) for line in (header, figures))
+    names, values = (reversed(line.strip('"').split('","')) for line in lines)
     row = dict(zip(names, values, strict=False))
     return Rates(float(row["rps"]), float(row["p50_latency_ms"]), float(row["p99_latency_ms"]))
