@@ -17,7 +17,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 # All earlier releases, oldest first, each with its commit.
-COMMITS = {"0.1": "8ca9730c", "0.2": "84a7eea3", "0.3": "d166d455", "0.4": "3dde4942"}
+COMMITS = {"0.1": "8ca9730c", "0.2": "84a7eea3", "0.3": "d166d455", "0.4": "3dde4942", "0.5": "bbe72956"}
 RELEASES = tuple(COMMITS)
 # git ignores this directory.
 _INSTALLED = ROOT / ".venv-releases"
