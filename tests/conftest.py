@@ -43,6 +43,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "release: an expensive variant, which only `make test-release` runs")
     config.addinivalue_line("markers", "variants: after its first case, the long ones get the marker `release`")
+    config.addinivalue_line("markers", "quick: `make test` runs this file, although its directory is long")
+    config.addinivalue_line("markers", "other_python: the release tier repeats this file on a newer Python")
     config.addinivalue_line("markers", "benchmark: it uses the fixture `time_limit`")
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(timing.Times(config.getoption("stage", None)))
@@ -81,7 +83,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         path = _name_of(item.path)
         given = {marker.name for marker in item.iter_markers()}
-        markers = given | tiers.listed_markers(f"{path}::{item.name}")
+        markers = given | tiers.file_markers(path)
         if "time_limit" in item.fixturenames:
             markers.add("benchmark")
         if "variants" in markers and "release" not in markers:

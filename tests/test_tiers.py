@@ -41,7 +41,7 @@ def collect(directory, *options):
 def test_each_test_has_a_stage_of_its_tier_whatever_its_markers():
     choices = [set(each) for count in range(5) for each in itertools.combinations(tiers.MARKERS, count)]
     for path, choice in itertools.product(FILES, choices):
-        markers = choice | tiers.listed_markers(path)
+        markers = choice | tiers.file_markers(path)
         stages = tiers.stages_of(path, markers)
         assert stages - {Stage.BENCHMARKS, Stage.OTHER_PYTHON}, (path, markers)
         assert bool(stages & GATE) == ("release" not in markers), (path, markers)
@@ -79,10 +79,12 @@ def test_a_failed_step_fails_the_run_also_in_the_background(monkeypatch, tmp_pat
     assert names == ["name", "good", "bad (in the background)", "in all"]
 
 
-@pytest.mark.long
-def test_each_entry_of_the_tables_names_a_test(tmp_path):
-    possible = set().union(*map(tiers.entries_for, collect(tmp_path)))
-    assert (tiers.LONG | tiers.QUICK | tiers.RELEASE | tiers.VARIANTS) - possible == set()
+def test_a_file_has_its_own_markers_and_those_of_its_directory():
+    assert "long" in tiers.file_markers("client/test_scans.py")
+    assert "long" in tiers.file_markers("interop/test_snapshots.py")
+    assert "long" not in tiers.file_markers("interop/test_clients.py")
+    assert tiers.file_markers("test_tiers.py") == set()
+    assert all((TESTS / each).is_dir() for each in itertools.chain(tiers.COMPILED, *tiers.DIRECTORIES.values()))
 
 
 @pytest.mark.release

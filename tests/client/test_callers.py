@@ -12,6 +12,8 @@ from tests.support.client_checks import blocked_clients, eventually
 from tests.support.processes import run_program
 from trivet_client import ClusterClient, ConnectionLost, sync
 
+pytestmark = pytest.mark.long
+
 
 async def test_each_of_many_callers_gets_its_own_reply(shell, client):
     count = 100 if shell.name == "sync" else 2000

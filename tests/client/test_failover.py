@@ -15,6 +15,8 @@ from tests.support.tools import NEWER_SERVERS, newer_server
 from trivet_client import ConnectionLost, NearCache, TopologyChanged, WatchError
 from trivet_client.core.sources import ClusterSource
 
+pytestmark = pytest.mark.long
+
 NEVER_S = 3600.0
 # The checks need the roles that the cluster had at its start, so a node that stalls for a moment must keep its role.
 DOWN_AFTER_MS = 3000
@@ -166,6 +168,7 @@ class Failover:
                 await transaction.get("{a}watched")
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize(
     ("kind", "number"),
     [
@@ -182,7 +185,7 @@ def test_a_primary_dies_or_freezes(kind, number, tmp_path):
         Failover(cluster, number).run()
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("name", NEWER_SERVERS)
 def test_clusters_of_newer_servers(name, tmp_path):
     require_redis_server()

@@ -71,6 +71,7 @@ def check_promises(server, request):
         assert (client.exists("lock:{held}"), client.xlen("queue:{jobs}"), client.get("runs")) == (0, 0, b"1")
 
 
+@pytest.mark.variants
 @pytest.mark.long
 @pytest.mark.parametrize("name", WEB_SERVERS)
 def test_web_servers(name, own_redis_server, tmp_path):
@@ -139,6 +140,7 @@ GREEN_THREADS = """
 """
 
 
+@pytest.mark.variants
 @pytest.mark.long
 @pytest.mark.parametrize("order", ["patch first", "import first"])
 @pytest.mark.parametrize("patch", PATCHES)
@@ -220,6 +222,7 @@ def test_retries_end_in_frozen_time(tmp_path):
     assert run_program(RETRY_IN_FROZEN_TIME, tmp_path / "missing.sock") == "unavailable"
 
 
+@pytest.mark.variants
 @pytest.mark.long
 @pytest.mark.parametrize("patch", PATCHES)
 def test_tls_with_a_context_from_before_the_patch(tmp_path, patch):

@@ -126,6 +126,7 @@ def bystanders(client, server):
         listening.result()
 
 
+@pytest.mark.variants
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("scenario", [*SCENARIOS, pytest.param("call beside others", marks=pytest.mark.long)])
 def test_a_handler_raises(server, scenario):
@@ -153,6 +154,7 @@ def test_the_exception_of_a_handler_reaches_the_caller(server):
             assert interruption.place is None
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_handler_uses_the_client(server, scenario):
     def handle():
@@ -276,6 +278,7 @@ class Awaited:
         await cache.get_or_load(next(WORDS), lambda: self.client.incr("loads"))
 
 
+@pytest.mark.variants
 @pytest.mark.long
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("scenario", ["call", "two_callers", "transaction"])

@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.manual import examples
 
+pytestmark = pytest.mark.long
+
 
 def run(blocks, cluster):
     program = "\n".join(blocks).replace(":7000", f":{cluster.ports[0]}")
@@ -18,6 +20,5 @@ def test_the_client(own_cluster):
     run(examples("docs/client.md", "python"), own_cluster)
 
 
-@pytest.mark.long
 def test_the_recipes(own_cluster):
     run(examples("docs/recipes.md", "python"), own_cluster)

@@ -6,6 +6,8 @@ from tests.support.client_checks import calls_of, eventually, kill_clients
 from tests.support.moving_slot import MovingSlot
 from trivet_client import ServerError
 
+pytestmark = pytest.mark.long
+
 
 async def fill(client):
     keys = {b"{%b}%d" % (tag, number) for tag in (b"a", b"b", b"c") for number in range(60)}

@@ -5,6 +5,8 @@ import pytest
 from tests.support.processes import start_server, start_trivet_node
 from tests.support.tools import newer_server
 
+pytestmark = pytest.mark.long
+
 _OPTIONS = ("--appendonly", "yes", "--appendfsync", "always")
 
 

@@ -172,6 +172,7 @@ def trivet(*arguments: str | Path) -> str:
     return done.stdout
 
 
+@pytest.mark.release
 def test_the_tools_work_from_this_machine_as_from_inside(cluster: Clone, tmp_path: Path) -> None:
     check = ("cluster", "check", "--ignore", "one-host")
     healthy = "no problems (nodes: 6, sentinels: 3)\n"
@@ -232,6 +233,7 @@ def role(port: int) -> str:
         return ""
 
 
+@pytest.mark.release
 def test_ten_kills_with_immediate_restart_lose_nothing_that_reached_a_replica(cluster: Clone) -> None:
     written: list[bytes] = []
     for _ in range(10):
@@ -314,7 +316,7 @@ def following_log(service: str) -> Iterator[subprocess.Popen[str]]:
             process.kill()
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.timeout(1800)  # It replaces nine containers, and each step has its own deadline.
 def test_a_rolling_upgrade_loses_no_write(cluster: Clone) -> None:
     """`pytest -s` shows for how long each shard has stopped."""
@@ -344,6 +346,7 @@ def test_a_rolling_upgrade_loses_no_write(cluster: Clone) -> None:
     assert all("A replica has taken over" in logs[service] for service in primaries)
 
 
+@pytest.mark.release
 def test_an_application_waits_for_form_which_changes_nothing(cluster: Clone) -> None:
     [service] = examples("docs/containers.md", "yaml", "Connect an application")
     before = sorted(line.split()[0] for line in from_host("-p", "7001", "cluster", "nodes").splitlines())
@@ -402,6 +405,7 @@ def set_down_after(milliseconds: int) -> None:
         assert call(port, "SENTINEL", "SET", "trivet", "down-after-milliseconds", milliseconds) == b"OK"
 
 
+@pytest.mark.release
 def test_a_shard_is_added_and_removed(cluster: Clone) -> None:
     """Between the page's steps, an added node loses its volume, and the tools on this machine do the same steps."""
     add, check, remove = examples("docs/containers.md", "sh", "Add and remove a shard")

@@ -16,7 +16,7 @@ from tests.support.processes import HOST, wait_until
 from trivet_deploy.local.backends.compose import compose_command
 from trivet_deploy.network import free_port
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.release, pytest.mark.docker]
 
 FILE = "deploy/proxy/docker-compose.yml"
 PASSWORD = "two words"

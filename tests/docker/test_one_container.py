@@ -64,6 +64,7 @@ def test_clients_in_other_containers_follow_redirections(container: str, port: i
     assert docker("run", "--rm", "--entrypoint", "sh", IMAGE, "-c", script).split() == ["OK"] * 6
 
 
+@pytest.mark.release
 def test_a_primary_in_the_container_can_be_killed(container: str, port: int) -> None:
     """The key `b` is on the first node, which the health check asks first."""
     commands = with_ports(WRITE_AND_KILL, {7000: port}).replace("exec trivet", f"exec {container}")
@@ -76,6 +77,7 @@ def test_a_primary_in_the_container_can_be_killed(container: str, port: int) -> 
     assert docker("exec", container, "trivet", "status")
 
 
+@pytest.mark.release
 def test_a_container_with_a_password_becomes_healthy() -> None:
     with healthy_container(IMAGE, "up", "--no-cluster", "--sentinels", "0", "--password", "two 'words") as name:
         assert "NOAUTH" in docker("exec", name, "redis-cli", "-p", "7000", "get", "key")
@@ -84,6 +86,7 @@ def test_a_container_with_a_password_becomes_healthy() -> None:
         assert not passes_health_check(name)
 
 
+@pytest.mark.release
 def test_redis_cli_and_the_tools_know_the_password_of_the_container() -> None:
     shape = ("--primaries", "1", "--replicas", "0", "--sentinels", "0")
     with healthy_container("--env", "TRIVET_PASSWORD=two 'words", IMAGE, "up", *shape) as name:

@@ -124,16 +124,19 @@ def test_from_the_sdist(folder, built):
     check_first_steps(folder)
 
 
+@pytest.mark.release
 def test_from_a_git_url(folder, source):
     install(folder, f"trivet[pytest] @ git+file://localhost{quote(str(source))}", "redis")
     check_first_steps(folder)
 
 
+@pytest.mark.release
 def test_from_the_wheel_on_the_python_of_conda_forge(folder, built):
     install(folder, f"{built['wheel']}[pytest]", "redis", python=conda_program(*OTHER_PYTHON))
     check_first_steps(folder)
 
 
+@pytest.mark.release
 def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     oldest = PROJECT["requires-python"].removeprefix(">=")
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
@@ -161,6 +164,7 @@ def quickly_compiled(source, tmp_path_factory):
     return f"git+file://localhost{quote(str(copy))}@{run(copy, 'git', 'rev-parse', 'HEAD').strip()}"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("tool", "environment"), [("uv tool", "uv/trivet"), ("pipx", "pipx/venvs/trivet"), ("pip", "venv")]
 )
@@ -200,6 +204,7 @@ def test_libraries_that_compiled_code_calls_have_upper_bounds():
         assert all(re.fullmatch(r"\w+>=[\d.]+,<[\d.]+", each) for each in called)
 
 
+@pytest.mark.release
 @pytest.mark.skipif(sys.version_info >= (3, 14), reason="old versions of pytest do not run on this Python")
 def test_the_plugin_works_with_an_old_pytest_and_pluggy(folder, built):
     install(folder, built["wheel"], "pytest==6.2.5", "pluggy==1.0.0")

@@ -12,7 +12,10 @@ from trivet_deploy.bench.measure import measure, prepare
 from trivet_deploy.bench.servers import redis_server_command, running
 from trivet_deploy.cli.bench import bench
 
-pytestmark = pytest.mark.skipif(shutil.which("redis-benchmark") is None, reason="redis-server is not installed")
+pytestmark = [
+    pytest.mark.release,
+    pytest.mark.skipif(shutil.which("redis-benchmark") is None, reason="redis-server is not installed"),
+]
 
 
 @pytest.mark.parametrize("case", leading_cases(0.0), ids=lambda case: case.label)

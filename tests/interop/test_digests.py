@@ -95,6 +95,7 @@ def test_digests_are_equal(tmp_path: Path, primary_kind: str, replica_kind: str)
         assert info(replica, "stats")["sync_full"] == "0"
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_a_link_that_was_broken_for_longer_than_the_timeout(
     tmp_path: Path, primary_kind: str, replica_kind: str

@@ -32,6 +32,7 @@ def test_no_replicated_write_is_lost(scenario: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.release
 def test_a_primary_behind_redis_sentinel_takes_writes_beside_its_successor(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "trivet_deploy.cli", "drill", "partition-primary", "--target", "redis"]
     check = 'redis-cli -u "redis://${REDIS_SENTINELS%%,*}" sentinel master "$REDIS_SENTINEL_SERVICE" | grep quorum'

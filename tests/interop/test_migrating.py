@@ -20,6 +20,8 @@ from tests.support.processes import (
 )
 from tests.support.servers import caught_up, info
 
+pytestmark = pytest.mark.variants
+
 _GROUP: Final = "mymaster"
 
 

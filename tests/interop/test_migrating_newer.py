@@ -17,7 +17,7 @@ from tests.support.servers import replicate
 from tests.support.tools import NEWER_SERVERS, newer_server
 from trivet_wire.reply_parsing import info_fields
 
-pytestmark = pytest.mark.parametrize("name", NEWER_SERVERS)
+pytestmark = [pytest.mark.variants, pytest.mark.parametrize("name", NEWER_SERVERS)]
 
 
 class Load:

@@ -13,6 +13,8 @@ from tests.support.cluster_processes import PATIENT, cli, create, is_ok, start_n
 from tests.support.processes import HOST, ServerProcess, require_redis_server, start_redis_server, wait_until
 from tests.support.writer import KEYS, Writer
 
+pytestmark = pytest.mark.variants
+
 CLUSTER = [sys.executable, "-m", "trivet_deploy.cli", "cluster"]
 # Shorter than PATIENT, because a redis-server that has joined waits this long before it serves.
 REDIS_NODE_TIMEOUT_MS = 3000

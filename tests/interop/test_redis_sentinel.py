@@ -23,6 +23,8 @@ from tests.support.processes import (
 from tests.support.watching import DOWN_AFTER_MS, FAILOVER_DEADLINE_S, knows_all, start_watching
 from trivet_deploy.admin.queries.sentinel_view import pairs
 
+pytestmark = pytest.mark.interpreted
+
 GROUP = "m"
 StartNode = Callable[..., ServerProcess]
 

@@ -244,6 +244,7 @@ def test_a_link_that_breaks_in_the_middle_of_a_snapshot(tmp_path: Path, primary_
         assert stored(replica) == expected
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_under_load_nothing_is_missed(tmp_path: Path, primary_kind: str, replica_kind: str) -> None:
     with running_servers(tmp_path, primary_kind, replica_kind) as (primary, replica):

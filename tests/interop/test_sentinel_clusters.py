@@ -17,6 +17,8 @@ from tests.support.processes import (
     wait_until,
 )
 
+pytestmark = pytest.mark.interpreted
+
 DOWN_AFTER_MS = 1000
 
 

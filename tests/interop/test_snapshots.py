@@ -82,6 +82,7 @@ def start_on(file: Path, directory: Path, start: Any) -> ServerProcess:
     return server
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize("command", [["SAVE"], ["BGSAVE"], ["SHUTDOWN", "SAVE"]])
 def test_redis_loads_our_snapshots(tmp_path: Path, command: list[str]) -> None:
     require_redis_server()
@@ -108,6 +109,7 @@ def test_redis_loads_our_snapshots(tmp_path: Path, command: list[str]) -> None:
     assert len(expected) == VALUES + 8
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize("compression", ["yes", "no"])
 def test_we_load_snapshots_of_redis(tmp_path: Path, compression: str) -> None:
     require_redis_server()

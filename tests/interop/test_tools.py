@@ -63,6 +63,7 @@ def start(program, tmp_path):
         yield lambda *options: stack.enter_context(start_server([program], tmp_path, *OPTIONS, *options))
 
 
+@pytest.mark.variants
 def test_a_primary_with_a_replica_and_a_sentinel(program, start, tmp_path):
     primary, replica, empty = start(), start(), start()
     replicate(replica, primary.port)
@@ -93,6 +94,7 @@ def test_a_primary_with_a_replica_and_a_sentinel(program, start, tmp_path):
     assert "hash" in trivet("aof", primary.directory / "appendonlydir")
 
 
+@pytest.mark.release
 def test_a_cluster(start, tmp_path):
     first, second, third, fourth = [start("--cluster-enabled", "yes") for _ in range(4)]
     trivet("form", "--replicas", 0, at(first), at(second))
@@ -124,6 +126,7 @@ def test_a_cluster(start, tmp_path):
         assert client.mget(*DATA) == list(DATA.values())
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", NEWER_SERVERS)
 def test_a_drill(name, tmp_path):
     """test_drills.py does this with Redis 7.0."""
@@ -136,6 +139,7 @@ def test_a_drill(name, tmp_path):
     assert f"_version:{NEWER_SERVERS[name][1]}" in done.stdout
 
 
+@pytest.mark.release
 def test_a_benchmark(tmp_path):
     """test_bench_peers.py does this with Redis 7.0."""
     peers = [word for name in NEWER_SERVERS for word in ("--peer", newer_server(name))]

@@ -29,6 +29,7 @@ def test_one_file_of_tests(in_clone):
     assert re.search(r"= \d+ passed", in_clone(command))
 
 
+@pytest.mark.release
 def test_more_random_cases(in_clone):
     require_redis_server()
     [block] = examples("docs/development.md", "sh", "Tests")

@@ -2,9 +2,12 @@
 
 import re
 
+import pytest
+
 from tests.support.manual import Shell, examples
 
 
+@pytest.mark.release
 def test_the_first_drill_writes_a_report(tmp_path):
     (commands,) = examples("docs/drills.md", "sh")
     with Shell(tmp_path) as shell:

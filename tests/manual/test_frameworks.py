@@ -178,6 +178,7 @@ add.delay(2, 3)
 """
 
 
+@pytest.mark.release
 def test_celery_needs_only_the_url(project):
     with LocalSentinels(sync=True, proxy=True) as servers:
         assert examples("docs/frameworks.md", "text")[0].strip() == "redis://127.0.0.1:6379"

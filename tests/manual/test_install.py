@@ -9,6 +9,8 @@ import sys
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+import pytest
+
 from tests.support.manual import ROOT, Shell, examples
 from tests.support.processes import call, require_redis_server, wait_until
 
@@ -16,6 +18,7 @@ from tests.support.processes import call, require_redis_server, wait_until
 PATIENT = "--down-after-ms 20000"
 
 
+@pytest.mark.release
 def test_a_new_installation_passes_the_readmes_test_and_finds_a_failing_seed(tmp_path):
     (install,) = examples("docs/install.md", "sh", "Install")
     (install_and_test,) = examples("README.md", "sh", "Break a cluster in your own tests")

@@ -2,8 +2,12 @@
 
 import json
 
+import pytest
+
 from tests.support.manual import Shell, examples
 from tests.support.processes import require_redis_server, wait_until
+
+pytestmark = pytest.mark.release
 
 TIMEOUT_S = 120
 # So long that a busy machine causes no failover of its own.

@@ -190,6 +190,7 @@ def test_under_writes_after_a_failover_and_a_rebalance(tmp_path: Path) -> None:
         site.compare()
 
 
+@pytest.mark.release
 def test_three_shards_to_five_and_to_one(
     cluster: LocalCluster, saved: Saved, node: ServerProcess, tmp_path: Path
 ) -> None:
@@ -202,6 +203,7 @@ def test_three_shards_to_five_and_to_one(
     assert dataset([node.port]) == saved[1]
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize(("moment", "fault"), [("begin", move_slots), ("middle", kill_primary)])
 def test_a_change_during_a_backup(
     *, cluster: LocalCluster, saved: Saved, node: ServerProcess, inject: Inject, moment: str, fault: Any
@@ -215,6 +217,7 @@ def test_a_change_during_a_backup(
     assert dataset([node.port]) == saved[1]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("fault", [move_slots, kill_primary])
 def test_a_change_during_a_restore(cluster: LocalCluster, saved: Saved, inject: Inject, fault: Any) -> None:
     cluster.flush()
@@ -263,6 +266,7 @@ def test_a_consistent_backup_has_one_moment(
     assert first >= second >= third >= first - 1
 
 
+@pytest.mark.release
 def test_redis_as_source_and_target(cluster: LocalCluster, saved: Saved, tmp_path: Path) -> None:
     require_redis_server()
     with (
@@ -308,6 +312,7 @@ def test_an_interrupted_restore_runs_again(saved: Saved, node: ServerProcess, in
     assert "not empty" in trivet("restore", saved[0], at(node), status=1)
 
 
+@pytest.mark.release
 def test_a_restore_continues_after_idle_connections_were_closed(
     cluster: LocalCluster, saved: Saved, inject: Inject
 ) -> None:
@@ -387,6 +392,7 @@ def test_damaged_files_change_nothing(saved: Saved, node: ServerProcess, tmp_pat
         assert node.call("KEYS", "*") == [b"kept"]
 
 
+@pytest.mark.release
 def test_tls_and_a_user_with_few_rights(tmp_path: Path) -> None:
     files, port = Certificates(tmp_path / "tls"), free_port()
     tls = ("--tls", "--cacert", files.authority, "--cert", files.certificate, "--key", files.key)

@@ -4,8 +4,12 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.operation.site import Site, used_site
 from trivet_wire.slots import key_slot
+
+pytestmark = pytest.mark.release
 
 
 def status_by_port(site: Site) -> dict[int, dict[str, Any]]:

@@ -27,6 +27,7 @@ def roles(site: Site) -> set[object]:
     return {(node.id, node.primary_id, node.slots) for node in site.nodes()}
 
 
+@pytest.mark.release
 def test_a_copy_runs_beside_its_original_whose_sentinel_port_is_taken(site: Site, tmp_path: Path) -> None:
     before, first = roles(site), site.plan
     site.trivet("down")
@@ -44,7 +45,7 @@ def test_a_copy_runs_beside_its_original_whose_sentinel_port_is_taken(site: Site
             each.compare()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_copy_of_a_synchronous_cluster_serves_and_forgets_its_original(
     tmp_path_factory: pytest.TempPathFactory, tmp_path: Path
 ) -> None:

@@ -58,6 +58,7 @@ def test_a_primary_hands_over_at_its_shutdown(site: Site) -> None:
     site.compare()
 
 
+@pytest.mark.release
 def test_a_node_is_replaced_at_its_address_and_gets_the_secret_of_the_bus(site: Site) -> None:
     lost = site.replicas()[0]
     _, secret = site.call(lost.address, "CONFIG", "GET", "cluster-secret")

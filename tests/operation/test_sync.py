@@ -48,7 +48,7 @@ def test_up_switches_a_running_cluster_both_ways(site):
     site.compare()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_mode_stays_after_a_move_to_other_ports(site):
     site.trivet("down")
     site.up("--port", free_ports(4), "--sentinel-port", free_ports(3))
@@ -57,14 +57,14 @@ def test_the_mode_stays_after_a_move_to_other_ports(site):
     site.compare()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_backup_is_restored(site, tmp_path):
     site.trivet("backup", site.address, tmp_path / "backup", "--consistent")
     site.trivet("restore", tmp_path / "backup", site.address, "--flush")
     site.compare()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_shard_is_added_and_removed(site):
     new = site.start_empty_node()
     change(site, "add-node", new)
@@ -73,7 +73,7 @@ def test_a_shard_is_added_and_removed(site):
     change(site, "remove-node", new)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_primary_is_replaced(site):
     new = site.start_empty_node()
     change(site, "replace-node", site.primaries()[0].address, new)

@@ -77,6 +77,7 @@ def shard(running, request):
         request.node.add_report_section("teardown", name, text)
 
 
+@pytest.mark.long
 def test_either_node_serves_alone(shard):
     primary, replica = shard.settle()
     shard.kill(primary)

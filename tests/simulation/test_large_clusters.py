@@ -11,6 +11,8 @@ from trivet_deploy.simulation.host.disk import HOME
 from trivet_sentinel.machine.events import Received, SaveState, Tick
 from trivet_sentinel.machine.machine import SentinelMachine
 
+pytestmark = pytest.mark.long
+
 NODES = 16
 
 

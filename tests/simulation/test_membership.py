@@ -10,6 +10,8 @@ from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 
 def join(system, primary):
     new = system.add_node(system.shard_of(primary))
@@ -73,7 +75,6 @@ def test_cluster_shards_lists_one_primary_as_online_during_a_failover(simulate):
     assert [online_primaries(node) for node in system.nodes] == [[primary.address]] * 4
 
 
-@pytest.mark.long
 def test_nodes_of_a_large_cluster_list_both_links_to_each_other_at_once(simulate):
     system = simulate(
         Deployment(shards=10, sentinels=0, mode="async", settings={"cluster-node-timeout": 60_000}), is_formed=False

@@ -50,12 +50,14 @@ def first_failure(monkeypatch, name):
     pytest.fail(f"{TRIES} seeds pass without the mend")
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize("name", MENDS)
 def test_a_seed_fails_without_the_mend_and_passes_with_it(monkeypatch, name):
     plan = first_failure(monkeypatch, name).plan
     assert run_plan(plan).failure == ""
 
 
+@pytest.mark.release
 def test_a_failure_is_reported_with_its_seed_its_fewest_faults_and_a_timeline(monkeypatch):
     name = "readers on a former primary"
     plan = first_failure(monkeypatch, name).plan

@@ -115,6 +115,7 @@ def check_equal_runs(seeds, python, build):
     assert len(set(digests.values())) == len(seeds)
 
 
+@pytest.mark.long
 def test_a_seed_gives_the_same_run_in_another_process():
     check_equal_runs([0, 1, 2], sys.executable, BUILD)
 

@@ -7,6 +7,8 @@ import pytest
 from tests.simulation.operating import KEY, demand
 from trivet_deploy.simulation.system import GROUP, Deployment
 
+pytestmark = pytest.mark.long
+
 
 def _at_step(system, step, action):
     """Call `action` with the first machine that reaches `step`."""
@@ -165,7 +167,6 @@ def test_a_new_replica_follows_the_successor_of_a_primary_that_it_has_never_hear
     assert new.state.myself.primary_id == successor.state.myself.id
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_replica_with_keys_stays_with_a_failed_primary_that_really_has_no_slots(simulate, restarts):
     system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
@@ -197,7 +198,6 @@ def test_a_replica_with_keys_stays_with_a_failed_primary_that_really_has_no_slot
     assert system.call(replica, "DBSIZE") == 1
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("shards", "replica_is"), [(1, "old"), (1, "restarted"), (3, "old")])
 def test_a_replica_does_not_take_a_forgotten_node_for_a_successor(simulate, shards, replica_is):
     system = simulate(Deployment(shards=shards, replicas=2, sentinels=0, mode="async"))
@@ -265,7 +265,6 @@ def test_a_replaced_primary_does_not_win_its_slots_back_by_a_collision_with_anot
     assert system.call(successor, "GET", key) == b"new"
 
 
-@pytest.mark.long
 def test_a_shard_that_has_lost_power_waits_for_a_lost_member_until_the_operator_accepts_the_loss(simulate):
     system = simulate(Deployment(replicas=2, appendfsync="everysec"))
     primary, replica, lost = system.nodes

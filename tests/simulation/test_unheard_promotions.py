@@ -9,6 +9,8 @@ from trivet_deploy.simulation.system import Deployment
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.nodes import NEVER
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("promotion", ["election", "takeover", "sentinels"])

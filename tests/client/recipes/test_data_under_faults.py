@@ -80,7 +80,8 @@ def replicate(client, key):
     assert pipeline.execute()[-1] == 1
 
 
-@pytest.mark.parametrize("fault", [None, "primary_killed", "primary_paused"])
+@pytest.mark.variants
+@pytest.mark.parametrize("fault", ["primary_killed", None, "primary_paused"])
 def test_200_callers_cause_one_load(trivet_cluster, blocking, start_callers, tmp_path, fault):
     Cache(blocking, "c", ttl_s=0.001).set("key", "expired")
     processes = start_callers(4, 50, lease_s=30)

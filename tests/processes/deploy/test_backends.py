@@ -11,6 +11,8 @@ from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServer
 from trivet_deploy.local.supervisor.owner import supervisor
 from trivet_deploy.local.supervisor.programs import COMMAND, Program
 
+pytestmark = pytest.mark.long
+
 ALL = ["redis-server", "redis-8", "valkey"]
 VALKEY_FIRST = ["valkey", *(pytest.param(name, marks=pytest.mark.long) for name in ALL[:2])]
 
@@ -32,6 +34,7 @@ def test_a_server_keeps_its_data_over_a_crash(name: str) -> None:
             assert client.get("cart") == b"tea"
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize("name", VALKEY_FIRST)
 def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
     with LocalCluster(server=program(name)) as cluster:
@@ -41,6 +44,7 @@ def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
         assert cluster.failover("cart").port == old.port
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", VALKEY_FIRST)
 def test_a_sentinel_replaces_a_killed_primary(name: str) -> None:
     with LocalSentinels(sentinels=1, server=program(name)) as servers:

@@ -27,6 +27,8 @@ from trivet_deploy.bench.servers import Server, node_command, redis_server_comma
 from trivet_deploy.bench.subscribers import Subscribers
 from trivet_deploy.bench.summary import mean_ratio, summarize
 
+pytestmark = pytest.mark.release
+
 needs_redis = pytest.mark.skipif(shutil.which("redis-benchmark") is None, reason="redis-server is not installed")
 
 
@@ -54,7 +56,6 @@ def test_a_ratio_is_taken_within_a_round_and_its_median_over_the_rounds() -> Non
 
 
 @needs_redis
-@pytest.mark.long
 def test_sessions_are_compared_with_plain_connections_and_abandoned() -> None:
     samples, replica_us = measure_speed(sys.executable, 1, 1600)
     assert {sample.server for sample in samples} == set(replica_us) == {WITH, WITHOUT}

@@ -56,6 +56,7 @@ def test_a_case_may_grow_only_if_its_documented_complexity_does():
     assert {name for name in growing if re.fullmatch(r"O\((1|log\(N\))\)(;.*)?", entries[name]["complexity"])} == set()
 
 
+@pytest.mark.release
 def test_the_node_runs_every_case_without_an_error():
     first_of_kind = {scene.kind: scene for scene in reversed(VALUE_SCENES)}.values()
     parts = [
@@ -73,6 +74,7 @@ def test_an_error_of_the_node_ends_the_run():
         list(measure_parts([Part(VALUE_SCENES[0], [Case("LLEN $k")])], NODE, pipeline=1))
 
 
+@pytest.mark.release
 @pytest.mark.skipif(shutil.which("redis-server") is None, reason="redis-server is not installed")
 def test_the_command_compares_with_the_peers_that_have_a_command(tmp_path):
     result = run_trivet("bench", "--growth", "--interpreted", "--only", "small string", "--output", tmp_path)

@@ -14,6 +14,8 @@ from trivet_deploy.bench.libraries.run import compare
 from trivet_deploy.bench.servers import node_command, running
 from trivet_deploy.bench.summary import Spread
 
+pytestmark = pytest.mark.release
+
 LOADS = {load.name: load for load in (*LIBRARIES, *HANDSHAKES)}
 
 

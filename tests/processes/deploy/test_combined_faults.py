@@ -7,6 +7,8 @@ from attrs import evolve
 from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalCluster, LocalServer, LocalServerError
 
+pytestmark = pytest.mark.long
+
 CHOSEN_BY_NAME = """
 import pytest, redis
 

@@ -37,6 +37,7 @@ def with_tls(certificates: Certificates, *arguments: str) -> list[str]:
     return [*arguments, "--tls", *(str(part) for option in files.items() for part in option)]
 
 
+@pytest.mark.long
 def test_commands_by_tls(nodes: list[str], certificates: Certificates) -> None:
     def trivet(*arguments: str) -> str:
         done = run_trivet(*with_tls(certificates, *arguments))

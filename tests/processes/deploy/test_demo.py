@@ -5,9 +5,14 @@ import subprocess
 import sys
 from xml.etree import ElementTree
 
+import pytest
+
 from tests.support.manual import ROOT
 
+pytestmark = pytest.mark.long
 
+
+@pytest.mark.release
 def test_the_demo_heals_and_says_so() -> None:
     command = [sys.executable, "-m", "trivet_deploy.cli", "demo", "--seed", "2"]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)

@@ -16,6 +16,8 @@ from tests.support.pytest_project import PytestProject
 from tests.support.tools import newer_server
 from tests.support.without_linux import WITHOUT_LINUX
 
+pytestmark = pytest.mark.variants
+
 
 @pytest.fixture
 def project(tmp_path: Path) -> PytestProject:
@@ -46,6 +48,7 @@ def test_the_first_test_of_the_documentation_passes(tmp_path: Path, server: str,
     assert "1 passed" in project.run(test, *shown.get(program, ["--trivet-server", program]))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "form", ["simulated", *(pytest.param(each, marks=pytest.mark.long) for each in ("embedded", "trivet"))]
 )

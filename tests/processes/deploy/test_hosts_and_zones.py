@@ -21,6 +21,8 @@ from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 OPTIONS = ("--cluster-node-timeout", "15000", "--repl-diskless-sync-delay", "0")
 
 

@@ -39,6 +39,8 @@ from trivet_wire.addresses import Address
 from trivet_wire.connection import encode_request
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 # `hot` (slot 5542) and `cold` (slot 1934) belong to the first of two primaries, `warm` (slot 13668) to the second.
 HOT, WARM = b"hot", b"warm"
 

@@ -162,6 +162,7 @@ def test_sentinels_replace_a_killed_primary(form) -> None:
         assert servers.failover().port == old.port
 
 
+@pytest.mark.long
 def test_a_password_protects_the_nodes(form) -> None:
     password = 'two "words"/@'
     with LocalCluster(server=form, password=password) as cluster:

@@ -32,6 +32,8 @@ from trivet_deploy.admin.monitoring.servers import find_servers
 from trivet_deploy.admin.monitoring.web import Site
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "secret"
 exporter = partial(monitoring.exporter, password=PASSWORD)
 

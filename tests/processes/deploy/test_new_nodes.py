@@ -10,6 +10,8 @@ from tests.support.processes import HOST, wait_until
 from trivet_deploy.admin.cluster import atomic
 from trivet_deploy.cli.cluster import cluster
 
+pytestmark = pytest.mark.long
+
 LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
 OPTIONS = ("--cluster-node-timeout", "15000", "--cluster-secret", "sesame")
 

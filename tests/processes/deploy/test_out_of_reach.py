@@ -11,6 +11,8 @@ import pytest
 from tests.support.cluster_processes import start_node
 from tests.support.processes import HOST, TRIVET, ServerProcess, free_port, start_sentinel, wait_until
 
+pytestmark = pytest.mark.long
+
 
 def trivet(*arguments: str) -> str:
     return subprocess.run([*TRIVET, *arguments], capture_output=True, text=True, check=False, timeout=120).stdout
@@ -65,6 +67,7 @@ def test_sentinels_out_of_reach_are_unchecked(site: Site) -> None:
     wait_until(lambda: findings(site.nodes[0].port) == {"unchecked": unchecked}, 60, "the sentinel is heard")
 
 
+@pytest.mark.release
 def test_sentinels_are_found_at_their_external_endpoints(site: Site) -> None:
     ports = [free_port() for _ in range(3)]
     sentinels = [site.add_sentinel(f"external-port {port}", f"external-endpoint {HOST}:{port}") for port in ports]

@@ -11,6 +11,8 @@ from tests.support.processes import wait_until
 from trivet_deploy import LocalCluster, LocalSentinels, Node
 from trivet_deploy.testing.faults import links
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def cluster(clean_group, form) -> LocalCluster:
@@ -93,7 +95,6 @@ def test_writes_to_a_primary_that_sentinels_cannot_reach_are_lost(server: str) -
             assert client.get("cart:1") is None
 
 
-@pytest.mark.long
 def test_links_are_told_apart_on_a_system_with_one_loopback_address(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(links, "linux", SimpleNamespace(IS_PORTABLE=True))
     if not links.is_available():

@@ -8,6 +8,8 @@ import pytest
 from tests.support.pytest_project import PytestProject
 from tests.support.without_linux import WITHOUT_LINUX
 
+pytestmark = pytest.mark.long
+
 NODE_TESTS = """
 import os, select, socket, time
 import pytest, redis
@@ -48,6 +50,7 @@ def trivet(*arguments):
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
 
 
+@pytest.mark.release
 def test_the_demo_heals():
     done = trivet("demo", "--seed", "1")
     assert done.returncode == 0, done.stdout + done.stderr

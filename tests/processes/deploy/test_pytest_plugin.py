@@ -13,6 +13,8 @@ import pytest
 from tests.support.processes import require_redis_server, wait_until
 from tests.support.pytest_project import PytestProject
 
+pytestmark = pytest.mark.long
+
 FAILOVERS = """
 import pytest
 from redis.backoff import ConstantBackoff
@@ -109,6 +111,7 @@ def project(tmp_path: Path) -> PytestProject:
     return PytestProject(tmp_path)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("options", [(), ("-n", "2")])
 def test_five_failovers_in_a_session(project: PytestProject, options: tuple[str, ...]) -> None:
     assert "5 passed" in project.run(FAILOVERS, *options)

@@ -15,6 +15,8 @@ from trivet_deploy.admin.cluster.view import Cluster
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 KEYS = [f"key:{number}" for number in range(40)]
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.pytest_project import PytestProject
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.variants, pytest.mark.long]
 
 PASSING = """
 import pytest

@@ -13,6 +13,8 @@ import pytest
 from tests.support.processes import KEEPS_ENVIRONMENT, call, free_port, processes_with, wait_until
 from trivet_deploy.local.supervisor.processes import identify, kill_all
 
+pytestmark = pytest.mark.long
+
 SMALL = ("--detach", "--port", "0", "--sentinel-port", "0", "--primaries", "1", "--sentinels", "1")
 # These texts run before the command, in its process.
 PRELUDE = """
@@ -94,6 +96,7 @@ def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
     assert servers_of(tmp_path) == []
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize("name", ["my cluster", 'Zoë\'s "a\\b" #1 [red] :100:'])
 def test_a_folder_can_have_any_name(trivet, tmp_path, name):
     assert name in trivet("up", *SMALL, "--dir", name)

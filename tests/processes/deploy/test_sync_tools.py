@@ -14,6 +14,8 @@ from trivet_client.sync.recipes import Lock, WorkQueue
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError
 from trivet_deploy.cli.replication_mode import replication
 
+pytestmark = pytest.mark.long
+
 USER_TEST = """
 import pytest, redis
 
@@ -74,7 +76,7 @@ def test_recipes_send_wait_only_without_the_mode():
         assert sends_wait()
 
 
-@pytest.mark.long
+@pytest.mark.variants
 @pytest.mark.parametrize("scenario", ["partition-primary", "random --duration 10 --target no-cluster"])
 def test_a_drill_finds_no_anomaly(scenario):
     assert "\npassed: " in run("trivet_deploy.cli", "drill", *scenario.split(), "--sync", "--seed", "1")

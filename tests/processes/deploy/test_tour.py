@@ -4,8 +4,12 @@ import json
 import re
 import shutil
 
+import pytest
+
 from tests.support.manual import ROOT, Shell, examples
 from tests.support.processes import require_redis_server, wait_until
+
+pytestmark = pytest.mark.long
 
 SOURCES = ("wire", "node", "sentinel", "cluster_client", "deploy")
 TOUR = (ROOT / "docs/tour.md").read_text()
@@ -42,6 +46,7 @@ def test_a_failover_can_be_followed(tmp_path):
         assert list(tmp_path.rglob("cluster.json")) == []
 
 
+@pytest.mark.release
 def test_the_simulation_finds_nothing(tmp_path):
     (simulate,) = examples("docs/tour.md", "sh", "5. Find the code")
     Shell(tmp_path).run(simulate)

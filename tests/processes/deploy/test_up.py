@@ -22,6 +22,8 @@ from trivet_deploy.local.launcher.status import ServerStatus, status_table
 from trivet_deploy.local.supervisor.processes import running_since
 from trivet_deploy.tables import Terminal
 
+pytestmark = pytest.mark.long
+
 # Does what iredis does with a command on its standard input. The tests run without iredis, which needs an old redis-py.
 IREDIS = f"""#!{sys.executable}
 import os, shlex, sys, redis

@@ -12,7 +12,7 @@ from tests.support.old_releases import old_release
 from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalServer
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.other_python, pytest.mark.long]
 
 IMPORTS = """
 import threading, time, unittest

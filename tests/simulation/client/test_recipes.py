@@ -9,6 +9,8 @@ from tests.simulation.client.guarantees import ALL, CONFIRMED, UNCONFIRMED, take
 from tests.support.amount import scaled
 from trivet_deploy import LocalServer
 
+pytestmark = pytest.mark.variants
+
 
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.trivet_sentinels(sync=True)

@@ -20,6 +20,8 @@ from tests.simulation.operating import (
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.simulation.system import GROUP, Deployment
 
+pytestmark = pytest.mark.long
+
 # No failure is detected during a test, so only a handover can change the roles.
 GROUP_OF_THREE = Deployment(
     replicas=2,

@@ -7,6 +7,8 @@ from trivet_deploy.simulation.host.disk import HOME
 from trivet_deploy.simulation.system import Deployment
 from trivet_node.server.state import CHECK_LOADING
 
+pytestmark = pytest.mark.long
+
 
 class Shard:
     """Two members, and a counter that must never go back."""

@@ -7,6 +7,8 @@ import pytest
 from tests.simulation.operating import KEY, demand, logged_at, promoted_at, run_until_logged
 from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
 
+pytestmark = pytest.mark.long
+
 CLUSTER = Deployment(shards=3, mode="async")
 SHAPES = [CLUSTER, Deployment(mode="async"), Deployment(mode="sync")]
 SENT = "sentinel failover: the leader has sent the promotion"

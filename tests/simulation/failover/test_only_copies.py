@@ -11,7 +11,7 @@ from trivet_deploy.simulation.system import GROUP, Deployment
 from trivet_wire.connection import encode_request
 from trivet_wire.reply_parsing import as_dict
 
-pytestmark = [pytest.mark.sweep(6), pytest.mark.variants]
+pytestmark = [pytest.mark.long, pytest.mark.sweep(6), pytest.mark.variants]
 
 ALONE = Deployment(mode="async", appendfsync="always")
 WATCHED = attrs.evolve(ALONE, shards=3)

@@ -6,6 +6,8 @@ import pytest
 from tests.simulation.operating import KEY, MESSAGES_MS, demand, logged_at, promoted_at, run_until_logged
 from trivet_deploy.simulation.system import GROUP, Deployment, System
 
+pytestmark = pytest.mark.long
+
 # No failure is detected during a test.
 PATIENT = Deployment(mode="async", sentinel_lines=(f"sentinel down-after-milliseconds {GROUP} 120000",))
 SNAPSHOTS = attrs.evolve(PATIENT, appendfsync="")

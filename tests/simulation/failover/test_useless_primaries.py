@@ -7,6 +7,8 @@ import pytest
 from tests.simulation.operating import KEY, Counter, configure, demand
 from trivet_deploy.simulation.system import Deployment
 
+pytestmark = pytest.mark.long
+
 VOTING = Deployment(shards=3, sentinels=0, mode="async")
 
 
@@ -68,7 +70,6 @@ def test_sentinels_replace_a_primary_whose_bus_port_is_blocked(simulate, mode, c
     assert int(system.call(replica, "GET", KEY)) == counter.acknowledged[-1] + 1
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("trouble", ["most shards are down", "the whole shard is blocked"])
 def test_sentinels_keep_a_primary_whose_replica_could_not_serve_either(simulate, trouble):
     system = simulate(Deployment(shards=3, mode="async"))

@@ -9,6 +9,8 @@ from trivet_node.cluster.slot_migration import CLAIM_MS
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 LAST_MOVED_SLOT = 2000
 KEYS = [key for key in (b"key:%d" % number for number in range(2000)) if key_slot(key) <= LAST_MOVED_SLOT]
 
@@ -167,7 +169,6 @@ def test_a_move_says_why_it_tries_again(simulate, mode, slow_step, first_reason)
     move.check_owner(move.target)
 
 
-@pytest.mark.long
 def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
     move = Move(simulate(Deployment(shards=2)))
     system, world = move.system, move.system.world

@@ -22,6 +22,8 @@ from trivet_sentinel.config import state_file
 from trivet_wire.record.messages import Member, Record, Vote
 from trivet_wire.record.proposer import Proposer
 
+pytestmark = pytest.mark.long
+
 LOST = "lost write|old data"
 FOREVER = 2**60
 # These would notice many omissions before any client does.

@@ -19,6 +19,8 @@ from trivet_deploy.cli.drill import drill
 from trivet_deploy.drills.application.probe import request
 from trivet_deploy.drills.application.shell import run_in_shell
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[4]
 # It keeps its connection to the first primary of a key, and so it dies with this primary.
 FRAGILE = """

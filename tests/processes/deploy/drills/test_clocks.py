@@ -13,6 +13,8 @@ from trivet_deploy.testing.faults import clock
 from trivet_deploy.testing.group import ServerGroup
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("make", [lambda: LocalCluster(1, 0), lambda: LocalSentinels(0, 1, server="redis-server")])
 def test_the_clock_of_a_server_can_jump(make: Callable[[], ServerGroup]) -> None:

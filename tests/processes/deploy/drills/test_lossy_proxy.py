@@ -4,6 +4,7 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
+import pytest
 import trio
 
 from tests.support.processes import HOST
@@ -18,6 +19,8 @@ from trivet_deploy.drills.workers.load import run_workers
 from trivet_deploy.drills.workers.store import ClientStore
 from trivet_wire.replies import encode_command
 from trivet_wire.requests import RequestParser
+
+pytestmark = pytest.mark.long
 
 
 class _LossyProxy:

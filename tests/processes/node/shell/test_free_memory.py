@@ -3,6 +3,10 @@
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.long
+
 # It fills 75 MB, frees nearly all of it in a mixed order, and prints the released MB and the number of steps.
 _PROGRAM = """
 from trivet_node.system.free_memory import FreeMemory

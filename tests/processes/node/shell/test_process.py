@@ -14,6 +14,8 @@ import pytest
 from tests.support.processes import HOST, free_port, read_reply, start_server, start_trivet_node, wait_until
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 NODE = [sys.executable, "-m", "trivet_node"]
 
 

@@ -16,6 +16,8 @@ from trivet_deploy.drills.workers.store import CallFailed
 from trivet_deploy.histories.operations import Kind
 from trivet_wire.connection import Argument
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(autouse=True)
 def same_order_of_tasks(monkeypatch: pytest.MonkeyPatch) -> None:

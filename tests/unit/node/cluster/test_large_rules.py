@@ -10,6 +10,8 @@ from trivet_node.cluster.config_file import decode_config, encode_config
 from trivet_node.cluster.nodes import FAIL, REPLICA, ClusterNode
 from trivet_wire.pushes import HELLO_CHANNEL
 
+pytestmark = pytest.mark.long
+
 SHARDS = 9
 
 

@@ -8,6 +8,8 @@ from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, Mach
 from trivet_node.cluster import administration
 from trivet_wire.places import HOST_ID, ZONE
 
+pytestmark = pytest.mark.long
+
 # The delay of five seconds, and the time until a failure is noticed.
 MIGRATES_MS = 5000 + 3 * NODE_TIMEOUT_MS
 

@@ -7,6 +7,8 @@ from trivet_node.keyspace.databases import flush_database, swap_databases
 from trivet_node.keyspace.expiry import CYCLE_KEYS, expire_cycle
 from trivet_node.keyspace.keyspace import EXPIRE_HIDES, Database, Keyspace
 
+pytestmark = pytest.mark.long
+
 NOW_MS = 1_000_000
 
 

@@ -23,6 +23,8 @@ from trivet_node.keyspace.slot_migration import adopt_slots, drop_slots, keys_in
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
+pytestmark = pytest.mark.long
+
 MANY = 6 * SEGMENT_KEYS
 # The slot of the keys with {tag}, as adopt_slots() and drop_slots() expect it.
 TAG_SLOT = slot_flags(1 << int(key_slot(b"tag")))

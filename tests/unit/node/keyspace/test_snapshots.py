@@ -31,6 +31,8 @@ from trivet_node.values.zsets import SortedSet
 from trivet_wire.quoting import split_words
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
+pytestmark = pytest.mark.long
+
 Contents = dict[tuple[int, bytes], tuple[bytes, int]]
 LIMITS = EncodingLimits()
 # Commands for a key that concern more than its value.

@@ -11,6 +11,8 @@ from trivet_node.persistence.rdb_reader import RdbReader
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.values.encoding_limits import EncodingLimits
 
+pytestmark = pytest.mark.long
+
 LIMIT = 8 * 2**20
 START = "local t, s = {}, string.rep('x', 1e6) "
 LARGE_LIBRARY = """#!lua name=large

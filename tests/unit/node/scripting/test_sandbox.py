@@ -10,6 +10,8 @@ from tests.support.node import TestNode
 from trivet_node.scripting.gateway import Gateway
 from trivet_node.scripting.lua_state import Failure, LuaState
 
+pytestmark = pytest.mark.long
+
 # Collects everything that a script can reach from its globals, and visits each value once.
 CRAWL = """
 local seen, found = {}, {}

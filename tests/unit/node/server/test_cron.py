@@ -6,6 +6,8 @@ from tests.support.amount import scaled
 from tests.support.clocks import TickingClock
 from tests.support.node import TestNode
 
+pytestmark = pytest.mark.long
+
 _ELEMENTS = 20_000
 _MIB = 1024 * 1024
 _DELETIONS = ["UNLINK big", "DEL big", "SET big v", "RENAME small big", "SUNIONSTORE big small"]

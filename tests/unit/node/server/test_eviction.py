@@ -7,6 +7,8 @@ from trivet_node.config.settings import Config
 from trivet_node.metrics.clock import Clock
 from trivet_node.server.state import CHECK_MEMORY
 
+pytestmark = pytest.mark.long
+
 _LIMIT = 2_000_000
 _OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
 

@@ -10,7 +10,7 @@ from trivet_node.config.settings import Config
 from trivet_node.server.sessions.timeouts import close_idle_clients
 from trivet_wire.glob import glob_match
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.long, pytest.mark.interpreted]
 
 
 def cluster_node(config=None):

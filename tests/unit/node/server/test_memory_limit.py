@@ -7,6 +7,8 @@ from trivet_node.clients.client import CLOSE_NOW
 from trivet_node.config.settings import Config
 from trivet_node.server.memory.eviction import limited_bytes
 
+pytestmark = pytest.mark.long
+
 _MB = 2**20
 _OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
 # Requests that add an element, which follows as the last argument.

@@ -20,6 +20,8 @@ from trivet_node.server import cluster
 from trivet_node.server.persistence import aof
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 # The slot of `a` moves, that of `b` stays.
 SLOT = int(key_slot(b"a"))
 MOVED = range_of_slots(SLOT, SLOT)
