@@ -1,4 +1,21 @@
-"""The `trivet` command, local servers for tests (`from trivet_deploy import LocalCluster`), and `embedded()`."""
+"""The `trivet` command, local servers for tests (`from trivet_deploy import LocalCluster`), and `embedded()`.
+
+For operators:
+    admin/          tools that work on running servers
+    local/          `trivet up`, and all code that starts servers as processes or containers
+    cli/            the command line
+
+For the tests of applications:
+    testing/        the test kit: servers that tests start and break
+    pytest_plugin/  its fixtures and options
+    simulation/     the simulated host, on which its embedded and simulated servers run
+
+For checking Trivet itself, and for comparing it with Redis:
+    selftest/       `trivet simulate`: seeds that break simulated clusters
+    drills/         `trivet drill`: faults of real servers
+    histories/      the checks of what clients have seen
+    bench/          `trivet bench`
+"""
 
 import importlib
 import sys
@@ -7,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from trivet_deploy.errors import LocalServerError
     from trivet_deploy.testing.cluster import LocalCluster
-    from trivet_deploy.testing.in_process.embedded.store import EmbeddedStore, embedded
+    from trivet_deploy.testing.embedded.store import EmbeddedStore, embedded
     from trivet_deploy.testing.servers import Node
     from trivet_deploy.testing.standalone import LocalSentinels, LocalServer
 
@@ -19,8 +36,8 @@ _MODULES = {
     "LocalServer": "testing.standalone",
     "LocalServerError": "errors",
     "Node": "testing.servers",
-    "EmbeddedStore": "testing.in_process.embedded.store",
-    "embedded": "testing.in_process.embedded.store",
+    "EmbeddedStore": "testing.embedded.store",
+    "embedded": "testing.embedded.store",
 }
 
 

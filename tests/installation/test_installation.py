@@ -21,7 +21,7 @@ README = (ROOT / "README.md").read_text(encoding="utf-8")
 GIT = ("git", "-c", "user.name=Test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false")
 # These tests of the client and of the test kit run again with the lowest dependencies. They have all shells, TLS,
 # cancellations and `async with` on faults. All tests of both would take many minutes more.
-KIT = "processes/deploy/test_local_servers.py"
+KIT = "processes/deploy/testing/test_local_servers.py"
 LOWEST_TESTS = (
     "client/test_callers.py",
     "client/test_connecting.py",

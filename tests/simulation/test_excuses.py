@@ -5,12 +5,12 @@ import re
 import pytest
 
 from tests.support.manual import ROOT
-from trivet_deploy.simulation.excuses import Reason
-from trivet_deploy.simulation.host.machine import BrokenRule
-from trivet_deploy.simulation.load import Load
-from trivet_deploy.simulation.operator import Operator
-from trivet_deploy.simulation.rules import watch_rules
-from trivet_deploy.simulation.system import Deployment
+from trivet_deploy.selftest.excuses import Reason
+from trivet_deploy.selftest.load import Load
+from trivet_deploy.selftest.operator import Operator
+from trivet_deploy.selftest.rules import watch_rules
+from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.simulation.machine import BrokenRule
 
 # Only an operator promotes a replica there.
 MANUAL = Deployment(sentinels=0, mode="async")

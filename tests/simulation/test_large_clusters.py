@@ -7,7 +7,7 @@ import pytest
 
 from trivet_deploy.bench.large import simulated
 from trivet_deploy.bench.large.simulated import LargeSystem, measure_simulated
-from trivet_deploy.simulation.host.disk import HOME
+from trivet_deploy.simulation.disk import HOME
 from trivet_sentinel.machine.events import Received, SaveState, Tick
 from trivet_sentinel.machine.machine import SentinelMachine
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from random import Random
 
-from trivet_deploy.simulation.host.scheduler import Scheduler, Timer
+from trivet_deploy.simulation.scheduler import Scheduler, Timer
 from trivet_node.cluster import administration, effects
 from trivet_node.cluster.config_file import decode_config, encode_config
 from trivet_node.cluster.machine import ClusterMachine

@@ -5,8 +5,8 @@ import errno
 
 from tests.support.node import START_MS, Connection
 from trivet_deploy.simulation.clients import ClientMachine
-from trivet_deploy.simulation.host.clock import MachineClock
-from trivet_deploy.simulation.host.machine import World
+from trivet_deploy.simulation.clock import MachineClock
+from trivet_deploy.simulation.machine import World
 from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode
 
 TICK_MS = 100

@@ -21,7 +21,7 @@ from rich.table import Table
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
-from trivet_deploy.testing.in_process.embedded.helper import Helper
+from trivet_deploy.testing.embedded.helper import Helper
 from trivet_deploy.testing.standalone import LocalServer
 from trivet_wire.units import MS_PER_S
 

@@ -18,7 +18,7 @@ from trivet_deploy.pytest_plugin.runs import Run, warn
 from trivet_deploy.pytest_plugin.search import Search
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.chaos.telling import doubts, tell
-from trivet_deploy.testing.in_process.simulated.findings import Findings
+from trivet_deploy.testing.simulated.findings import Findings
 
 # On other servers, a seed takes seconds.
 _REAL_TIME_SEEDS_MAX: Final = 3

@@ -4,8 +4,8 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable
 from typing import Any, Final
 
-from trivet_deploy.simulation.host.machine import BrokenRule, Machine, World
-from trivet_deploy.simulation.host.process import SimulatedHost
+from trivet_deploy.simulation.machine import BrokenRule, Machine, World
+from trivet_deploy.simulation.process import SimulatedHost
 from trivet_deploy.simulation.servers import SimulatedServer
 from trivet_wire.connection import Argument, Connection, ErrorReply, Reply
 from trivet_wire.host.streams import Stream

@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from trivet_deploy.simulation.host.disk import HOME
-from trivet_deploy.simulation.host.machine import Machine, World
-from trivet_deploy.simulation.host.process import SimulatedHost
+from trivet_deploy.simulation.disk import HOME
+from trivet_deploy.simulation.machine import Machine, World
+from trivet_deploy.simulation.process import SimulatedHost
 from trivet_node.cluster.state import ClusterState
 from trivet_node.commands.table import COMMANDS
 from trivet_node.config.loading import load_config

@@ -284,7 +284,7 @@ class BreakableGroup(ServerGroup):
     def _insight(self) -> Insight | None:
         if self.backend.name != "simulated":
             return None
-        from trivet_deploy.testing.in_process.simulated.insight import SimulatedInsight  # noqa: PLC0415 (it is slow)
+        from trivet_deploy.testing.simulated.insight import SimulatedInsight  # noqa: PLC0415 (it is slow)
 
         return SimulatedInsight(self.backend)
 

@@ -523,12 +523,12 @@ def _backend_of(server: ServerKind, seed: int | None) -> Backend:
     if isinstance(server, Backend):
         return server
     if server == "embedded":
-        from trivet_deploy.testing.in_process.embedded.backend import EmbeddedBackend  # noqa: PLC0415
+        from trivet_deploy.testing.embedded.backend import EmbeddedBackend  # noqa: PLC0415
 
         return EmbeddedBackend()
     if server == "simulated":
         # This imports the node and the sentinel, which takes half a second.
-        from trivet_deploy.testing.in_process.simulated.runner import SimulatedBackend  # noqa: PLC0415
+        from trivet_deploy.testing.simulated.runner import SimulatedBackend  # noqa: PLC0415
 
         return SimulatedBackend(seed or 0)
     return TrivetBackend() if server == TrivetBackend.name else RedisBackend(os.fspath(server))

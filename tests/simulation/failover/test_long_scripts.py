@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, logged_at, promoted_at, send
-from trivet_deploy.simulation.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
 
 # Shorter than `busy-reply-threshold`, after which sentinels kill a script.
 FOUR_SECONDS = """

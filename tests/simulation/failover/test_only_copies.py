@@ -6,8 +6,8 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, Counter, demand, logged_at, pipeline, promoted_at
+from trivet_deploy.selftest.system import GROUP, Deployment
 from trivet_deploy.simulation.servers import BUS_PORT
-from trivet_deploy.simulation.system import GROUP, Deployment
 from trivet_wire.connection import encode_request
 from trivet_wire.reply_parsing import as_dict
 

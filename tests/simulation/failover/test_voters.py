@@ -4,7 +4,7 @@ import errno
 
 from tests.simulation.operating import KEY, between, demand, run_until_info, send
 from tests.support.documented_rules import documented_rules
-from trivet_deploy.simulation.system import GROUP, Deployment
+from trivet_deploy.selftest.system import GROUP, Deployment
 from trivet_wire.reply_parsing import as_dict
 
 

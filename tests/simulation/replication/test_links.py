@@ -17,8 +17,8 @@ from tests.simulation.operating import (
     run_until_info,
     run_until_logged,
 )
-from trivet_deploy.simulation.host.disk import SimulatedDisk
-from trivet_deploy.simulation.system import Deployment
+from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.simulation.disk import SimulatedDisk
 from trivet_wire.connection import encode_request
 
 TIMEOUT_MS = 5000

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at
-from trivet_deploy.simulation.rules import served
+from trivet_deploy.selftest.rules import served
+from trivet_deploy.selftest.system import Deployment
 from trivet_deploy.simulation.servers import BUS_PORT
-from trivet_deploy.simulation.system import Deployment
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long

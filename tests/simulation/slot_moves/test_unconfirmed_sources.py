@@ -1,7 +1,7 @@
 """A primary whose replica may have newer data begins no move of a slot."""
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.simulation.system import Deployment
+from trivet_deploy.selftest.system import Deployment
 from trivet_wire.slots import key_slot
 
 

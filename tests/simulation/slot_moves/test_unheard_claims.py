@@ -3,8 +3,8 @@
 import pytest
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.simulation.rules import watch_rules
-from trivet_deploy.simulation.system import Deployment
+from trivet_deploy.selftest.rules import watch_rules
+from trivet_deploy.selftest.system import Deployment
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long

@@ -8,8 +8,8 @@ import itertools
 import pytest
 
 from tests.simulation.mends import Mend, returning
-from trivet_deploy.simulation.seeds.plan import plan_of
-from trivet_deploy.simulation.seeds.run import run_plan
+from trivet_deploy.selftest.seeds.plan import plan_of
+from trivet_deploy.selftest.seeds.run import run_plan
 from trivet_node.receipts.sessions import Session
 from trivet_node.server.execution import receipts
 

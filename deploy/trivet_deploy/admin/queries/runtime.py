@@ -1,6 +1,6 @@
 """All that the procedures of an operator need from outside: time, tasks and connections.
 
-`TRIO` is the real world. A simulation has its own scheduler, and passes another Runtime (simulation/tools.py). So code
+`TRIO` is the real world. A simulation has its own scheduler, and passes another Runtime (selftest/tools.py). So code
 that gets a Runtime must not use trio, a clock, randomness or the order of a set.
 """
 

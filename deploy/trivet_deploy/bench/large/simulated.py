@@ -25,7 +25,7 @@ from trivet_deploy.bench.large.figures import SENTINELS, Figures, Load
 from trivet_deploy.bench.large.stand_ins import StandIn
 from trivet_deploy.local.launcher.plan import Shape, failover_settings
 from trivet_deploy.simulation.clients import ClientMachine
-from trivet_deploy.simulation.host.machine import BrokenRule, World
+from trivet_deploy.simulation.machine import BrokenRule, World
 from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_node.cluster.config_file import decode_config
 from trivet_node.cluster.messages import encode_gossip

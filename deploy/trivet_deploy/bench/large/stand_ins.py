@@ -7,8 +7,8 @@ import contextlib
 from random import Random
 from typing import Final
 
-from trivet_deploy.simulation.host.machine import Machine, World
-from trivet_deploy.simulation.host.process import SimulatedHost
+from trivet_deploy.simulation.machine import Machine, World
+from trivet_deploy.simulation.process import SimulatedHost
 from trivet_node.cluster import messages
 from trivet_node.cluster.nodes import ClusterNode
 from trivet_node.cluster.sending import GOSSIP_SAMPLE

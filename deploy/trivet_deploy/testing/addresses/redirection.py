@@ -35,7 +35,7 @@ _PYTHON = r"(?:\S*/)?python[\d.]*(?:\s|$)"
 # With these options, Python does not run inherited/sitecustomize.py.
 _ISOLATED = _PYTHON + r"(?:-[XW] \S+ |-[^cm\s]\S* )*-[bBdiOPqsuv]*[IES]"
 # The helper of embedded servers connects to nothing.
-_HELPER = "trivet_deploy.testing.in_process"
+_HELPER = "trivet_deploy.testing.embedded"
 
 
 class _State:

@@ -1,8 +1,6 @@
 """Servers that share one process: the real nodes and sentinels, on the simulated host.
 
-backend         the back end and the environment of a group, for both forms
-embedded/       runs the servers by the real clock, in a helper process, behind real ports
-simulated       runs them in the test's process, in virtual time, whenever the application waits
+backend         the back end and the environment of a group, for embedded and for simulated servers
 runner          what both have in common: a world, and a way to act in it
 clients         the connections of the application, from its real sockets into the world
 proxy_interface the connections of `trivet proxy` to the servers, which get the same faults

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.simulation.host.sockets import Socket
+from trivet_deploy.simulation.sockets import Socket
 from trivet_deploy.testing.faults.conversation import Conversation
 from trivet_deploy.testing.faults.rules import CLIENTS
 from trivet_deploy.testing.faults.tap import Tap

@@ -1,0 +1,165 @@
+"""The health rules, on samples of three shards on three hosts. The nodes 0 to 2 are primaries, 3 to 5 replicas."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from trivet_deploy.admin.monitoring.failovers import Failover, merge
+from trivet_deploy.admin.monitoring.health.report import document, findings_view
+from trivet_deploy.admin.monitoring.health.rules import RULES, check
+from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, SentinelSample
+from trivet_deploy.admin.queries.cluster_nodes import NodeView
+from trivet_wire.addresses import Address
+
+SLOTS = ("0-99", "100-199", "200-16383")
+
+
+def node(number: int, host: str = "", slots: str = "", flag: str = "myself", **changes: Any) -> NodeSample:
+    address = Address(host or "abcbca"[number], number)
+    info = {"role": "master", "master_replid": str(number % 3), "master_repl_offset": "50000000"}
+    if number >= 3:
+        info |= {"role": "slave", "master_link_status": "up", "slave_repl_offset": "49999000"}
+        info |= {"master_host": "abc"[number % 3], "master_port": str(number % 3)}
+    ranges = (slots or SLOTS[number]).split() if number < 3 else []
+    view = NodeView(str(number), address, 0, frozenset([flag]), "", 1, tuple(ranges))
+    cluster = {"cluster_state": "ok", "cluster_size": "3"}
+    info |= changes.pop("info", {})
+    return evolve(NodeSample(address, info, cluster=cluster, slots=len(view.owned_slots()), view=view), **changes)
+
+
+def dead(number: int) -> NodeSample:
+    return NodeSample(node(number).address, problem="no answer")
+
+
+def fleet(*changed: NodeSample, sentinels: str = "", quorum: int = 2, **first_sentinel: Any) -> FleetSample:
+    """`sentinels` has a letter for the host of each."""
+    nodes = {each.address.port: each for each in (*map(node, range(6)), *changed)}
+    groups = [{"name": "shard", "quorum": str(quorum), "flags": "master"}]
+    watching = [SentinelSample(Address(host, port), groups=groups) for port, host in enumerate(sentinels, 10)]
+    watching[:1] = [evolve(each, **first_sentinel) for each in watching[:1]]
+    return FleetSample(0, list(nodes.values()), watching)
+
+
+FULL = {"used_memory": "95", "maxmemory": "100"}
+ACTIVE = {"replication_mode": "sync", "sync_state": "active", "sync_is_member": "1", "sync_members": "2"}
+WEST, EAST = {"availability_zone": "west"}, {"availability_zone": "east"}
+WAITS = {"waits_for": "a:0", "wait_reason": "b:3 has an old copy", "wait_command": "CLUSTER FAILOVER FORCE"}
+WAITING_GROUP = {"name": "shard", "quorum": "2", "flags": "master,s_down", "waits-for": "a:0", "wait-reason": "why"}
+FAULTS = [
+    (
+        "waits-for-data",
+        fleet(dead(0), node(3, info=WAITS)),
+        "waits for a:0: b:3 has an old copy. To accept the loss, send `CLUSTER FAILOVER FORCE` to b:3",
+    ),
+    (
+        "waits-for-data",
+        fleet(node(3, info=WAITS), sentinels="abc", groups=[WAITING_GROUP | {"wait-command": "SENTINEL FAILOVER x"}]),
+        "`SENTINEL FAILOVER x` to the sentinel a:10",
+    ),
+    ("replaced-data", fleet(node(3, info={"replaced_file": "replaced-3-1.rdb"})), "no longer serves, in replaced-3-1"),
+    ("sync-waiting", fleet(node(0, info={"sync_state": "waiting", "sync_reason": "for b:3"})), "no keys: for b:3"),
+    ("sync-starting", fleet(node(0, info={"sync_state": "starting", "sync_reason": "why"})), "on a:0: why"),
+    ("one-copy", fleet(node(0, info=ACTIVE | {"sync_members": "1"})), "only a:0"),
+    ("no-member", fleet(node(0, info=ACTIVE)), "b:3 is no member"),
+    ("open-bus", fleet(node(0, has_open_bus=True)), "bus of a:0"),
+    ("no-primary", fleet(dead(1)), "slots 100-199"),
+    ("no-primary", fleet(*map(dead, range(6))), "no primary"),
+    ("cluster-down", fleet(node(4, cluster={"cluster_state": "fail"})), "from c:4"),
+    ("slot-conflict", fleet(node(0, slots="0-101")), "a:0 and b:1 claim the slots 100-101"),
+    ("no-quorum", fleet(dead(0), dead(1)), "2 primaries, and can get 1"),
+    ("no-quorum", fleet(sentinels="abc", quorum=3, problem="no answer"), "3 sentinels, and can get 2"),
+    ("no-quorum", fleet(sentinels="ab", quorum=1, problem="no answer"), "2 sentinels, and can get 1"),
+    ("no-quorum", fleet(sentinels="abc", without_quorum=["shard"]), "a:10 reaches too few"),
+    ("no-quorum", fleet(*(node(number, flag="nofailover") for number in (3, 4, 5))), "none was found"),
+    ("no-quorum", fleet(node(0, info=ACTIVE), node(3, info=ACTIVE)), "synchronous replication needs sentinels"),
+    ("disk", fleet(node(3, info={"aof_last_write_status": "err"})), "append-only file failed on b:3"),
+    ("server-down", fleet(sentinels="abc", problem="no answer"), "sentinel a:10"),
+    ("no-replica", fleet(dead(3)), "a:0"),
+    ("no-replica", fleet(node(3, info={"master_link_status": "down"})), "a:0"),
+    ("no-failover", fleet(node(3, flag="nofailover")), "only sentinels"),
+    ("no-failover", fleet(node(3, info={"slave_priority": "0"}), sentinels="abc"), "replica-priority"),
+    ("no-failover", fleet(dead(0), dead(4)), "no majority"),
+    ("not-in-sync", fleet(node(3, info={"master_link_status": "down"})), "b:3 has no link to a:0"),
+    ("not-in-sync", fleet(node(3, info={"master_link_error": "unknown command"})), "unknown command"),
+    ("lag", fleet(node(3, info={"slave_repl_offset": "0"})), "50.0 MB behind a:0"),
+    ("lag", fleet(node(0, info={"slave0": "ip=b,port=3,state=online,offset=1,lag=9"})), "for 9 s"),
+    ("open-slots", fleet(node(0, slots="0-99 [7->-1] [150-<-1]")), "slots 7, 150"),
+    ("memory", fleet(node(0, info=FULL)), "95 % of maxmemory"),
+    ("memory", fleet(node(0, info={"used_memory_rss": "9", "total_system_memory": "10"})), "90 % of the host"),
+    ("settings", fleet(node(0, settings={"maxmemory": "9"}), node(3, settings={"maxmemory": "1"})), '"1" on b:3'),
+    ("settings", fleet(node(0, settings={"save": "1 1"}), node(1, settings={"save": ""})), 'save is "" on b:1'),
+    ("no-persistence", fleet(node(0, settings={"appendonly": "no", "save": ""})), "a:0"),
+    ("one-host", fleet(node(3, host="a")), "host a has all copies of a:0"),
+    ("one-host", fleet(node(0, host="127.0.0.2"), node(3, host="::1")), "localhost"),
+    ("one-host", fleet(node(0, info={"host_id": "x"}), node(3, info={"host_id": "x"})), "host x has all copies of a:0"),
+    ("one-zone", fleet(node(0, info=WEST), node(3, info=WEST), node(1, info=EAST)), "zone west has all copies of a:0"),
+    ("unchecked", fleet(evolve(dead(1), is_out_of_reach=True)), "b:1 accepts no connection from here"),
+    ("voters-on-one-host", fleet(sentinels="aab"), "host a, too few sentinels"),
+    ("voters-on-one-host", fleet(node(1, host="a")), "host a, too few primaries"),
+    ("unchecked", fleet(node(0, refused=["CONFIG GET"])), "CONFIG GET"),
+]
+HARMLESS = {
+    "as it is": fleet(),
+    "sentinels start failovers": fleet(node(3, flag="nofailover"), sentinels="abc"),
+    "synchronous": fleet(node(0, info=ACTIVE), node(3, info=ACTIVE), sentinels="abc"),
+    "only one zone": fleet(*(node(number, info=WEST) for number in range(6))),
+    "two hosts behind one address": fleet(node(0, info={"host_id": "x"}), node(3, host="a", info={"host_id": "y"})),
+    "a full cache": fleet(node(0, info=FULL | {"maxmemory_policy": "allkeys-lru"})),
+    "buffers of replicas": fleet(node(0, info=FULL | {"mem_not_counted_for_evict": "20"})),
+    "a larger shard": fleet(node(0, settings={"maxmemory": "9"}), node(1, settings={"maxmemory": "1"})),
+    "a new node": fleet(NodeSample(Address("d", 6), {"role": "master", "master_replid": "new"}, slots=0)),
+}
+
+
+@pytest.mark.parametrize(("rule", "sample", "text"), FAULTS)
+def test_a_rule_names_its_fault(rule: str, sample: FleetSample, text: str) -> None:
+    (problem,) = (finding.problem for finding in check(sample) if finding.rule.name == rule)
+    assert text in problem
+    assert len(check(sample, [rule])) == len(check(sample)) - 1
+
+
+@pytest.mark.parametrize("name", HARMLESS)
+def test_a_healthy_cluster_has_no_findings(name: str) -> None:
+    assert check(HARMLESS[name]) == []
+
+
+def without_cluster(sample: FleetSample) -> FleetSample:
+    return evolve(sample, nodes=[evolve(each, cluster={}, slots=None, view=None) for each in sample.nodes])
+
+
+ON_ONE_MACHINE = [node(number, info={"host_id": "x"}) for number in range(6)]
+IN_ONE_ZONE = fleet(node(0, info=WEST), node(3, info=WEST), node(1, info=EAST))
+
+
+@pytest.mark.parametrize(
+    ("rule", "sample", "remedy"),
+    [
+        ("one-host", fleet(node(3, host="a")), "--spread"),
+        ("one-host", without_cluster(fleet(node(3, host="a"))), "REPLICAOF"),
+        ("one-host", fleet(*ON_ONE_MACHINE), "--ignore one-host"),
+        ("one-host", fleet(*ON_ONE_MACHINE, dead(4)), "--ignore one-host"),
+        ("one-host", without_cluster(fleet(*ON_ONE_MACHINE)), "--ignore one-host"),
+        ("one-zone", IN_ONE_ZONE, "--spread"),
+        ("one-zone", without_cluster(IN_ONE_ZONE), "REPLICAOF"),
+    ],
+)
+def test_the_advice_to_separate_copies_fits_the_nodes(rule: str, sample: FleetSample, remedy: str) -> None:
+    findings = [finding for finding in check(sample) if finding.rule.name == rule]
+    advice = findings_view(findings).rows[0][-1]
+    assert [each for each in ("--spread", "REPLICAOF", "--ignore one-host") if each in advice] == [remedy]
+    assert document(findings)["findings"][0]["advice"] == advice
+
+
+def test_each_rule_is_tested_and_documented() -> None:
+    assert {rule.name for rule in RULES} == {name for name, _, _ in FAULTS}
+    page = (Path(__file__).resolve().parents[4] / "docs/monitoring.md").read_text()
+    assert [rule.name for rule in RULES if f"| `{rule.name}` | {rule.severity} |" not in page] == []
+
+
+def test_a_failover_counts_once_for_all_its_witnesses() -> None:
+    first, back, again = Failover(10, "a", "b"), Failover(20, "b", "a"), Failover(30, "a", "b")
+    assert merge([first, back, again, evolve(first, time_ms=11)]) == [again, back, first]
+    first = evolve(first, epoch="epoch 7")
+    assert merge([first, back, evolve(first, time_ms=99)]) == [back, first]
