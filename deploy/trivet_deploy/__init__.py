@@ -15,6 +15,8 @@ For checking Trivet itself, and for comparing it with Redis:
     drills/         `trivet drill`: faults of real servers
     histories/      the checks of what clients have seen
     bench/          `trivet bench`
+
+All of them share calls.py, errors.py, network.py, signals.py and tables.py.
 """
 
 import importlib

@@ -43,6 +43,9 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.config import apply_at_start, rename_commands
+from trivet_node.server.connections import pause
+from trivet_node.server.connections.acl import define_users
+from trivet_node.server.connections.admission import is_dataless, note_refusal, refusal
 from trivet_node.server.execution import numbered, receipts, tracking
 from trivet_node.server.execution.blocking import serve_ready_keys
 from trivet_node.server.execution.execute import abandon_command, call, call_observed, propagate_expired
@@ -52,9 +55,6 @@ from trivet_node.server.monitoring.metrics import count_queued_command
 from trivet_node.server.persistence.snapshots import replace_snapshot
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
-from trivet_node.server.sessions import pause
-from trivet_node.server.sessions.acl import define_users
-from trivet_node.server.sessions.admission import is_dataless, note_refusal, refusal
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_CLUSTER,

@@ -5,7 +5,7 @@ from typing import Any
 
 import hiredis
 
-from trivet_sentinel.commands.sessions import Client, Server
+from trivet_sentinel.commands.state import Client, Server
 from trivet_sentinel.commands.table import CATALOG, TABLE, execute
 from trivet_sentinel.machine import groups
 from trivet_sentinel.machine.events import Announce, Effect, LinkOpened, OpenLink, Received, SaveState, Tick, Transmit

@@ -11,8 +11,8 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import NotReady
 from trivet_deploy.local.launcher.control import ControlError
 from trivet_deploy.local.launcher.known import NotFound
+from trivet_deploy.local.launcher.lifecycle import LaunchError
 from trivet_deploy.local.launcher.plan import PlanError
-from trivet_deploy.local.launcher.session import LaunchError
 from trivet_deploy.local.launcher.state import StateError
 from trivet_wire.connection import ErrorReply
 

@@ -10,8 +10,8 @@ from rich.console import JustifyMethod
 from rich.table import Table
 
 from trivet_deploy.admin.hotkeys.report import BYTES, COMMANDS, TIME, HotKey
+from trivet_deploy.admin.hotkeys.sampling import KEYS_MAX, SamplingError
 from trivet_deploy.admin.hotkeys.search import Options, Outcome, find_hot_keys
-from trivet_deploy.admin.hotkeys.session import KEYS_MAX, SamplingError
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.signals import on_signal
 from trivet_deploy.tables import Terminal, echo, key_text, print_table, printable

@@ -14,7 +14,7 @@ from trivet_deploy.admin.queries.waits import distinct
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.known import find, read_clusters
-from trivet_deploy.local.launcher.session import stop, wipe
+from trivet_deploy.local.launcher.lifecycle import stop, wipe
 from trivet_deploy.local.launcher.status import OK, gather, status_table
 from trivet_deploy.tables import Terminal, echo
 

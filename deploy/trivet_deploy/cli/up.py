@@ -22,6 +22,7 @@ from trivet_deploy.local.launcher import members, renames, settings
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.folders import saved_mode
 from trivet_deploy.local.launcher.known import default_cluster_folder, displaced_folder, folder_of, usual_folder
+from trivet_deploy.local.launcher.lifecycle import Cluster, LaunchError, launch, make_ready, prepare, stop, watch, wipe
 from trivet_deploy.local.launcher.plan import (
     AUTHORITY,
     CERTIFICATE_FOLDER,
@@ -48,7 +49,6 @@ from trivet_deploy.local.launcher.ports import (
     with_proxy,
 )
 from trivet_deploy.local.launcher.reconfiguration import reconfigure
-from trivet_deploy.local.launcher.session import Cluster, LaunchError, launch, make_ready, prepare, stop, watch, wipe
 from trivet_deploy.local.launcher.state import ClusterState
 from trivet_deploy.local.launcher.status import gather, have_password, status_table
 from trivet_deploy.local.launcher.sync_files import adopt_copy

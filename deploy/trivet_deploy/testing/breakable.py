@@ -102,7 +102,7 @@ class BreakableGroup(ServerGroup):
         rate   the share of commands that get a fault
         only   the numbers of the commands that keep their faults, from `Chaos.faults` of an earlier run
         """
-        setting = Setting(self, self._shape, self._proxy(), self._insight(), self._workers)
+        setting = Setting(self, self._shape, self._relay(), self._insight(), self._workers)
         with run_chaos(setting, self._story, kinds=kinds, rate=rate, only=only) as chaos:
             yield chaos
 
@@ -160,7 +160,7 @@ class BreakableGroup(ServerGroup):
         name = "|".join(command.lower().split())
         # The incr() and decr() of redis-py send INCRBY and DECRBY.
         names = [name, f"{name}by"] if name in ("incr", "decr") else [name]
-        links, rule = self._proxy(), Rule("lose", self._ports(nodes), commands=names, times=times)
+        links, rule = self._relay(), Rule("lose", self._ports(nodes), commands=names, times=times)
         links.add(rule)
         try:
             yield
@@ -330,7 +330,7 @@ class BreakableGroup(ServerGroup):
 
     def _catch_up(self, ports: Sequence[int]) -> None:
         """Wait until the replicas among these nodes have the writes so far, except those that a fault holds back."""
-        held = {port for rule in self._proxy().rules if rule.kind == "lag" for port in rule.ports}
+        held = {port for rule in self._relay().rules if rule.kind == "lag" for port in rule.ports}
         with failing_as("cannot wait for the replicas"):
             roles = {server.address.port: server.call("ROLE") for server in self._running(None)}
             for port in (roles.keys() & ports) - held:
@@ -347,7 +347,7 @@ class BreakableGroup(ServerGroup):
 
     @block
     def _ruled(self, rule: Rule) -> Iterator[None]:
-        links = self._proxy()
+        links = self._relay()
         links.add(rule)
         try:
             yield

@@ -23,7 +23,7 @@ from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
-# Nodes announce the address of the proxy, not the one at which they listen.
+# Nodes announce the address of the relay, not the one at which they listen.
 _CLIENT_ENDPOINT = f"""\
 cluster-announce-ip {LOOPBACK}
 cluster-announce-hostname {LOOPBACK}

@@ -67,7 +67,7 @@ class ServerGroup(ABC):
     kill, pause, partition or full disk calls restore().
     """
 
-    # Whether servers and clients connect through a proxy, which causes the faults of links. Set it before start().
+    # Whether servers and clients connect through a relay, which causes the faults of links. Set it before start().
     uses_links = True
     # Whether each server has a clock of its own, for set_clock(). Set it before start().
     uses_clocks = False
@@ -237,7 +237,7 @@ class ServerGroup(ABC):
         if self.backend.has_own_network:
             self.backend.isolate(self._isolated_by(delays))
         elif delays or self._links is not None:
-            self._proxy().set_delays(delays)
+            self._relay().set_delays(delays)
         self._delays = delays
 
     def killed(self, node: Node | int | None = None) -> Block[Node | int]:
@@ -427,12 +427,12 @@ class ServerGroup(ABC):
         """Return the options for a node that starts now."""
         return ()
 
-    def _proxy(self) -> LinkFaults:
+    def _relay(self) -> LinkFaults:
         if not self._servers:
             raise LocalServerError("there are no servers; start() starts them")
         if self._links is None:
             raise LocalServerError(
-                "this fault needs the proxy in front of the servers. There is none in Docker, without `uses_links`, "
+                "this fault needs the relay in front of the servers. There is none in Docker, without `uses_links`, "
                 "or on a system whose only loopback address is 127.0.0.1"
             )
         return self._links

@@ -43,7 +43,7 @@ class Server:
     environment: Environment
     process: Instance
     password: str = attrs.field(default="", repr=False)
-    # Where it listens: behind the proxy, if there is one.
+    # Where it listens: behind the relay, if there is one.
     direct_host: str = LOOPBACK
     is_paused: bool = False
     # Repairs that must wait until the paused process continues.

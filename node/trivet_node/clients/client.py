@@ -15,7 +15,7 @@ from trivet_wire.replies import ReplyBuffer
 from trivet_wire.requests import RequestParser
 from trivet_wire.tracking import Tracking
 
-# Flags in SPECIAL. A client with any of them takes the slow path: every command passes server/sessions/admission.py.
+# Flags in SPECIAL. A client with any of them takes the slow path: every command passes server/connections/admission.py.
 IN_TRANSACTION: Final = 1 << 0
 SUBSCRIBED: Final = 1 << 1
 UNAUTHENTICATED: Final = 1 << 2

@@ -1,7 +1,7 @@
 """Pauses of clients: CLIENT PAUSE, FAILOVER, shutdown, restart and the cluster stop writes, or more, for some time.
 
 Each purpose has its own pause. A second pause for the same purpose can extend it and make it stricter, never shorten
-it. The strictest pause applies. server/sessions/pause.py blocks the clients.
+it. The strictest pause applies. server/connections/pause.py blocks the clients.
 (Redis: CLIENT PAUSE, networking.c pauseClients, updateClientPauseTypeAndEndTime.)
 """
 

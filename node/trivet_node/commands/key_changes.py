@@ -6,7 +6,7 @@ Each changed element of a collection counts as one change. A collection without 
 from mypy_extensions import i64
 
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import GENERIC, notify
+from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.state import Server
 
 

@@ -1,4 +1,4 @@
-"""A session of HOTKEYS: find the keys that cost the most time, the most bytes, or the most commands.
+"""A sampling of HOTKEYS: find the keys that cost the most time, the most bytes, or the most commands.
 
 Each metric has its own sketch (heavy_hitters.py). The time and the bytes of a command with several keys are divided
 among them; the command counts for each key. With a sample ratio of n, only one in n commands is counted by key. The
@@ -37,7 +37,7 @@ class Costs:
 
 @final
 class HotKeys:
-    """A session that starts at `started_ms`, in Unix milliseconds, and lasts for `duration_ms` (0: until stop()).
+    """A sampling that starts at `started_ms`, in Unix milliseconds, and lasts for `duration_ms` (0: until stop()).
 
     `metrics` is a combination of CPU, NET and OPS. `count` is the number of keys to report for each. Only keys in
     `slots` are counted, or all if it is empty. `slots` is sorted.
@@ -51,10 +51,10 @@ class HotKeys:
         self.sample_ratio: int = sample_ratio
         self.slots: list[int] = slots
         self.started_ms: int = started_ms
-        # The end of the session, in the past or in the future. 0 if it is not known.
+        # The end of the sampling, in the past or in the future. 0 if it is not known.
         self.ends_ms: int = started_ms + duration_ms if duration_ms else 0
         self.is_active: bool = True
-        # User and system time of the process at the start of the session.
+        # User and system time of the process at the start of the sampling.
         self.cpu_before_us: tuple[int, int] = (0, 0)
         self.all_slots: Costs = Costs()
         self.selected: Costs = Costs()

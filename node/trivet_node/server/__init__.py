@@ -9,7 +9,7 @@
     cluster.py      connects the cluster machine to data, roles and subscribers
     shutdown*.py    ends the node
     debug.py        the switches of DEBUG
-    sessions/       users, admission of commands, pauses and messages
+    connections/    users, admission of commands, pauses and messages
     execution/      runs an admitted command, and what follows from it
     scripting/      scripts and functions
     memory/         evicts keys and clients

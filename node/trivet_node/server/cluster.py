@@ -53,10 +53,10 @@ from trivet_node.keyspace.slot_migration import break_watches, drop_slots
 from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.role import Cause
+from trivet_node.server.connections import pause
+from trivet_node.server.connections.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.failover import promotion, roles
 from trivet_node.server.monitoring import metrics
-from trivet_node.server.sessions import pause
-from trivet_node.server.sessions.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.slot_migration import claims, exports, fencing, imports
 from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Server
 from trivet_node.server.synchronous.machine.held_replies import Publication

@@ -11,11 +11,11 @@ from trivet_node.command import add_to_table
 from trivet_node.keyspace import usage
 from trivet_node.server import cluster
 from trivet_node.server.checks import follow_changes
+from trivet_node.server.connections import acl, notifications
 from trivet_node.server.execution import receipts
 from trivet_node.server.memory import eviction
 from trivet_node.server.monitoring import metrics
 from trivet_node.server.persistence import aof
-from trivet_node.server.sessions import acl, notifications
 from trivet_node.server.state import Server
 from trivet_wire.config_text import to_bytes
 

@@ -11,6 +11,7 @@ from trivet_node.keyspace.expiry import cycle_keys, expire_cycle
 from trivet_node.metrics import latency
 from trivet_node.server import shutdown
 from trivet_node.server.cluster import continue_slot_migrations
+from trivet_node.server.connections import pause
 from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.blocking import redirect_blocked_clients, serve_due_keys, serve_ready_keys
 from trivet_node.server.execution.execute import propagate_expired
@@ -20,7 +21,6 @@ from trivet_node.server.memory.client_eviction import evict_clients
 from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.snapshots import save_if_due
 from trivet_node.server.replication import cron as replication_cron
-from trivet_node.server.sessions import pause
 from trivet_node.server.state import CHECK_PAUSED, Server
 from trivet_node.server.synchronous import driver as synchronous
 

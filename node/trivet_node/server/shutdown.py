@@ -21,11 +21,11 @@ from trivet_node.cluster.effects import SaveConfig
 from trivet_node.metrics.clock import is_wait_over
 from trivet_node.replication.failover import is_synced
 from trivet_node.replication.replicas import ONLINE, Replica
+from trivet_node.server.connections import pause
 from trivet_node.server.failover import handover
 from trivet_node.server.persistence import aof, snapshots
 from trivet_node.server.replication.sentinels import report_handover
 from trivet_node.server.replication.wait import request_acknowledgements
-from trivet_node.server.sessions import pause
 from trivet_node.server.shutdown_state import (
     FAILOVER,
     FINISHED,

@@ -4,8 +4,8 @@ import socket
 from pathlib import Path
 
 from trivet_node.config.rewriting import rewrite
+from trivet_node.server.connections.clock import follow_jump
 from trivet_node.server.drivers import ConfigControl
-from trivet_node.server.sessions.clock import follow_jump
 from trivet_node.server.state import Server
 from trivet_node.shell.process import NodeProcess
 from trivet_node.shell.reactor import Reactor

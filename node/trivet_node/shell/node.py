@@ -7,9 +7,9 @@ from trivet_node.cluster.config_file import ConfigFileError
 from trivet_node.config.settings import Config
 from trivet_node.engine import Engine
 from trivet_node.server import cluster, shutdown
+from trivet_node.server.connections.acl import load_configured_users
 from trivet_node.server.drivers import Drivers
 from trivet_node.server.failover import roles
-from trivet_node.server.sessions.acl import load_configured_users
 from trivet_node.server.state import Server
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.cluster_bus import ClusterBus, join_cluster, open_bus_listeners

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from trivet_sentinel.commands.client import describe
-from trivet_sentinel.commands.sessions import TO_ALL_NODES, Client, Command, Handler, Server, no_subcommand, text
+from trivet_sentinel.commands.state import TO_ALL_NODES, Client, Command, Handler, Server, no_subcommand, text
 from trivet_wire import errors
 from trivet_wire.acl import file, replies
 from trivet_wire.acl.log import LogEntry

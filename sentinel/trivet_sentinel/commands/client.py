@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from trivet_sentinel.commands.sessions import TO_ALL_NODES, Client, Command, Handler, Server, no_subcommand, text
+from trivet_sentinel.commands.state import TO_ALL_NODES, Client, Command, Handler, Server, no_subcommand, text
 from trivet_wire import errors
 from trivet_wire.commands import client as shared
 from trivet_wire.commands.client_list import KillFilter, listed

@@ -3,7 +3,7 @@
 from typing import Final
 
 from trivet_sentinel.commands.acl import find_command
-from trivet_sentinel.commands.sessions import Client, Command, Server
+from trivet_sentinel.commands.state import Client, Command, Server
 from trivet_wire.commands.command import reply_list, reply_words
 
 

@@ -3,7 +3,7 @@
 from typing import Final
 
 from trivet_sentinel.commands.acl import log_in
-from trivet_sentinel.commands.sessions import Client, Command, Server
+from trivet_sentinel.commands.state import Client, Command, Server
 from trivet_wire import errors
 from trivet_wire.commands.connection import accept_hello, parse_auth, parse_hello
 from trivet_wire.errors import CommandError

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from trivet_sentinel.commands.sessions import NO_SUCH_GROUP, Client, Command, Server, text
+from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, text
 from trivet_sentinel.config.options import BadOption, positive_number
 from trivet_sentinel.machine.state import ScriptJob, SimulatedFailure
 from trivet_sentinel.machine.timeline import FailoverRecord

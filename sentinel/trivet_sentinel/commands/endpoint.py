@@ -6,7 +6,7 @@ messages. All others get the servers' own addresses, as do other sentinels and e
 host_for_client() replaces its loopback address for clients of other machines.
 """
 
-from trivet_sentinel.commands.sessions import Client
+from trivet_sentinel.commands.state import Client
 from trivet_sentinel.machine.state import Sentinel
 from trivet_wire.addresses import Address, came_through_port, host_for_client
 

@@ -7,7 +7,7 @@ from importlib.metadata import version
 from typing import Final
 
 from trivet_sentinel.commands.reports import Fields
-from trivet_sentinel.commands.sessions import Client, Command, Server, text
+from trivet_sentinel.commands.state import Client, Command, Server, text
 from trivet_sentinel.machine.state import Group, Sentinel
 from trivet_wire.server_info import COMPILER_FIELDS, LRU_CLOCK_SIZE, SOURCE_FIELDS
 from trivet_wire.units import MS_PER_S, US_PER_MS, US_PER_S

@@ -5,7 +5,7 @@ The channel of an event is its name, such as `+switch-master`.
 
 from typing import Final
 
-from trivet_sentinel.commands.sessions import Client, Command, Server
+from trivet_sentinel.commands.state import Client, Command, Server
 from trivet_sentinel.machine import hello
 from trivet_wire.glob import glob_match
 from trivet_wire.pushes import HELLO_CHANNEL, encode_message, push, push_confirmation

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
-from trivet_sentinel.commands.sessions import NO_SUCH_GROUP, Client, Command, Server, text
+from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, text
 from trivet_sentinel.machine import record, voters
 from trivet_sentinel.machine.state import Group, Sentinel
 from trivet_wire import errors

@@ -7,7 +7,7 @@ from typing import Final
 
 from trivet_sentinel.commands import debug, endpoint, record, reports, settings
 from trivet_sentinel.commands.reports import Fields
-from trivet_sentinel.commands.sessions import NO_SUCH_GROUP, Client, Command, Server, no_subcommand, text
+from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, no_subcommand, text
 from trivet_sentinel.config.options import BadOption, port_number
 from trivet_sentinel.config.state_file import check_host, check_new_name, positive_quorum
 from trivet_sentinel.machine import clusters, election, failover, groups, voters

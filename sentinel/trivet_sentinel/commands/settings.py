@@ -4,7 +4,7 @@ from collections.abc import Callable
 from itertools import zip_longest
 from typing import Final
 
-from trivet_sentinel.commands.sessions import NO_SUCH_GROUP, Client, Command, Server, text
+from trivet_sentinel.commands.state import NO_SUCH_GROUP, Client, Command, Server, text
 from trivet_sentinel.config.options import (
     SCRIPT_OPTIONS,
     BadOption,

@@ -8,7 +8,7 @@ from typing import Final
 import attrs
 
 from trivet_sentinel.commands import acl, client, command, connection, info, pubsub, sentinel
-from trivet_sentinel.commands.sessions import Client, Command, Server, text
+from trivet_sentinel.commands.state import Client, Command, Server, text
 from trivet_sentinel.machine.events import Effect
 from trivet_wire import errors
 from trivet_wire.acl.categories import CommandCatalog

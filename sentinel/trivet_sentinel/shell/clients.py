@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from trivet_sentinel.commands.sessions import Client, Server
+from trivet_sentinel.commands.state import Client, Server
 from trivet_sentinel.config.process_options import Config
 from trivet_wire import errors
 from trivet_wire.addresses import Address, is_loopback

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol
 
 from trivet_sentinel.commands import pubsub
-from trivet_sentinel.commands.sessions import Client, Server
+from trivet_sentinel.commands.state import Client, Server
 from trivet_sentinel.commands.table import TABLE, execute
 from trivet_sentinel.config import state_file
 from trivet_sentinel.config.process_options import ConfigError

@@ -1,6 +1,6 @@
 """The commands that both nodes and sentinels have. Pure: no I/O, no clock.
 
-sessions.py     what these commands need of a server and of a client
+interfaces.py   what these commands need of a server and of a client
 arguments.py    reads options and integers
 connection.py   AUTH and HELLO
 client.py       CLIENT

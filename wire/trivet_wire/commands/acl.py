@@ -11,7 +11,7 @@ from trivet_wire.acl.replies import NO_ACL_FILE, denial_text, reply_log, reply_u
 from trivet_wire.acl.selector import AccessRequest, RuleError, is_valid_name
 from trivet_wire.acl.users import BAD_USER_NAME, DEFAULT, User, Users
 from trivet_wire.commands.arguments import integer, require_at_most
-from trivet_wire.commands.sessions import AnyClient, AnyServer
+from trivet_wire.commands.interfaces import AnyClient, AnyServer
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.errors import CommandError
 from trivet_wire.replies import ReplyBuffer

@@ -5,7 +5,7 @@ from typing import Final
 
 from trivet_wire import errors
 from trivet_wire.commands.arguments import integer, option, printable, require_at_most
-from trivet_wire.commands.sessions import AnyClient, AnyServer
+from trivet_wire.commands.interfaces import AnyClient, AnyServer
 from trivet_wire.errors import CommandError
 from trivet_wire.tracking import Tracking, parse_tracking, redirection_of, reply_tracking_info, set_caching
 

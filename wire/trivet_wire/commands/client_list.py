@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 from trivet_wire import errors
 from trivet_wire.acl.users import Users
 from trivet_wire.commands.arguments import integer, option
-from trivet_wire.commands.sessions import AnyClient
+from trivet_wire.commands.interfaces import AnyClient
 from trivet_wire.errors import CommandError
 from trivet_wire.units import MS_PER_S
 

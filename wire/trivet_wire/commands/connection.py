@@ -5,7 +5,7 @@ from typing import final
 from trivet_wire import errors
 from trivet_wire.acl.users import DEFAULT, Users
 from trivet_wire.commands.arguments import integer, option, printable
-from trivet_wire.commands.sessions import AnyClient
+from trivet_wire.commands.interfaces import AnyClient
 from trivet_wire.errors import CommandError
 from trivet_wire.replies import RESP2, RESP3
 

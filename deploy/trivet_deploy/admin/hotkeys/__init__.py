@@ -1,7 +1,7 @@
 """`trivet hotkeys`: finds the most used keys of a node or a cluster.
 
 search        chooses the method, and describes the keys
-session       counts by HOTKEYS on all primaries at once
+sampling      counts by HOTKEYS on all primaries at once
 frequencies   reads the counters of the LFU policy, for servers without HOTKEYS
 report        merges the counts of all nodes; no I/O
 """

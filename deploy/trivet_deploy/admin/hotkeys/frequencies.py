@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from trivet_deploy.admin.hotkeys.report import HotKey
-from trivet_deploy.admin.hotkeys.session import Node, SamplingError
+from trivet_deploy.admin.hotkeys.sampling import Node, SamplingError
 from trivet_wire.connection import ErrorReply
 from trivet_wire.slots import key_slot
 

@@ -8,7 +8,7 @@ import trio
 from trivet_client import Options as ClientOptions
 from trivet_deploy.admin.hotkeys.frequencies import most_frequent
 from trivet_deploy.admin.hotkeys.report import HotKey, NodeReport, merge, ranked
-from trivet_deploy.admin.hotkeys.session import Node, NoHotKeysCommand, SamplingError, connected, sample
+from trivet_deploy.admin.hotkeys.sampling import Node, NoHotKeysCommand, SamplingError, connected, sample
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 

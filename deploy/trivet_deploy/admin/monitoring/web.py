@@ -58,7 +58,7 @@ class Site:
         self._monitor = monitor
         self._hot_keys = hot_keys
         self._follower = Follower()
-        # Only one session at a time can count on a node.
+        # Only one sampling at a time can count on a node.
         self._counting = trio.Lock()
         self._counted: View | None = None
 

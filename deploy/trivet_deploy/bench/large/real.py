@@ -16,7 +16,7 @@ import psutil
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.large.figures import SENTINELS, Figures, Load
 from trivet_deploy.bench.servers import Server, require_compiled, wait_for
-from trivet_deploy.local.launcher import session
+from trivet_deploy.local.launcher import lifecycle
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.state import ClusterState
 from trivet_deploy.local.supervisor.processes import kill_all
@@ -47,7 +47,7 @@ def measure_real(nodes: int, python: str, idle_s: float, *, interpreted: bool) -
         finally:
             if (left := state_file.load(folder)) is not None:
                 kill_all(left.running().values())
-                session.wipe(folder, left.plan)
+                lifecycle.wipe(folder, left.plan)
     return figures
 
 

@@ -53,7 +53,7 @@ class Backend(ABC):
     """Runs the servers of one group.
 
     is_trivet           whether the servers have the settings and commands that Redis lacks
-    has_own_network     whether isolate() cuts links; otherwise a proxy on this machine does
+    has_own_network     whether isolate() cuts links; otherwise a relay on this machine does
     default_settings    lines of redis.conf for all nodes, which the user's settings override
     """
 

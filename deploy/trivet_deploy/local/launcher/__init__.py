@@ -2,7 +2,7 @@
 
 control             kills, pauses, resumes and restarts single servers
 known               finds the clusters on this machine
-session             the steps of `trivet up` and `trivet down`
+lifecycle           the steps of `trivet up` and `trivet down`
 members             finds the nodes that were added or removed
 reconfiguration     changes the files of a stopped cluster for other ports and options
 settings            writes the settings of `--set` to the nodes' files

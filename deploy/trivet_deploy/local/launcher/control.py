@@ -13,8 +13,8 @@ from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection
 from trivet_deploy.local.launcher import members
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.known import KnownCluster
+from trivet_deploy.local.launcher.lifecycle import launch
 from trivet_deploy.local.launcher.plan import AddedNode, ClusterPlan, ServerPlan
-from trivet_deploy.local.launcher.session import launch
 from trivet_deploy.local.supervisor.port_holders import holder_of
 from trivet_deploy.local.supervisor.processes import ProcessId, identify, stop_all
 from trivet_wire.connection import ErrorReply
@@ -88,7 +88,7 @@ def resume(cluster: KnownCluster, server: ServerPlan) -> str:
 
 
 def restart(cluster: KnownCluster, server: ServerPlan) -> str:
-    """Start a server with its data. If it runs, end it first. Raises session.LaunchError or ControlError."""
+    """Start a server with its data. If it runs, end it first. Raises lifecycle.LaunchError or ControlError."""
     if isinstance(server, AddedNode):
         raise ControlError(f"cannot restart {server.name}. {_way_back(server)}")
     with state_file.locked(cluster.folder):

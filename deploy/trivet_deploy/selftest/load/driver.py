@@ -16,9 +16,9 @@ from trivet_deploy.selftest.load.conditions import Conditions
 from trivet_deploy.selftest.load.copies import check_copies
 from trivet_deploy.selftest.load.history import FIRST_VALUE, WRITES, History, check_expiry, describe
 from trivet_deploy.selftest.load.links import Links
+from trivet_deploy.selftest.load.long_connections import SentinelReader, watch_missing_key
 from trivet_deploy.selftest.load.losses import Losses
 from trivet_deploy.selftest.load.receipts import SessionLinks
-from trivet_deploy.selftest.load.sessions import SentinelReader, watch_missing_key
 from trivet_deploy.selftest.load.workloads import DELETE, TORN, TTL_MS, WORKLOADS, Workload
 from trivet_deploy.selftest.system import HEALED_LIMIT_MS, Deployment, System
 from trivet_deploy.simulation.clients import ClientMachine
@@ -38,7 +38,7 @@ _ASKS_MAX: Final = 2
 # With two or three shards, the first tag belongs to the first shard, and the second one to the second.
 _TAGS: Final = {int(key_slot(tag.encode())): tag for tag in ("b", "ac")}
 _TICK_S: Final = 1e-9
-# The workloads of sessions.py.
+# The workloads of long_connections.py.
 _WATCHER: Final = "long watch"
 _READER: Final = "sentinel reader"
 

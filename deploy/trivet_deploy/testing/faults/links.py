@@ -1,4 +1,4 @@
-"""Starts the proxy of a group (proxy.py), and tells it the faults."""
+"""Starts the relay of a group (relay.py), and tells it the faults."""
 
 import contextlib
 import json
@@ -26,7 +26,7 @@ _POLL_INTERVAL_S = 0.002
 
 
 def is_available() -> bool:
-    """Return whether this system has a loopback address for servers behind the proxy."""
+    """Return whether this system has a loopback address for servers behind the relay."""
     if not linux.IS_PORTABLE:
         return True
     with contextlib.suppress(OSError), socket.create_server((SHARED_HOST, 0), family=socket.AF_INET6):
@@ -35,7 +35,7 @@ def is_available() -> bool:
 
 
 class Links(LinkFaults):
-    """A running proxy. Methods raise LocalServerError."""
+    """A running relay. Methods raise LocalServerError."""
 
     def __init__(self, folder: Path) -> None:
         self._address_path = folder / "links.json"
@@ -45,14 +45,14 @@ class Links(LinkFaults):
         self._delays: Delays = {}
         self._rules: list[Rule] = []
         self._observing: OwnerSide | None = None
-        program = Program("links", f"{__package__}.proxy:main", (str(self._address_path),), self._log_path)
+        program = Program("links", f"{__package__}.relay:main", (str(self._address_path),), self._log_path)
         (self._process,) = supervisor().start([program])
 
     def direct_host(self, port: int) -> str:
         return SHARED_HOST if linux.IS_PORTABLE else f"127.{port >> 8}.{port & 255}.1"
 
     def adapted(self, config: str, port: int, is_sentinel: bool) -> str:
-        """The server listens behind the proxy, and announces the proxy."""
+        """The server listens behind the relay, and announces the relay."""
         host = self.direct_host(port)
         source = [] if host == SHARED_HOST else [("bind-source-addr", host)]
         announce = ("sentinel", "announce-ip", LOOPBACK) if is_sentinel else ("replica-announce-ip", LOOPBACK)
@@ -96,7 +96,7 @@ class Links(LinkFaults):
         if observer is not None:
             with self._reported(), contextlib.ExitStack() as undo:
                 control = undo.enter_context(self._request("observe"))
-                # The proxy confirms with one byte.
+                # The relay confirms with one byte.
                 control.recv(1)
                 undo.pop_all()
             self._observing, self.observer = OwnerSide(control, observer), observer
@@ -118,7 +118,7 @@ class Links(LinkFaults):
             return dict(json.load(reply))
 
     def _request(self, message: object) -> socket.socket:
-        """Send a message, and return the connection on which the proxy answers."""
+        """Send a message, and return the connection on which the relay answers."""
         if not self._process.is_running():
             raise ProcessLookupError("it has ended")
         port, token = self._control
@@ -134,11 +134,11 @@ class Links(LinkFaults):
             yield
         except (OSError, ValueError) as error:
             log = self._log_path.read_text(errors="replace") if self._log_path.exists() else ""
-            raise LocalServerError(f"the proxy in front of the servers has failed: {error}\n{log}") from error
+            raise LocalServerError(f"the relay in front of the servers has failed: {error}\n{log}") from error
 
     @cached_property
     def _control(self) -> tuple[int, str]:
-        """The port and the token for messages. The first use waits until the proxy has started."""
+        """The port and the token for messages. The first use waits until the relay has started."""
         deadline = time.monotonic() + _TIMEOUT_S
         while not self._address_path.exists() and self._process.is_running() and time.monotonic() < deadline:
             time.sleep(_POLL_INTERVAL_S)

@@ -1,6 +1,6 @@
-"""Joins the taps in the proxy to an observer in the process of the test, by lines of JSON on one connection.
+"""Joins the taps in the relay to an observer in the process of the test, by lines of JSON on one connection.
 
-The proxy sends `[event, number of the exchange, details...]`, and holds each request and reply until it gets
+The relay sends `[event, number of the exchange, details...]`, and holds each request and reply until it gets
 `[number, verdict]`. Bytes travel as Latin-1.
 """
 
@@ -15,8 +15,8 @@ from functools import partial
 from trivet_deploy.testing.faults.exchanges import Exchange, Observer, Verdict
 
 
-class ProxySide:
-    """The observer of all taps in the proxy."""
+class RelaySide:
+    """The observer of all taps in the relay."""
 
     def __init__(self, writer: asyncio.StreamWriter) -> None:
         self._writer = writer
@@ -61,7 +61,7 @@ class ProxySide:
 
 
 class OwnerSide:
-    """Calls the observer on a thread, until close(). `sock` is the connection to the proxy."""
+    """Calls the observer on a thread, until close(). `sock` is the connection to the relay."""
 
     def __init__(self, sock: socket.socket, observer: Observer) -> None:
         sock.settimeout(None)
@@ -83,7 +83,7 @@ class OwnerSide:
         try:
             self._serve()
         finally:
-            # Otherwise the proxy would hold all commands after an exception of the observer.
+            # Otherwise the relay would hold all commands after an exception of the observer.
             with contextlib.suppress(OSError):
                 self._sock.shutdown(socket.SHUT_RDWR)
 

@@ -14,7 +14,7 @@ from trivet_wire.units import MS_PER_S
 
 # The end of a link that means all clients. The other ends are the ports of servers.
 CLIENTS = 0
-# Where servers listen behind the proxy on a system whose only loopback address for IPv4 is 127.0.0.1.
+# Where servers listen behind the relay on a system whose only loopback address for IPv4 is 127.0.0.1.
 SHARED_HOST = "::1"
 # Delays in ms by sender and receiver. None: nothing arrives.
 Delays = Mapping[tuple[int, int], int | None]
@@ -84,7 +84,7 @@ class LinkFaults(ABC):
     def release(self, exchange: Exchange, verdict: Verdict) -> None:
         """Give the verdict on a request or a reply that the observer has held."""
 
-    # Only a proxy in another process needs the remaining methods.
+    # Only a relay in another process needs the remaining methods.
 
     def direct_host(self, port: int) -> str:
         """Return the address at which the server with this port listens."""

@@ -6,7 +6,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer, option
 from trivet_node.commands.bitmaps.bitmaps import open_bits, parse_bit_offset, read_bits
-from trivet_node.server.sessions.notifications import STRING, notify
+from trivet_node.server.connections.notifications import STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values import bitmaps
 from trivet_node.values.strings import parse_integer

@@ -7,7 +7,7 @@ from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, Command
 from trivet_node.commands.arguments import INTEGER_MAX, integer, option
 from trivet_node.commands.key_changes import store_result
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import STRING, notify
+from trivet_node.server.connections.notifications import STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values import bitmaps
 from trivet_node.values.strings import mutable_string, parse_integer, string_text

@@ -5,8 +5,8 @@ from typing import Final
 from trivet_node.clients.client import Client
 from trivet_node.clients.limits import client_class
 from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command
+from trivet_node.server.connections.acl import close_clients
 from trivet_node.server.monitoring.client_lines import describe_all
-from trivet_node.server.sessions.acl import close_clients
 from trivet_node.server.state import Server
 from trivet_wire.commands.client_list import KillFilter, listed
 

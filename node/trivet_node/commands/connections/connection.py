@@ -23,8 +23,8 @@ from trivet_node.clients.client import (
 )
 from trivet_node.command import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Command, CommandError
 from trivet_node.receipts.records import MARK
+from trivet_node.server.connections.acl import log_in
 from trivet_node.server.execution import receipts
-from trivet_node.server.sessions.acl import log_in
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.commands.connection import accept_hello, parse_auth, parse_hello

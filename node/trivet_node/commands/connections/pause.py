@@ -7,7 +7,7 @@ from trivet_node.clients.client import Client
 from trivet_node.clients.pause import BY_COMMAND, EVERYTHING, WRITES
 from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command
 from trivet_node.commands.arguments import timeout_at_ms
-from trivet_node.server.sessions import pause as server_pause
+from trivet_node.server.connections import pause as server_pause
 from trivet_node.server.state import Server
 from trivet_wire.commands.client import parse_pause
 

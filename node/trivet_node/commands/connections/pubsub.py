@@ -22,7 +22,7 @@ from trivet_node.command import (
 )
 from trivet_node.commands.documentation import help_
 from trivet_node.server import cluster
-from trivet_node.server.sessions.pubsub import confirm, deliver, deliver_to_shard, leave_subscriber_state
+from trivet_node.server.connections.pubsub import confirm, deliver, deliver_to_shard, leave_subscriber_state
 from trivet_node.server.state import CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.pushes import HELLO_CHANNEL

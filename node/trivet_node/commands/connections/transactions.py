@@ -19,8 +19,8 @@ from trivet_node.command import (
     CommandError,
     KeySpec,
 )
+from trivet_node.server.connections import acl
 from trivet_node.server.execution.execute import call_observed
-from trivet_node.server.sessions import acl
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors

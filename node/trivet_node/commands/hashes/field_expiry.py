@@ -13,7 +13,7 @@ from trivet_node.commands.hashes.lookup import as_expiring, delete_expired_field
 from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.keys.expiry import CONDITIONS, TIME_FORMATS, is_allowed
 from trivet_node.keyspace.field_expiry import prepare_read, store_hash
-from trivet_node.server.sessions.notifications import HASH, notify
+from trivet_node.server.connections.notifications import HASH, notify
 from trivet_node.server.state import Server
 from trivet_node.values.expiring_hash import FIELD_EXPIRY_MAX_MS, ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY

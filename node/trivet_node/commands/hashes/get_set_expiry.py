@@ -17,7 +17,7 @@ from trivet_node.commands.hashes.field_expiry import (
     with_options_first,
 )
 from trivet_node.commands.hashes.lookup import delete_expired_fields, find_expiring
-from trivet_node.server.sessions.notifications import HASH, notify
+from trivet_node.server.connections.notifications import HASH, notify
 from trivet_node.server.state import Server
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY

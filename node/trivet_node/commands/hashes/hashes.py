@@ -11,7 +11,7 @@ from trivet_node.commands.hashes.lookup import as_expiring, find_hash, find_to_o
 from trivet_node.commands.key_changes import finish_change, finish_removal
 from trivet_node.commands.keys.scan import ScanOptions, parse_cursor, reply_scan, scan_buckets
 from trivet_node.keyspace.field_expiry import prepare_read
-from trivet_node.server.sessions.notifications import HASH, notify
+from trivet_node.server.connections.notifications import HASH, notify
 from trivet_node.server.state import Server
 from trivet_node.values import long_double
 from trivet_node.values.expiring_hash import ExpiringHash

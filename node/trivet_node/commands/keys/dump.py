@@ -7,7 +7,7 @@ from trivet_node.command import ASKING, DENYOOM, READONLY, WRITE, Command, Comma
 from trivet_node.commands.arguments import INTEGER_MAX, integer, option
 from trivet_node.persistence.dump import dump_value, is_intact, is_of_newer_server, restore_value
 from trivet_node.persistence.rdb_format import RdbError
-from trivet_node.server.sessions.notifications import GENERIC, notify
+from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step

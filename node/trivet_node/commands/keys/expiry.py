@@ -9,7 +9,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import fits_64_bits, integer, option
 from trivet_node.commands.key_changes import delete_and_propagate
-from trivet_node.server.sessions.notifications import GENERIC, notify
+from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_wire import errors

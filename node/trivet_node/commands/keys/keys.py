@@ -6,7 +6,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import option, parse_database, require_several_databases, small_integer
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import GENERIC, notify
+from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.progress import PROGRESS

@@ -11,8 +11,8 @@ from trivet_node.clients.client import Client
 from trivet_node.command import WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import integer, option
 from trivet_node.persistence.dump import dump_value
+from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.drivers import ANSWERED, NOT_CONNECTED, NOT_WRITTEN, MigrateResult
-from trivet_node.server.sessions.notifications import GENERIC, notify
 from trivet_node.server.slot_migration import fencing
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY

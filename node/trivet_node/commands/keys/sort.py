@@ -15,8 +15,8 @@ from trivet_node.commands.arguments import integer, option
 from trivet_node.commands.key_changes import store_result
 from trivet_node.commands.keys.sort_patterns import Pattern
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.acl import may_read_any_key
-from trivet_node.server.sessions.notifications import LIST
+from trivet_node.server.connections.acl import may_read_any_key
+from trivet_node.server.connections.notifications import LIST
 from trivet_node.server.state import Server
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.lists import List, from_values

@@ -9,7 +9,7 @@ from trivet_node.command import DENYOOM, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, index_range, integer, option
 from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.lists.lists import find_list, parse_index
-from trivet_node.server.sessions.notifications import LIST, notify
+from trivet_node.server.connections.notifications import LIST, notify
 from trivet_node.server.state import Server
 from trivet_wire import errors
 

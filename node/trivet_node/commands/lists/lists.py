@@ -11,7 +11,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, INTEGER_MIN, index_range, integer, integer_in, option
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import LIST, notify
+from trivet_node.server.connections.notifications import LIST, notify
 from trivet_node.server.state import Server
 from trivet_node.values.lists import List
 from trivet_node.values.long_lists import Search

@@ -7,7 +7,7 @@ from trivet_node.command import DENYOOM, WRITE, Command, KeySpec
 from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.lists.lists import find_list, new_list
 from trivet_node.commands.lists.pops import parse_is_left
-from trivet_node.server.sessions.notifications import LIST, notify
+from trivet_node.server.connections.notifications import LIST, notify
 from trivet_node.server.state import Server
 from trivet_node.values.lists import List
 

@@ -5,7 +5,7 @@ from typing import Final
 from trivet_node.clients.client import Client
 from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command, CommandError, container, look_up
 from trivet_node.commands.documentation import help_
-from trivet_node.server.sessions import acl
+from trivet_node.server.connections import acl
 from trivet_node.server.state import Server
 from trivet_wire.acl import file, replies
 from trivet_wire.commands import acl as shared

@@ -1,6 +1,6 @@
 """HOTKEYS: find the keys that cause the most CPU time, traffic or commands. (Redis 8.6: hotkeys.c.)
 
-There is at most one session. Its result remains available until the next one. Without a session there is no cost.
+There is at most one sampling. Its result remains available until the next one. Without a sampling there is no cost.
 """
 
 from typing import Final, final
@@ -105,7 +105,7 @@ def start(server: Server, client: Client, arguments: list[bytes]) -> None:
     if current_hot_keys(server) is not None:
         raise CommandError(b"ERR hotkey tracking session already in progress")
     options = StartOptions(server, arguments)
-    session = HotKeys(
+    sampling = HotKeys(
         options.metrics,
         options.count,
         sample_ratio=options.sample_ratio,
@@ -113,15 +113,15 @@ def start(server: Server, client: Client, arguments: list[bytes]) -> None:
         duration_ms=options.duration_s * MS_PER_S,
         started_ms=int(server.keyspace.now_ms),
     )
-    session.cpu_before_us = _used_us(server)
-    server.monitoring.start_hot_keys(session)
+    sampling.cpu_before_us = _used_us(server)
+    server.monitoring.start_hot_keys(sampling)
     client.reply.ok()
 
 
 def stop(server: Server, client: Client, arguments: list[bytes]) -> None:
     """HOTKEYS STOP."""
-    session = current_hot_keys(server)
-    if session is None:
+    sampling = current_hot_keys(server)
+    if sampling is None:
         client.reply.null()
         return
     server.monitoring.stop_hot_keys(int(server.keyspace.now_ms))
@@ -139,18 +139,18 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
 def get(server: Server, client: Client, arguments: list[bytes]) -> None:
     """HOTKEYS GET."""
     current_hot_keys(server)
-    session = server.monitoring.hot_keys
-    if session is None:
+    sampling = server.monitoring.hot_keys
+    if sampling is None:
         client.reply.null()
         return
-    head = [(b"tracking-active", 1 if session.is_active else 0), (b"sample-ratio", session.sample_ratio)]
-    totals = _totals(server, session)
-    lists = [(name, session.hottest(metric)) for name, metric in _LISTS if session.metrics & metric]
+    head = [(b"tracking-active", 1 if sampling.is_active else 0), (b"sample-ratio", sampling.sample_ratio)]
+    totals = _totals(server, sampling)
+    lists = [(name, sampling.hottest(metric)) for name, metric in _LISTS if sampling.metrics & metric]
     reply = client.reply
     reply.array(1)
     reply.map(len(head) + 1 + len(totals) + len(lists))
     _reply_numbers(reply, head)
-    _reply_slots(reply, _selected_slots(server, session))
+    _reply_slots(reply, _selected_slots(server, sampling))
     _reply_numbers(reply, totals)
     for name, hottest in lists:
         reply.bulk(name)
@@ -167,40 +167,40 @@ def _reply_numbers(reply: ReplyBuffer, numbers: list[tuple[bytes, int]]) -> None
 _LISTS: Final = ((b"by-cpu-time-us", CPU), (b"by-net-bytes", NET), (b"by-commands", OPS))
 
 
-def _totals(server: Server, session: HotKeys) -> list[tuple[bytes, int]]:
-    """Return the numbers of HOTKEYS GET in their order. Some depend on the options of the session."""
-    selected = bool(session.slots)
-    sampled = selected and session.sample_ratio > 1
+def _totals(server: Server, sampling: HotKeys) -> list[tuple[bytes, int]]:
+    """Return the numbers of HOTKEYS GET in their order. Some depend on the options of the sampling."""
+    selected = bool(sampling.slots)
+    sampled = selected and sampling.sample_ratio > 1
     totals: list[tuple[bytes, int]] = []
     if sampled:
-        totals.append((b"sampled-commands-selected-slots-us", int(session.sampled.elapsed_us)))
+        totals.append((b"sampled-commands-selected-slots-us", int(sampling.sampled.elapsed_us)))
     if selected:
-        totals.append((b"all-commands-selected-slots-us", int(session.selected.elapsed_us)))
-    totals.append((b"all-commands-all-slots-us", int(session.all_slots.elapsed_us)))
+        totals.append((b"all-commands-selected-slots-us", int(sampling.selected.elapsed_us)))
+    totals.append((b"all-commands-all-slots-us", int(sampling.all_slots.elapsed_us)))
     if sampled:
-        totals.append((b"net-bytes-sampled-commands-selected-slots", int(session.sampled.net_bytes)))
+        totals.append((b"net-bytes-sampled-commands-selected-slots", int(sampling.sampled.net_bytes)))
     if selected:
-        totals.append((b"net-bytes-all-commands-selected-slots", int(session.selected.net_bytes)))
-    totals.append((b"net-bytes-all-commands-all-slots", int(session.all_slots.net_bytes)))
-    totals.append((b"collection-start-time-unix-ms", session.started_ms))
-    totals.append((b"collection-duration-ms", session.elapsed_ms(int(server.keyspace.now_ms))))
-    if session.metrics & CPU:
+        totals.append((b"net-bytes-all-commands-selected-slots", int(sampling.selected.net_bytes)))
+    totals.append((b"net-bytes-all-commands-all-slots", int(sampling.all_slots.net_bytes)))
+    totals.append((b"collection-start-time-unix-ms", sampling.started_ms))
+    totals.append((b"collection-duration-ms", sampling.elapsed_ms(int(server.keyspace.now_ms))))
+    if sampling.metrics & CPU:
         user_us, system_us = _used_us(server)
-        user_before_us, system_before_us = session.cpu_before_us
+        user_before_us, system_before_us = sampling.cpu_before_us
         totals.append((b"total-cpu-time-user-ms", (user_us - user_before_us) // US_PER_MS))
         totals.append((b"total-cpu-time-sys-ms", (system_us - system_before_us) // US_PER_MS))
-    if session.metrics & NET:
-        totals.append((b"total-net-bytes", int(session.sampled.net_bytes)))
-    if session.metrics & OPS:
-        totals.append((b"total-commands", int(session.sampled.commands)))
+    if sampling.metrics & NET:
+        totals.append((b"total-net-bytes", int(sampling.sampled.net_bytes)))
+    if sampling.metrics & OPS:
+        totals.append((b"total-commands", int(sampling.sampled.commands)))
     return totals
 
 
-def _selected_slots(server: Server, session: HotKeys) -> int:
-    """Return the slots that the session observes: the given ones, or all slots of this shard."""
-    if session.slots:
+def _selected_slots(server: Server, sampling: HotKeys) -> int:
+    """Return the slots that the sampling observes: the given ones, or all slots of this shard."""
+    if sampling.slots:
         slots = 0
-        for slot in session.slots:
+        for slot in sampling.slots:
             slots |= range_of_slots(slot, slot)
         return slots
     return ALL_SLOTS if server.cluster is None else server.cluster.state.shard_slots()

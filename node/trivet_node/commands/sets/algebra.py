@@ -12,7 +12,7 @@ from trivet_node.commands.arguments import INTEGER_MAX, integer_in, option
 from trivet_node.commands.key_changes import store_result
 from trivet_node.commands.sets.sets import read_set, reply_members
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import SET
+from trivet_node.server.connections.notifications import SET
 from trivet_node.server.state import Server
 from trivet_node.values import intset
 from trivet_node.values.progress import PROGRESS

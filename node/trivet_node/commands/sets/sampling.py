@@ -10,7 +10,7 @@ from trivet_node.command import FAST, READONLY, WRITE, Command, CommandError, Ke
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in
 from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.sets.sets import find_set, read_set, reply_members
-from trivet_node.server.sessions.notifications import SET, notify
+from trivet_node.server.connections.notifications import SET, notify
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.sets import Set, from_members

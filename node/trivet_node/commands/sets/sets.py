@@ -9,7 +9,7 @@ from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, Command
 from trivet_node.commands.key_changes import finish_change, finish_removal
 from trivet_node.commands.keys.scan import ScanOptions, parse_cursor, reply_scan, scan_buckets
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import SET, notify
+from trivet_node.server.connections.notifications import SET, notify
 from trivet_node.server.state import Server
 from trivet_node.values.sets import Set
 from trivet_wire import errors

@@ -15,7 +15,7 @@ from trivet_node.command import FAST, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in, option
 from trivet_node.commands.streams.arguments import parse_entry_id
 from trivet_node.commands.streams.lookup import find_stream, read_to_change
-from trivet_node.server.sessions.notifications import STREAM, notify
+from trivet_node.server.connections.notifications import STREAM, notify
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_ids import id_text

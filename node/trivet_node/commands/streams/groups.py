@@ -20,7 +20,7 @@ from trivet_node.commands.arguments import integer, option
 from trivet_node.commands.documentation import help_
 from trivet_node.commands.streams.arguments import parse_entry_id, parse_id_or_end
 from trivet_node.commands.streams.lookup import find_stream, named_group
-from trivet_node.server.sessions.notifications import STREAM, notify
+from trivet_node.server.connections.notifications import STREAM, notify
 from trivet_node.server.state import Server
 from trivet_node.values.stream_groups import UNKNOWN_READ, Consumer, Group, Pending
 from trivet_node.values.stream_ids import SMALLEST_ID, id_text, signed

@@ -13,7 +13,7 @@ from trivet_node.commands.streams.arguments import parse_entry_id, parse_range_e
 from trivet_node.commands.streams.deletion import ACKED, DELREF, KEEPREF, Deletion
 from trivet_node.commands.streams.entry_reply import reply_range
 from trivet_node.commands.streams.lookup import find_stream, read_stream
-from trivet_node.server.sessions.notifications import STREAM, notify
+from trivet_node.server.connections.notifications import STREAM, notify
 from trivet_node.server.state import Server
 from trivet_node.values.stream_ids import (
     HALF_MAX,

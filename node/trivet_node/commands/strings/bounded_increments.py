@@ -13,7 +13,7 @@ from trivet_node.commands.key_changes import delete_and_propagate
 from trivet_node.commands.strings.get_set import set_effect
 from trivet_node.commands.strings.increments import float_value, integer_value
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import GENERIC, STRING, notify
+from trivet_node.server.connections.notifications import GENERIC, STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values import long_double
 from trivet_node.values.expiry_times import NO_EXPIRY

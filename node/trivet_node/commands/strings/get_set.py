@@ -12,7 +12,7 @@ from trivet_node.commands.arguments import integer_in, option, parse_expiry_ms
 from trivet_node.commands.key_changes import delete_and_propagate
 from trivet_node.commands.strings.conditions import condition_holds
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import GENERIC, STRING, notify
+from trivet_node.server.connections.notifications import GENERIC, STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.strings import encode_string, string_bytes

@@ -12,7 +12,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import ADMIN, DENYOOM, FAST, MAY_REPLICATE, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, option
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import STRING, notify
+from trivet_node.server.connections.notifications import STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values import hyperloglog
 from trivet_node.values.strings import string_text

@@ -5,7 +5,7 @@ from typing import Final
 from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, FAST, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MIN, fits_64_bits, integer
-from trivet_node.server.sessions.notifications import STRING, notify
+from trivet_node.server.connections.notifications import STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values import long_double
 from trivet_node.values.strings import string_bytes, string_integer

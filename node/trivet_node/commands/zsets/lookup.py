@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from trivet_node.command import CommandError
 from trivet_node.commands.key_changes import store_result
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import ZSET
+from trivet_node.server.connections.notifications import ZSET
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.ranked import Ranked

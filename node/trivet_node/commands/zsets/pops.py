@@ -10,7 +10,7 @@ from trivet_node.commands.arguments import INTEGER_MAX, MultiPopRequest, integer
 from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.zsets.lookup import find_zset, reply_pairs
 from trivet_node.keyspace.keyspace import Database
-from trivet_node.server.sessions.notifications import ZSET, notify
+from trivet_node.server.connections.notifications import ZSET, notify
 from trivet_node.server.state import Server
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors

@@ -23,7 +23,7 @@ from trivet_node.commands.zsets.range_arguments import (
     RangeSpec,
     existing_ranks,
 )
-from trivet_node.server.sessions.notifications import ZSET, notify
+from trivet_node.server.connections.notifications import ZSET, notify
 from trivet_node.server.state import Server
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits

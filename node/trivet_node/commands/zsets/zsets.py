@@ -10,7 +10,7 @@ from trivet_node.commands.arguments import double, option
 from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.keys.scan import ScanOptions, parse_cursor, reply_scan, scan_buckets
 from trivet_node.commands.zsets.lookup import find_zset, read_zset
-from trivet_node.server.sessions.notifications import ZSET, notify
+from trivet_node.server.connections.notifications import ZSET, notify
 from trivet_node.server.state import Server
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits

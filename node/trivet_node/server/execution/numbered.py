@@ -14,9 +14,9 @@ from mypy_extensions import i64
 from trivet_node.clients.client import BLOCKED, CLOSE_AFTER_REPLY, Client
 from trivet_node.command import WRITE, Command
 from trivet_node.receipts.numbering import Numbering
+from trivet_node.server.connections.pause import PausedWait
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import call
-from trivet_node.server.sessions.pause import PausedWait
 from trivet_node.server.state import Server
 
 

@@ -21,10 +21,10 @@ from trivet_node.clients.pause import BY_FAILOVER, NO_END_MS, WRITES
 from trivet_node.replication.failover import IN_PROGRESS, NONE, WAITS_FOR_SYNC, Failover, is_synced
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
+from trivet_node.server.connections import pause
 from trivet_node.server.failover import roles
 from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import request_acknowledgements
-from trivet_node.server.sessions import pause
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import output_commit
 from trivet_node.server.synchronous.machine.in_sync_set import member_name

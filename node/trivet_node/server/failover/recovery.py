@@ -31,8 +31,8 @@ from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLin
 from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, EmptyStart, Offer, Recovery
 from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
+from trivet_node.server.connections import pause
 from trivet_node.server.failover import promotion, roles
-from trivet_node.server.sessions import pause
 from trivet_node.server.state import Server
 from trivet_wire.units import MS_PER_S
 

@@ -24,8 +24,8 @@ from trivet_node.keyspace.memory import NO_LIMIT
 from trivet_node.metrics import latency
 from trivet_node.metrics.clock import is_wait_over
 from trivet_node.server.checks import set_check
+from trivet_node.server.connections.notifications import EVICTED, notify
 from trivet_node.server.memory import client_eviction
-from trivet_node.server.sessions.notifications import EVICTED, notify
 from trivet_node.server.state import CHECK_LOADING, CHECK_MEMORY, CHECK_PAUSED, CHECK_SUSPENDED, Server
 
 # How often scripts are measured and the limit is updated, with a limit and without: then only the peak needs them.

@@ -49,8 +49,8 @@ class Monitoring:
             self.slot_stats = SlotStats(shard_slots)
         self._changes.report()
 
-    def start_hot_keys(self, session: HotKeys) -> None:
-        self.hot_keys = session
+    def start_hot_keys(self, sampling: HotKeys) -> None:
+        self.hot_keys = sampling
         self._changes.report()
 
     def stop_hot_keys(self, now_ms: int) -> None:
@@ -59,12 +59,12 @@ class Monitoring:
         self._changes.report()
 
     def active_hot_keys(self, now_ms: int) -> HotKeys | None:
-        """Return the active session of HOTKEYS, or None. A session whose time is over ends here."""
-        session = self.hot_keys
-        if session is None or not session.is_active:
+        """Return the active sampling of HOTKEYS, or None. A sampling whose time is over ends here."""
+        sampling = self.hot_keys
+        if sampling is None or not sampling.is_active:
             return None
-        session.end_if_due(now_ms)
-        if session.is_active:
-            return session
+        sampling.end_if_due(now_ms)
+        if sampling.is_active:
+            return sampling
         self._changes.report()
         return None

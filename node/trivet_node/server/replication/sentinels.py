@@ -1,6 +1,6 @@
 """Tells the sentinels of a change that they would otherwise learn only from the next INFO, up to ten seconds later."""
 
-from trivet_node.server.sessions.pubsub import deliver
+from trivet_node.server.connections.pubsub import deliver
 from trivet_node.server.state import Server
 from trivet_wire.pushes import CHANGE_PREFIX, HANDOVER_PREFIX, HELLO_CHANNEL
 

@@ -26,11 +26,11 @@ from trivet_node.scripting.errors import ScriptError
 from trivet_node.scripting.gateway import NO_LIMIT_BYTES, Gateway
 from trivet_node.scripting.shebang import ALLOW_CROSS_SLOT_KEYS, ALLOW_OOM, UNDECLARED
 from trivet_node.server.checks import set_check
+from trivet_node.server.connections import acl
+from trivet_node.server.connections.admission import refused_write
 from trivet_node.server.execution import tracking
 from trivet_node.server.execution.execute import abandon_command, call
 from trivet_node.server.monitoring import monitor
-from trivet_node.server.sessions import acl
-from trivet_node.server.sessions.admission import refused_write
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_BUSY,

@@ -14,8 +14,8 @@ from trivet_node.scripting.libraries import Function
 from trivet_node.scripting.lua_state import EncodedResult, Failure, LuaState, TableResult
 from trivet_node.scripting.registry import Script
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_CLUSTER, NO_WRITES, UNDECLARED
+from trivet_node.server.connections.admission import refused_write
 from trivet_node.server.scripting.gateway import ScriptGateway
-from trivet_node.server.sessions.admission import refused_write
 from trivet_node.server.state import CHECK_STALE, Server
 from trivet_wire import errors
 

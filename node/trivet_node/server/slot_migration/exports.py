@@ -18,7 +18,7 @@ from trivet_node.cluster.slot_migration import DOUBT_MS, FAILED, SUCCESS, Migrat
 from trivet_node.cluster.slots import slot_flags, slot_ranges
 from trivet_node.cluster.state import ClusterState
 from trivet_node.replication.handshake import auth_arguments
-from trivet_node.server.sessions import pause
+from trivet_node.server.connections import pause
 from trivet_node.server.slot_migration import fencing, slot_ledger
 from trivet_node.server.state import Server
 from trivet_wire.host.steps import declare_step

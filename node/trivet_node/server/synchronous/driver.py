@@ -19,10 +19,10 @@ from trivet_node.command import CommandError
 from trivet_node.replication.primary_link import HANDSHAKE
 from trivet_node.replication.role import Cause
 from trivet_node.server import cluster
+from trivet_node.server.connections.pause import PausedWait
 from trivet_node.server.execution import receipts
 from trivet_node.server.failover import failover, roles
 from trivet_node.server.persistence import aof
-from trivet_node.server.sessions.pause import PausedWait
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import CHECK_BUSY, CHECK_LOADING, Server
 from trivet_node.server.synchronous import facts, output_commit, state_file

@@ -29,8 +29,8 @@ from trivet_node.clients.client import (
 from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, Replica
+from trivet_node.server.connections import pause
 from trivet_node.server.persistence import aof
-from trivet_node.server.sessions import pause
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.state import Server
 from trivet_wire.pushes import HELLO_CHANNEL

@@ -32,7 +32,7 @@ from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client.options import Options as ClientOptions
 from trivet_deploy import LocalCluster
 from trivet_deploy.admin.hotkeys.report import BYTES, COMMANDS, TIME, HotKey, NodeReport, merge
-from trivet_deploy.admin.hotkeys.session import SamplingError
+from trivet_deploy.admin.hotkeys.sampling import SamplingError
 from trivet_deploy.cli.hotkeys import Options, Outcome, find_hot_keys, print_table, table
 from trivet_deploy.tables import Terminal
 from trivet_wire.addresses import Address

@@ -42,11 +42,11 @@ SYSTEMS = {
 }
 SIGNAL_WHILE_FORMING = """
 import trio
-from trivet_deploy.local.launcher import session
+from trivet_deploy.local.launcher import lifecycle
 async def form(*_):
     signal.raise_signal(signal.SIGINT)
     await trio.sleep_forever()
-session.form = form
+lifecycle.form = form
 """
 FAILURES = {
     "no more processes": ("before_second_fork(lambda: refuse(errno.EAGAIN))", "cannot start the servers"),

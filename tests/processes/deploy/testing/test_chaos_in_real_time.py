@@ -1,4 +1,4 @@
-"""chaos() also works where time is real: on embedded servers, and through the proxy."""
+"""chaos() also works where time is real: on embedded servers, and through the relay."""
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor

@@ -167,7 +167,7 @@ def test_blocks_in_event_loops(group, client):
 
 
 @on("server")
-def test_the_proxy_passes_large_values_half_closed_connections_and_the_death_of_a_server(group, client):
+def test_the_relay_passes_large_values_half_closed_connections_and_the_death_of_a_server(group, client):
     value = bytes(range(256)) * 20_000
     assert client.set("k", value)
     assert client.getdel("k") == value

@@ -1,4 +1,4 @@
-"""A cut link of the proxy keeps what the sender's kernel would keep."""
+"""A cut link of the relay keeps what the sender's kernel would keep."""
 
 import asyncio
 import math
@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from tests.support.processes import HOST
-from trivet_deploy.testing.faults.relay import End
+from trivet_deploy.testing.faults.ends import End
 from trivet_wire.host.sockets import set_reset_on_close
 
 

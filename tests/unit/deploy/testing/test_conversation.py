@@ -1,4 +1,4 @@
-"""The proxy changes only the bytes that a rule names, wherever the network splits them."""
+"""The relay changes only the bytes that a rule names, wherever the network splits them."""
 
 import pytest
 from hypothesis import given, settings

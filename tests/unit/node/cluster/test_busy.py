@@ -9,7 +9,7 @@ from trivet_node.clients.pause import BY_CLUSTER, NO_END_MS, WRITES
 from trivet_node.cluster.effects import DeliverToSubscribers, Tick
 from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.server import cluster
-from trivet_node.server.sessions import pause
+from trivet_node.server.connections import pause
 
 # The loop takes several milliseconds. A script is interrupted no more often than that.
 LONG_WRITE = "local reply = redis.call('SET', KEYS[1], 'x') for i = 1, 1e7 do end return reply"

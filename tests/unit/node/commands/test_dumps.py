@@ -5,7 +5,7 @@ import pytest
 from tests.support.node import START_MS, TestNode
 from trivet_node.config.settings import Config
 from trivet_node.persistence.crc64 import crc64
-from trivet_node.server.sessions.notifications import update_event_classes
+from trivet_node.server.connections.notifications import update_event_classes
 
 VALUE = b"a value of some length, " * 4
 

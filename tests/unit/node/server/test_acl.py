@@ -7,8 +7,8 @@ from trivet_node.clients.client import CLOSE_NOW, RESTRICTED
 from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.config.rewriting import rewrite
 from trivet_node.config.settings import Config
+from trivet_node.server.connections.acl import load_configured_users
 from trivet_node.server.replication.replica import link_connected
-from trivet_node.server.sessions.acl import load_configured_users
 from trivet_wire.acl.file import user_lines
 from trivet_wire.acl.selector import RuleError
 

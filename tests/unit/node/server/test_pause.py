@@ -5,7 +5,7 @@ import pytest
 from tests.support.node import TestNode
 from trivet_node.changes import Changes
 from trivet_node.clients.pause import BY_COMMAND, BY_FAILOVER, EVERYTHING, NO_END_MS, NOTHING, WRITES, Pauses
-from trivet_node.server.sessions import pause
+from trivet_node.server.connections import pause
 
 _PAUSE_MS = 500
 

@@ -17,7 +17,7 @@ from trivet_deploy.simulation.clock import MachineClock
 from trivet_deploy.simulation.scheduler import Scheduler, Timer
 from trivet_deploy.testing.embedded.messages import ANSWER, QUESTION, Reading, receive_exactly
 from trivet_deploy.testing.embedded.originals import monotonic_us
-from trivet_node.server.sessions.clock import follow_jump, follow_standstill
+from trivet_node.server.connections.clock import follow_jump, follow_standstill
 from trivet_node.server.state import Server
 from trivet_wire.units import US_PER_MS, US_PER_S
 

@@ -1,4 +1,4 @@
-"""Shows the commands of clients to an observer in the owner, as the proxy of processes does."""
+"""Shows the commands of clients to an observer in the owner, as the relay of processes does."""
 
 import asyncio
 import contextlib
@@ -12,7 +12,7 @@ from typing import Self, cast
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.embedded import messages
-from trivet_deploy.testing.faults.remote_observer import ProxySide
+from trivet_deploy.testing.faults.remote_observer import RelaySide
 from trivet_deploy.testing.in_process.loopback import InProcessLinks
 from trivet_deploy.testing.in_process.runner import Runner
 
@@ -63,7 +63,7 @@ def observe(channel: socket.socket, links: InProcessLinks, runner: Runner) -> No
             serving.send(b"")
 
     stream = _Stream()
-    side = ProxySide(cast(asyncio.StreamWriter, stream))
+    side = RelaySide(cast(asyncio.StreamWriter, stream))
     serving = side.serve(cast(asyncio.StreamReader, stream))
     serving.send(None)
     writer = threading.Thread(target=write, daemon=True)

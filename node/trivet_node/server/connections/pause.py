@@ -21,7 +21,7 @@ from trivet_node.clients.client import MONITOR, PRIMARY, REPLICA, Client
 from trivet_node.clients.pause import DATA, EVERYTHING, NOTHING
 from trivet_node.command import MAY_REPLICATE, READONLY, WRITE, Command
 from trivet_node.keyspace.expiry import may_have_expired
-from trivet_node.server.sessions.admission import effective_flags, is_dataless, keys_of
+from trivet_node.server.connections.admission import effective_flags, is_dataless, keys_of
 from trivet_node.server.state import CHECK_SUSPENDED, Server
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.slots import key_slot

@@ -38,7 +38,7 @@ from trivet_node.command import (
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.refusals import OVERTAKING, PASSING_ERRORS
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_WRITES, UNDECLARED
-from trivet_node.server.sessions import acl
+from trivet_node.server.connections import acl
 from trivet_node.server.state import (
     CHECK_AOF,
     CHECK_BUSY,

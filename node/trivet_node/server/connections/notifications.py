@@ -14,7 +14,7 @@ from mypy_extensions import i64
 
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.listener import KeyspaceListener
-from trivet_node.server.sessions.pubsub import deliver
+from trivet_node.server.connections.pubsub import deliver
 from trivet_node.server.state import Server
 
 KEYSPACE: Final = 1 << 0

@@ -1,0 +1,118 @@
+"""One connection through the relay: two sockets, each of which passes on what it receives, after its delay.
+
+As on a real network, a link that delivers nothing closes no connection. The data wait, and so does the end of the
+stream. On a real network they would wait in the sender's kernel, so they are dropped if the sender resets the
+connection. All traffic of a test passes here, so the code uses asyncio's callbacks, which need no task switch.
+"""
+
+import asyncio
+import contextlib
+import math
+import socket
+import struct
+from collections import deque
+from collections.abc import Callable
+from typing import cast
+
+_WAITING_MAX_BYTES = 16 * 2**20
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+
+
+class End(asyncio.Protocol):
+    """One socket. What it receives goes through `convert`, and reaches `other` after `delay_s`."""
+
+    other: "End"
+
+    def __init__(self, opened: Callable[[], None], closed: Callable[[], None]) -> None:
+        self.transport: asyncio.Transport | None = None
+        self.convert: Callable[[bytes], bytes] = bytes
+        # It is called at the end of the stream, and returns the last bytes for `other`.
+        self.finish: Callable[[], bytes] = bytes
+        self.delay_s = 0.0
+        self.has_ended = False
+        self.is_closed = False
+        self.is_full = False
+        self._opened = opened
+        self._closed = closed
+        self._loop = asyncio.get_running_loop()
+        # With the time of arrival: data, b"" for the end of the stream, None for the end of the connection.
+        self._waiting: deque[tuple[float, bytes | None]] = deque()
+        self._waiting_bytes = 0
+        self._timer: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        self._opened()
+
+    def data_received(self, data: bytes) -> None:
+        if converted := self.convert(data):
+            self._send(converted)
+
+    def eof_received(self) -> bool:
+        self.has_ended = True
+        if last := self.finish():
+            self._send(last)
+        self._send(b"")
+        # The peer may still wait for replies.
+        return not self.other.has_ended
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.has_ended = self.is_closed = True
+        if exc is not None and self.delay_s == math.inf:
+            self._waiting.clear()
+            self._waiting_bytes = 0
+        self._send(None)
+        self._closed()
+
+    def pause_writing(self) -> None:
+        self.is_full = True
+
+    def resume_writing(self) -> None:
+        self.is_full = False
+        self._loop.call_soon(self.other.deliver)
+
+    def reset(self) -> None:
+        """Reset the connection, and drop the data that wait."""
+        self._waiting.clear()
+        if self.transport is not None and not self.is_closed:
+            with contextlib.suppress(OSError):
+                self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+            self.transport.abort()
+
+    def deliver(self) -> None:
+        """Pass on what is due. Call this after a change of `delay_s`, and when `other` has connected."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        while self._waiting and self.other.transport is not None and self.delay_s != math.inf:
+            if self.delay_s and (due := self._waiting[0][0] + self.delay_s) > self._loop.time():
+                self._timer = self._loop.call_at(due, self.deliver)
+                break
+            _, data = self._waiting.popleft()
+            self._waiting_bytes -= len(data or b"")
+            _write(self.other.transport, data)
+        if self.transport is None or self.has_ended:
+            return
+        if self.other.is_full or self._waiting_bytes > _WAITING_MAX_BYTES:
+            self.transport.pause_reading()
+        else:
+            self.transport.resume_reading()
+
+    def _send(self, data: bytes | None) -> None:
+        self._waiting.append((self._loop.time(), data))
+        self._waiting_bytes += len(data or b"")
+        self.deliver()
+
+
+def _write(transport: asyncio.Transport, data: bytes | None) -> None:
+    if transport.is_closing():
+        return
+    if data:
+        transport.write(data)
+    elif data is None:
+        transport.close()
+    else:
+        try:
+            transport.write_eof()
+        except OSError:
+            transport.close()
