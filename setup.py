@@ -79,6 +79,7 @@ INTERPRETED = [
     "node/trivet_node/commands/documentation.py",
     "node/trivet_node/persistence/aof_manifest.py",
     "node/trivet_node/replication/handshake.py",
+    "node/trivet_node/scripting/bridge_loader.py",
     "node/trivet_node/server/config.py",
     # Of INFO, only the section `replication` is compiled: a lock of the client asks for it.
     *(f"node/trivet_node/server/info/{name}.py" for name in ("commands", "general", "memory*", "persistence")),

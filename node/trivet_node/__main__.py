@@ -12,6 +12,7 @@ from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.config.settings import Config
 from trivet_node.shell.node import Node
 from trivet_node.system import os_tuning
+from trivet_node.system.c_modules import record_fallbacks
 from trivet_node.system.config_files import read_config_files
 from trivet_node.system.installation import interpreted_notice
 from trivet_node.system.process import Invocation, SystemProcess, allow_open_files, start_line
@@ -70,7 +71,7 @@ def _serve(config: Config, invocation: Invocation, supervisor: str) -> int:
     if notice := interpreted_notice():
         log.log("notice", notice)
     os_tuning.apply(config)
-    for warning in [*config.warnings, *allow_open_files(config)]:
+    for warning in [*config.warnings, *allow_open_files(config), *record_fallbacks()]:
         log.log("warning", warning)
     node = Node(SystemProcess(SystemHost(), config, invocation, supervisor), config)
     if not node.listen():

@@ -28,6 +28,7 @@ memory_sizes     amounts of memory as text
 units            units of time
 version          the version of Redis that Trivet is compatible with
 build            whether mypyc has compiled this installation
+fallbacks        the fast forms that this process cannot use
 connection       the client side of a connection under trio
 failures         raises one exception out of an exception group
 acl/             users and their permissions

@@ -44,10 +44,6 @@ _SERVERS = {
     "sentinel": "Run a sentinel: trivet sentinel FILE [--OPTION VALUE ...], with the options of redis-sentinel.",
     "proxy": "Run a proxy that follows the primary of sentinels: trivet proxy [FILE] [--OPTION VALUE ...].",
 }
-_SLOW_CHECKSUMS = (
-    "crcmod has no C extension, so the checksums of snapshots, DUMP and RESTORE are many times slower. "
-    "Install a C compiler and Python's headers, then run: pip install --force-reinstall --no-cache-dir crcmod"
-)
 
 
 class _LazyGroup(click.Group):
@@ -78,18 +74,12 @@ class _LazyGroup(click.Group):
 
 def _print_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
     if wanted:
+        from trivet_node.persistence.crc64 import slow_checksums_notice  # noqa: PLC0415 (most commands need no node)
+
         click.echo(f"trivet {version('trivet')} ({build()})")
-        if not _has_fast_checksums():
-            click.echo(_SLOW_CHECKSUMS)
+        if notice := slow_checksums_notice():
+            click.echo(notice)
         ctx.exit()
-
-
-def _has_fast_checksums() -> bool:
-    try:
-        importlib.import_module("crcmod._crcfunext")
-    except ImportError:
-        return False
-    return True
 
 
 def build() -> str:

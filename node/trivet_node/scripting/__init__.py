@@ -4,6 +4,7 @@ registry.py      the known scripts and libraries
 libraries.py     function libraries and their loader
 shebang.py       the first line of scripts and libraries
 lua_state.py     a Lua state with the sandbox
+bridge_loader.py  decides whether the optional files work on this machine
 bridge.c         optional: runs scripts and their commands without lupa's conversions
 library.c        optional: puts the C forms of libraries into the sandbox; library.h has their rules
 numbers.c        optional: faster conversions between numbers and texts

@@ -9,18 +9,18 @@ A Python object for a Lua table must not be kept after the call in which it was 
 coroutine of that call, and Lua may free the coroutine. (Redis: script_lua.c, eval.c, function_lua.c.)
 """
 
-import ctypes
 import gc
+import os
 import pkgutil
 from collections.abc import Callable
 from typing import Any, Final, final
 
-import lupa.lua51
 from lupa.lua51 import LuaMemoryError, LuaRuntime
 from mypy_extensions import i64
 
 from trivet_node.scripting import bits, structs
 from trivet_node.scripting.api import CONSTANTS, LOADING_CONSTANTS, RedisApi
+from trivet_node.scripting.bridge_loader import load_bridge
 from trivet_node.scripting.errors import INTERNAL, OUT_OF_MEMORY, REPLY, ScriptError
 from trivet_node.scripting.gateway import Gateway
 from trivet_node.scripting.memory import SPARE_BYTES, VALUE_BYTES, LuaMemory
@@ -115,10 +115,10 @@ class LuaState:
             max_memory=0,
         )
         self._memory: LuaMemory = LuaMemory(self._runtime)
-        bridge = _import_bridge() if uses_bridge else None
+        bridge = load_bridge() if uses_bridge else None
         if bridge is not None:
             bridge.connect_next(self._run_command, self._serve)
-        interface = self._load_sandbox(None if bridge is None else bridge.__file__.encode())
+        interface = self._load_sandbox(None if bridge is None else os.fsencode(bridge.__file__))
         # These are None without bridge.c.
         self._run_in_bridge: Any = None if bridge is None else bridge.run_script
         self._bridge_state: object = None if bridge is None else bridge.last_state()
@@ -387,17 +387,6 @@ class LuaState:
         error, self._ending = self._ending, None
         if error is not None:
             raise error
-
-
-def _import_bridge() -> Any:
-    """Return the module of the C functions, or None if it is not compiled."""
-    try:
-        # The library uses functions of Lua, which are in lupa's module.
-        ctypes.CDLL(lupa.lua51.__file__, mode=ctypes.RTLD_GLOBAL)
-        from trivet_node.scripting import bridge  # noqa: PLC0415 (after the line above)
-    except (ImportError, OSError):
-        return None
-    return bridge
 
 
 def _refuse(*arguments: object) -> object:

@@ -15,8 +15,9 @@ from typing import Any, Final, final
 import trio
 
 from trivet_node.shell.other_tasks import OtherTasks
+from trivet_wire import fallbacks
 from trivet_wire.host.sockets import READABLE, Poller
-from trivet_wire.process import linux
+from trivet_wire.process import linux, log
 
 # There may be no deadline at all.
 _IDLE_MAX_S: Final = 60.0
@@ -29,7 +30,12 @@ def watch_trio(poller: Poller) -> OtherTasks:
     try:
         runner: Any = importlib.import_module("trio._core._run").GLOBAL_RUN_CONTEXT.runner
         return TrioTasks(poller, runner.io_manager._epoll.fileno(), runner.deadlines)
-    except (ImportError, AttributeError):
+    except (ImportError, AttributeError) as error:
+        notice = (
+            f"requests take longer, because trio {trio.__version__} lacks a private name that Trivet uses ({error}). "
+            "Install a newer Trivet or an older trio."
+        )
+        log.log("warning", fallbacks.record("scheduler", notice))
         return OtherTasks()
 
 

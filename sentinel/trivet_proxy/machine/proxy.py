@@ -5,6 +5,7 @@ from typing import final
 from mypy_extensions import i64
 
 from trivet_proxy.machine.scripts import Scripts
+from trivet_wire import fallbacks
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import to_bytes
 from trivet_wire.units import MS_PER_S
@@ -52,6 +53,7 @@ class Proxy:
         """Return the text of PROXY INFO."""
         fields: dict[str, object] = {
             "proxy_version": self.version,
+            "trivet_fallbacks": fallbacks.info_value(),
             "primary_name": self.primary_name,
             "primary_address": self.primary or "",
             "connected_clients": self.clients,

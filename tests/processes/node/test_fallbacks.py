@@ -1,0 +1,92 @@
+"""If a module in C or a private name of trio is unusable, a server works without it, and says so."""
+
+import subprocess
+import sys
+import sysconfig
+
+import pytest
+
+from tests.support.processes import ServerProcess, free_port, start_server, start_trivet_node
+from tests.support.tools import ROOT
+from trivet_node.persistence.crc64 import slow_checksums_notice
+from trivet_wire.process import linux
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(linux.IS_PORTABLE, reason="it needs epoll")]
+
+LIBRARY = "#!lua name=shop\nredis.register_function('price', function() return cjson.encode({3}) end)"
+WITHOUT_LOADLIB = """
+import lupa.lua51
+def runtime(real=lupa.lua51.LuaRuntime, **options):
+    made = real(**options)
+    made.execute(b"function package.loadlib() return nil, 'dynamic libraries not enabled', 'absent' end")
+    return made
+lupa.lua51.LuaRuntime = runtime
+"""
+BROKEN = {
+    "checksums": "sys.modules['crcmod._crcfunext'] = None",
+    "scheduler": "import trio; sys.modules['trio._core._run'] = type(sys)('renamed')",
+    "sockets": """
+class Broken:
+    def find_spec(name, *_):
+        if name.endswith('.quick_io'):
+            raise ImportError('undefined symbol')
+sys.meta_path.insert(0, Broken)
+""",
+}
+
+
+def command(prelude, package="trivet_node"):
+    return [sys.executable, "-c", f"import runpy, sys\n{prelude}\nrunpy.run_module({package!r}, run_name='__main__')"]
+
+
+def fallbacks(server, request=("INFO", "server")):
+    """Return the names in INFO, which must be those in the log."""
+    value = server.call(*request).decode().partition("trivet_fallbacks:")[2].split()[0]
+    logged = [line.partition(":")[0] for line in server.log().split("# Fallback ")[1:]]
+    assert value == (",".join(sorted(logged)) or "none")
+    return logged
+
+
+@pytest.fixture(scope="module")
+def with_bridge(tmp_path_factory):
+    """Code that gives an interpreted node the C forms, too."""
+    directory = tmp_path_factory.mktemp("bridge")
+    sources = ROOT.glob("node/trivet_node/scripting/*.c")
+    options = ["-shared", "-fPIC", "-I", sysconfig.get_path("include"), "-o", directory / "bridge.so"]
+    subprocess.run(["gcc", *options, *sources], check=True)
+    return f"import trivet_node.scripting as scripting; scripting.__path__.insert(0, {str(directory)!r})"
+
+
+def check_scripts_without_c(prelude, directory):
+    with start_server(command(prelude), directory) as node:
+        assert node.call("EVAL", "return redis.call('ECHO', cjson.encode({1}))", 0) == b"[1]"
+        assert "lua" in fallbacks(node)
+        assert "dynamic libraries not enabled" in node.log()
+        assert node.call("FUNCTION", "LOAD", LIBRARY) == b"shop"
+        assert node.call("SAVE") == b"OK"
+        node.kill()
+        node.start()
+        assert node.call("FCALL", "price", 0) == b"[3]"
+
+
+def test_a_usual_node_has_no_fallback(tmp_path):
+    with start_trivet_node(tmp_path) as node:
+        assert fallbacks(node) == (["checksums"] if slow_checksums_notice() else [])
+
+
+@pytest.mark.parametrize("name", BROKEN)
+def test_a_node_names_its_fallback(tmp_path, name):
+    with start_server(command(BROKEN[name]), tmp_path) as node:
+        assert name in fallbacks(node)
+
+
+def test_a_proxy_names_its_fallback(tmp_path):
+    port = free_port()
+    options = ["--port", str(port), "--sentinels", f"127.0.0.1:{free_port()}", "--hold-timeout", "1"]
+    with ServerProcess([*command(BROKEN["sockets"], "trivet_proxy"), *options], port, tmp_path) as proxy:
+        proxy.start()
+        assert fallbacks(proxy, ("PROXY", "INFO")) == ["sockets"]
+
+
+def test_scripts_run_if_lua_cannot_load_libraries(tmp_path, with_bridge):
+    check_scripts_without_c(WITHOUT_LOADLIB + with_bridge, tmp_path)
