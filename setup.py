@@ -1,4 +1,4 @@
-"""What pyproject.toml cannot say: the compiled modules, and the description of the package.
+"""What pyproject.toml cannot say: the compiled modules, their dependencies, and the description of the package.
 
 mypyc compiles the hot modules if TRIVET_COMPILED=1. Without it the same modules run interpreted, and the installation
 needs neither mypy nor a C compiler.
@@ -129,12 +129,6 @@ def files(patterns: list[str]) -> set[str]:
     return {path for pattern in patterns for path in glob(pattern, recursive=True)}
 
 
-def compiler() -> list[str]:
-    """Return the packages that the compilation needs."""
-    project = tomllib.loads(Path("pyproject.toml").read_text())["project"]
-    return project["optional-dependencies"]["compile"]
-
-
 def description() -> str:
     """Return the README without its pictures and relative links, which lead nowhere on a package index."""
     text = Path("README.md").read_text(encoding="utf-8")
@@ -142,13 +136,16 @@ def description() -> str:
     return re.sub(relative, r"\1", re.sub(f"!{relative}\n*", "", text))
 
 
+settings = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))
+extras = settings["project"]["optional-dependencies"]
 compiled = os.environ.get("TRIVET_COMPILED") == "1"
 # pip also runs this file to get the requirements and the metadata. Only a build needs the extensions.
 building = not {"bdist_wheel", "build_ext"}.isdisjoint(sys.argv)
 setup(
     long_description=description(),
     long_description_content_type="text/markdown",
-    setup_requires=compiler() if compiled else [],
+    install_requires=settings["tool"]["trivet"]["dependencies"] + (extras["bounds"] if compiled else []),
+    setup_requires=extras["compile"] if compiled else [],
     ext_modules=extensions() if compiled and building else [],
     options={"build_ext": {"parallel": os.cpu_count() or 1}},
 )

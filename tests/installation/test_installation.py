@@ -1,5 +1,6 @@
 """Trivet as users install it: outside the checkout, in a folder with a space, without the packages of our tests."""
 
+import json
 import os
 import re
 import shutil
@@ -14,9 +15,12 @@ import pytest
 from trove_classifiers import classifiers
 
 from tests.support.manual import examples
-from tests.support.tools import OTHER_PYTHON, ROOT, conda_program, has_c_compiler
+from tests.support.tools import OTHER_PYTHON, ROOT, conda_program
 
-PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+pytestmark = pytest.mark.needs("git")
+
+SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+PROJECT = SETTINGS["project"]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 GIT = ("git", "-c", "user.name=Test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false")
 # These tests of the client and of the test kit run again with the lowest dependencies. They have all shells, TLS,
@@ -36,6 +40,7 @@ LOWEST_TESTS = (
 )
 # Later versions of anyio need a later trio.
 TEST_PACKAGES = ("pytest-trio", "pytest-timeout", "anyio<4.11", "uvloop", "opentelemetry-sdk")
+PRINT_NOTICE = "from trivet_node.system.installation import *; print(interpreted_notice())"
 IMPORT_ALL = """
 import importlib, pkgutil, sys
 for name in ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "trivet_client", "trivet_deploy"):
@@ -122,6 +127,7 @@ def test_the_archives_have_all_files_of_the_packages(source, built):
 def test_from_the_sdist(folder, built):
     install(folder, f"{built['sdist']}[pytest]", "redis")
     check_first_steps(folder)
+    assert re.search("--no-deps 'librt<.* 'lupa<", run(folder, "venv/bin/python", "-c", PRINT_NOTICE))
 
 
 @pytest.mark.release
@@ -142,9 +148,9 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
     optional = PROJECT["optional-dependencies"]
     # The README's test needs a newer redis-py than the benchmarks do, and Celery needs a newer click than Trivet does.
-    omitted = {"test", "docs", "compile", "bench", "libraries", "frameworks"}
+    omitted = {"test", "docs", "bounds", "compile", "bench", "libraries", "frameworks"}
     extras = [each for name in optional.keys() - omitted for each in optional[name]]
-    lowest = [each.replace(">=", "==") for each in (*PROJECT["dependencies"], *extras)]
+    lowest = [each.replace(">=", "==") for each in (*SETTINGS["tool"]["trivet"]["dependencies"], *extras)]
     install(folder, built["wheel"], *lowest, "redis", "django==5.2", *TEST_PACKAGES, python=python)
     run(folder, "venv/bin/python", "-c", IMPORT_ALL)
     check_first_steps(folder)
@@ -168,10 +174,9 @@ def quickly_compiled(source, tmp_path_factory):
 @pytest.mark.parametrize(
     ("tool", "environment"), [("uv tool", "uv/trivet"), ("pipx", "pipx/venvs/trivet"), ("pip", "venv")]
 )
+@pytest.mark.needs("gcc")
 def test_the_shown_command_and_that_of_the_manual_compile(folder, quickly_compiled, monkeypatch, tool, environment):
     """The installer has an interpreted wheel of the same commit in its cache."""
-    if not has_c_compiler():
-        pytest.skip("there is no C compiler")
     homes = {"UV_TOOL_DIR": "uv", "UV_TOOL_BIN_DIR": "bin", "UV_CACHE_DIR": "cache/uv", "PIP_CACHE_DIR": "cache/pip"}
     for name, path in (homes | {"PIPX_HOME": "pipx", "PIPX_BIN_DIR": "bin", "PIPX_MAN_DIR": "man"}).items():
         monkeypatch.setenv(name, str(folder / path))
@@ -186,7 +191,7 @@ def test_the_shown_command_and_that_of_the_manual_compile(folder, quickly_compil
         run(folder, sys.executable, "-m", "venv", "venv")
     run(folder, *tool.split(), "install", quickly_compiled)
     assert not is_compiled()
-    notice = run(folder, python, "-c", "from trivet_node.system.installation import *; print(interpreted_notice())")
+    notice = run(folder, python, "-c", PRINT_NOTICE)
     run(folder, "sh", "-c", notice.partition("To compile it: ")[2])
     assert is_compiled()
     for path in (folder / environment).rglob("build.*.so"):
@@ -197,11 +202,20 @@ def test_the_shown_command_and_that_of_the_manual_compile(folder, quickly_compil
     assert is_compiled()
 
 
-def test_libraries_that_compiled_code_calls_have_upper_bounds():
-    for requirements in (PROJECT["dependencies"], PROJECT["optional-dependencies"]["compile"]):
-        called = [each for each in requirements if each.startswith(("librt", "lupa"))]
-        assert called
-        assert all(re.fullmatch(r"\w+>=[\d.]+,<[\d.]+", each) for each in called)
+@pytest.mark.parametrize(
+    ("compiled", "bounded"), [(0, []), pytest.param(1, ["librt", "lupa"], marks=pytest.mark.release)]
+)
+def test_only_the_compiled_build_has_upper_bounds(folder, built, compiled, bounded):
+    """mypy needs librt, too, so a bound would block its updates."""
+    pip = ["env", f"TRIVET_COMPILED={compiled}", sys.executable, "-m", "pip", "install", "--quiet", "--dry-run"]
+    [report] = json.loads(run(folder, *pip, "--no-deps", "--ignore-installed", "--report=-", built["sdist"]))["install"]
+    required = [each for each in report["metadata"]["requires_dist"] if "extra" not in each]
+    assert [each.partition("<")[0] for each in required if re.search("<|[=~]=", each)] == bounded
+
+
+def test_the_compiler_has_the_librt_that_the_compiled_build_allows():
+    extras = PROJECT["optional-dependencies"]
+    assert extras["bounds"][0] in extras["compile"]
 
 
 @pytest.mark.release

@@ -3,6 +3,7 @@
 import json
 import shlex
 import sys
+from collections.abc import Sequence
 from importlib.metadata import distributions
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
@@ -19,14 +20,16 @@ def interpreted_notice() -> str | None:
     # With `python -m` in a clone, the first one is the trivet.egg-info of the build, which does not name the source.
     installed = max(distributions(name="trivet"), key=lambda each: each.read_text("INSTALLER") is not None)
     origin = json.loads(installed.read_text("direct_url.json") or "{}")
-    command = compile_command(origin, (installed.read_text("INSTALLER") or "").strip(), sys.executable)
+    bounds = [each.partition(";")[0] for each in installed.requires or () if each.endswith('extra == "bounds"')]
+    command = compile_command(origin, (installed.read_text("INSTALLER") or "").strip(), sys.executable, bounds)
     return f"Trivet runs interpreted, which is slow. To compile it: {command}"
 
 
-def compile_command(origin: dict[str, Any], installer: str, python: str) -> str:
+def compile_command(origin: dict[str, Any], installer: str, python: str, bounds: Sequence[str] = ()) -> str:
     """Return a shell command that installs the same source again, compiled.
 
     `origin` is the installer's direct_url.json. The command also works in the environments of pipx and `uv tool`.
+    Of the other packages, it changes only `bounds`: those whose versions a compiled build limits.
     """
     if origin.get("dir_info", {}).get("editable"):
         # Compiled modules would hide later changes of the source, so they get an environment of their own.
@@ -38,7 +41,7 @@ def compile_command(origin: dict[str, Any], installer: str, python: str) -> str:
         words = ["uv", "pip", "install", "--python", python, "--no-cache", "--reinstall"]
     else:
         words = [python, "-m", "pip", "install", "--no-cache-dir", "--force-reinstall"]
-    return f"TRIVET_COMPILED=1 {shlex.join([*words, '--no-deps', _source(origin)])}"
+    return f"TRIVET_COMPILED=1 {shlex.join([*words, '--no-deps', *bounds, _source(origin)])}"
 
 
 def _source(origin: dict[str, Any]) -> str:
