@@ -18,7 +18,7 @@ defaults:
 
 jobs:
   package:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 10
     outputs:
       version: ${{ steps.version.outputs.version }}
@@ -65,7 +65,7 @@ jobs:
 
   interpreted:
     needs: package
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     strategy:
       matrix:
@@ -112,7 +112,7 @@ jobs:
 
   image:
     needs: package
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     env:
       VERSION: ${{ needs.package.outputs.version }}
@@ -137,7 +137,7 @@ jobs:
 
   site:
     needs: package
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v6
@@ -155,7 +155,7 @@ jobs:
   publish-pypi:
     if: github.ref_type == 'tag' && vars.PUBLISH_PYPI == 'true'
     needs: [package, interpreted, compiled, image, site]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     environment: pypi
     permissions:
       id-token: write
@@ -170,7 +170,7 @@ jobs:
   publish-image:
     if: github.ref_type == 'tag' && vars.PUBLISH_IMAGE == 'true'
     needs: [package, interpreted, compiled, image, site]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     permissions:
       packages: write
     steps:
@@ -193,7 +193,7 @@ jobs:
   publish-site:
     if: github.ref_type == 'tag' && vars.PUBLISH_SITE == 'true'
     needs: [package, interpreted, compiled, image, site]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     environment:
       name: github-pages
       url: ${{ steps.pages.outputs.page_url }}
@@ -207,7 +207,7 @@ jobs:
   publish-release:
     if: github.ref_type == 'tag' && vars.PUBLISH_RELEASE == 'true'
     needs: [package, interpreted, compiled, image, site]
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     permissions:
       contents: write
     steps:

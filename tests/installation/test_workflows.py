@@ -118,3 +118,8 @@ def test_the_release_gets_the_archives(tmp_path):
     (tmp_path / "dist/a.whl").touch()
     done = run_step("publish-release", "Create the release", tmp_path)
     assert done.stdout.startswith(f"gh release create v{VERSION} dist/a.whl --repo Owner/Trivet "), done.stderr
+
+
+def test_each_job_pins_its_image():
+    """A newer image has another Redis, and CI skips no comparison."""
+    assert [path.name for path in WORKFLOWS if "-latest" in path.read_text()] == []
