@@ -12,6 +12,7 @@ from typing import Final
 import pytest
 
 from tests import tiers, timing
+from tests.support import programs
 from tests.support.amount import COMPARED_COMMANDS
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server
 from trivet_node.version import BUILD
@@ -46,6 +47,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "quick: `make test` runs this file, although its directory is long")
     config.addinivalue_line("markers", "other_python: the release tier repeats this file on a newer Python")
     config.addinivalue_line("markers", "benchmark: it uses the fixture `time_limit`")
+    config.pluginmanager.register(programs.PLUGIN)
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(timing.Times(config.getoption("stage", None)))
 
@@ -98,6 +100,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             cases[path, item.originalname] += 1
         for name in markers - given:
             item.add_marker(name)
+        if "long" in markers and path.startswith(tiers.BESIDE_REDIS):
+            item.add_marker(pytest.mark.needs("redis-server"))
         if not stage or stage in tiers.stages_of(path, markers):
             ranks[item] = next(rank for rank, folder in enumerate((*_FIRST_FOLDERS, "")) if path.startswith(folder))
     config.hook.pytest_deselected(items=[item for item in items if item not in ranks])

@@ -11,7 +11,7 @@ compiled tests, the soak test and the benchmarks.
 The summary has the time of each step. build/times has it too, with that of each file and each test.
 
 If a program is missing, such as Docker, the tests that need it are skipped, and the summary names them. With CI=true
-that is a failure. tests/support/tools.py downloads redis-server if it is missing.
+that is a failure. tests/support/tools.py unpacks Redis 7.0 into the clone if the machine has none or another one.
 """
 
 import argparse
@@ -215,6 +215,7 @@ def release_tier(run: Run) -> None:
         tests(run, Stage.RELEASE_INTERPRETED, *IN_PARALLEL)
     compiled_tests(run, Stage.RELEASE_COMPILED, TRIVET_PART="1")
     other_python_tests(run)
+    tests(run, Stage.MACHINES)
     tests(run, Stage.BENCHMARKS)
     if not run.has_passed(INSTALLATION):
         return
@@ -326,11 +327,13 @@ def site(run: Run) -> None:
 
 def find_redis(run: Run) -> None:
     """Put redis-server and its tools on the path of the steps that follow."""
-    found = tools.redis_environment()
-    if found is None:
-        run.missing("tests and benchmarks beside redis-server: it is not installed, and could not be fetched")
-    else:
-        run.environment |= found
+    if tools.redis_problem():
+        tools.unpack_redis()
+    if problem := tools.redis_problem():
+        run.missing(
+            f"tests and benchmarks beside Redis {tools.COMPARED_REDIS}: {problem}, and apt cannot fetch that version"
+        )
+    run.environment["PATH"] = f"{tools.UNPACKED}/bin:{tools.MACHINE_PATH}"
 
 
 def fetch_from_conda(run: Run, *packages: tuple[str, str]) -> None:

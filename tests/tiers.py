@@ -21,10 +21,13 @@ from typing import Final
 # The markers of whole directories. A file with the marker `quick` is exempt from `long`.
 DIRECTORIES: Final = {
     "long": ("crashes/", "differential/", "docker/", "installation/", "interop/", "manual/", "operation/", "releases/"),
-    "release": ("kubernetes/",),
+    "release": ("kubernetes/", "machines/"),
     # The simulation of applications replaces parts of Python.
     "other_python": ("simulation/application/",),
+    "whole_path": ("docker/", "installation/", "kubernetes/", "machines/"),
 }
+# The long tests of these directories need not declare redis-server one by one.
+BESIDE_REDIS: Final = ("differential/", "docker/", "interop/", "operation/")
 # The tests of modules that mypyc compiles.
 COMPILED: Final = (
     "differential/",
@@ -51,6 +54,7 @@ class Stage(StrEnum):
     RELEASE_CONTAINERS = "release-containers"
     OTHER_PYTHON = "other-python"
     KUBERNETES = "kubernetes"
+    MACHINES = "machines"
     BENCHMARKS = "benchmarks"
 
 
@@ -69,6 +73,8 @@ def stages_of(path: str, markers: Set[str]) -> set[Stage]:
     is_release = "release" in markers
     if path.startswith("kubernetes/"):
         return {Stage.KUBERNETES}
+    if path.startswith("machines/"):
+        return {Stage.MACHINES}
     if path.startswith("docker/"):
         return {Stage.RELEASE_CONTAINERS if is_release else Stage.CONTAINERS}
     stages = {Stage.BENCHMARKS} if "benchmark" in markers else set()

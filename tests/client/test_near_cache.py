@@ -84,7 +84,7 @@ async def test_limits(shell, server):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("program", ["trivet", "redis-server"])
+@pytest.mark.parametrize("program", ["trivet", pytest.param("redis-server", marks=pytest.mark.needs("redis-server"))])
 def test_a_primary_that_is_cut_off_is_not_trusted(program, monkeypatch):
     """It still answers PING. The regular search for the topology must not be what ends the old value."""
     monkeypatch.setattr(ClusterSource, "refresh_every_s", 3600)

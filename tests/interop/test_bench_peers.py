@@ -14,7 +14,7 @@ from trivet_deploy.cli.bench import bench
 
 pytestmark = [
     pytest.mark.release,
-    pytest.mark.skipif(shutil.which("redis-benchmark") is None, reason="redis-server is not installed"),
+    pytest.mark.needs("redis-server"),
 ]
 
 

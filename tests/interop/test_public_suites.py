@@ -39,6 +39,7 @@ def fetched(name, folder):
     return folder / f"{name}-{version}"
 
 
+@pytest.mark.whole_path
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(("name", "server"), [("walrus", "embedded"), ("walrus", "simulated"), ("rq", "embedded")])
 def test_a_public_suite_passes_unchanged(tmp_path, name, server):

@@ -26,6 +26,7 @@ from tests.support.processes import (
     start_trivet_node,
     wait_until,
 )
+from tests.support.programs import require
 from tests.support.value_samples import contents, requests_for, send_requests
 from trivet_wire.connection import ErrorReply, encode_request
 
@@ -196,6 +197,7 @@ def test_a_broken_snapshot_is_refused_and_left_alone(tmp_path: Path, position: i
 
 def child_of(node: ServerProcess) -> int | None:
     """Return the pid of a child process that runs. Ended children that are not reaped do not count."""
+    require("ps")
     listing = subprocess.run(
         ["ps", "-o", "pid=,stat=", "--ppid", str(node.pid)], capture_output=True, text=True, check=False
     )

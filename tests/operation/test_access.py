@@ -47,6 +47,7 @@ def check_password(site: Site, former: str) -> None:
     site.compare()
 
 
+@pytest.mark.needs("openssl")
 def test_the_documented_commands_start_a_protected_cluster(tmp_path: Path) -> None:
     require_redis_server()
     start, write = examples("docs/security.md", "sh", "Start a protected cluster")

@@ -114,6 +114,7 @@ def test_a_shard_serves_without_sentinels_and_survives_a_restart_of_everything(s
     assert [info(node)["sync_data_id"] for node in shard.nodes] == data_ids
 
 
+@pytest.mark.needs("redis-server")
 def test_a_redis_server_follows_but_is_never_promoted():
     with (
         LocalSentinels(replicas=1, sync=True, password="secret") as group,

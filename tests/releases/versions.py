@@ -15,6 +15,9 @@ from pathlib import Path
 import attrs
 import pytest
 
+from tests.support.programs import require
+from tests.support.tools import give_up
+
 ROOT = Path(__file__).resolve().parents[2]
 # All earlier releases, oldest first, each with its commit.
 COMMITS = {"0.1": "8ca9730c", "0.2": "84a7eea3", "0.3": "d166d455", "0.4": "3dde4942", "0.5": "bbe72956"}
@@ -56,12 +59,12 @@ def install(name: str) -> Version:
     root = _INSTALLED / name
     if root.exists():
         return Version(root)
+    require("git")
     try:
         archive = subprocess.check_output(
             ["git", "-c", f"safe.directory={ROOT}", "archive", COMMITS[name], "pyproject.toml", *_SOURCES], cwd=ROOT
         )
     except (OSError, subprocess.CalledProcessError):
-        give_up = pytest.fail if os.environ.get("CI") == "true" else pytest.skip
         give_up(f"release {name} is not in the git history; `git fetch --unshallow` gets it")
     _INSTALLED.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory(dir=_INSTALLED) as unpacked:

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from tests.support.processes import HOST, ServerProcess, start_trivet_node, wait_until
+from tests.support.processes import HOST, ServerProcess, require_redis_server, start_trivet_node, wait_until
 from trivet_wire.reply_parsing import info_fields
 
 NODE = [sys.executable, "-m", "trivet_node"]
@@ -35,6 +35,7 @@ def set_node_timeout(servers: Iterable[ServerProcess], timeout_ms: int) -> None:
 
 
 def cli(*arguments: str | int, standard_input: str = "") -> str:
+    require_redis_server()
     done = subprocess.run(
         ["redis-cli", *map(str, arguments)],
         input=standard_input,

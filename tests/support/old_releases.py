@@ -6,13 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
-from tests.support.tools import CACHE
+from tests.support.tools import CACHE, check_download, give_up
 
 
 def old_release(package: str, version: str) -> Path:
     """Return the directory with a release of a pure package. Skips the test if it cannot be installed."""
+    check_download()
     folder = CACHE / f"pypi-{package}-{version}"
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / f"{folder.name}.lock").open("w") as lock:
@@ -21,6 +20,6 @@ def old_release(package: str, version: str) -> Path:
             shutil.rmtree(folder, ignore_errors=True)
             install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile"]
             if subprocess.run([*install, f"--target={folder}", f"{package}=={version}"], check=False).returncode:
-                pytest.skip(f"needs {package} {version}: pip could not install it")
+                give_up(f"needs {package} {version}: pip could not install it")
             (folder / "complete").touch()
     return folder

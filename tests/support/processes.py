@@ -10,7 +10,6 @@ import functools
 import itertools
 import os
 import random
-import shutil
 import signal
 import socket
 import subprocess
@@ -22,8 +21,8 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import psutil
-import pytest
 
+from tests.support.programs import require
 from trivet_deploy.calls import replies_from
 from trivet_deploy.local.backends.trivet import NODE_ENTRY, SENTINEL_ENTRY
 from trivet_deploy.local.supervisor.owner import Child, Supervisor
@@ -125,6 +124,8 @@ class ServerProcess:
 
     def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
         """Start the process, and wait until it replies to PING with anything but LOADING."""
+        if self.command[0] == "redis-server":
+            require_redis_server()
         self.directory.mkdir(parents=True, exist_ok=True)
         self.process = next(_supervisors()).spawn(self._program())
         deadline = time.monotonic() + timeout_s
@@ -212,18 +213,9 @@ def start_server(
     return server
 
 
-def has_redis_server() -> bool:
-    """Return whether real redis-server and redis-cli are installed."""
-    return shutil.which("redis-server") is not None and shutil.which("redis-cli") is not None
-
-
 def require_redis_server() -> None:
-    """Skip the test if redis-server is not installed. In CI, fail instead."""
-    if has_redis_server():
-        return
-    if os.environ.get("CI") == "true":
-        pytest.fail("redis-server is not installed")
-    pytest.skip("redis-server is not installed")
+    """Declare that the test needs Redis 7.0 or its tools; see require()."""
+    require("redis-server")
 
 
 def start_redis_server(directory: Path, *options: str, port: int | None = None) -> ServerProcess:

@@ -3,18 +3,27 @@
 import fcntl
 import functools
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
+from typing import Never
 
 ROOT = Path(__file__).resolve().parents[2]
 # This directory is next to the virtual environments. git ignores it.
 UNPACKED = ROOT / ".venv-redis"
-REDIS_PACKAGES = ("redis-server", "redis-tools")
-# Dependencies of the packages that a minimal Debian or Ubuntu may lack.
-REDIS_LIBRARIES = ("libjemalloc2", "liblzf1", "libatomic1")
-_REDIS_PROGRAMS = ("redis-server", "redis-cli", "redis-benchmark", "redis-check-rdb")
+# Tests compare texts, tables and bytes with exactly this version, which Debian 12 and Ubuntu 24.04 have.
+COMPARED_REDIS = "7.0"
+REDIS_PROGRAMS = ("redis-server", "redis-cli", "redis-benchmark", "redis-check-rdb", "redis-check-aof")
+# Their dependencies that a minimal Debian or Ubuntu may lack.
+_REDIS_LIBRARIES = ("libjemalloc2", "liblzf1", "libatomic1")
+# During a test, PATH has only the programs that the test has declared: see programs.py.
+MACHINE_PATH = os.environ.get("PATH", os.defpath)
+# False during a quick test.
+may_download = True
 # All checkouts of a user share the programs from conda-forge.
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trivet-tests"
 # The package, which has the name of its program, and the version.
@@ -23,6 +32,8 @@ NEWER_SERVERS = {"valkey": ("valkey-server", "9.1"), "redis-8": ("redis-server",
 REPORTED_REDIS = ("redis-server", "7.4")
 # It is built for old systems, so it lacks some calls of Linux.
 OTHER_PYTHON = ("python", "3.14")
+# lupa has no wheel for it yet.
+NEWEST_PYTHON = ("python", "3.15")
 KUBERNETES_PACKAGES = (("kubernetes", "1.34"), ("etcd", "3.4"), ("coredns", "1.8"))
 # Debian 12 has only version 1.
 NEWER_COMPOSE = ("docker-compose", "5")
@@ -38,11 +49,10 @@ def newer_server(name: str) -> Path:
 
 def conda_program(package: str, version: str) -> Path:
     """Return the program that has the name of a package of conda-forge. Skips the test if it cannot be installed."""
-    import pytest  # noqa: PLC0415 (tests/run.py imports this module before pytest is installed)
-
+    check_download()
     program = install_from_conda(package, version)
     if program is None:
-        pytest.skip(f"needs {package} {version}: micromamba is missing, or could not install it")
+        give_up(f"needs {package} {version}: micromamba is missing, or could not install it")
     return program
 
 
@@ -57,50 +67,96 @@ def install_from_conda(package: str, version: str) -> Path | None:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if not complete.exists():
                 shutil.rmtree(prefix, ignore_errors=True)
-                create = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
-                command = [*create, f"--prefix={prefix}", f"{package}={version}"]
-                subprocess.run(command, check=True, timeout=_DOWNLOAD_SECONDS)
+                create_conda_prefix(prefix, package, version)
                 complete.touch()
     except (OSError, subprocess.SubprocessError):
         return None
     return prefix / "bin" / package
 
 
-def redis_environment() -> dict[str, str] | None:
-    """Return the environment variables to run redis-server with. Downloads it if it is missing. None if that fails."""
-    if _has_redis(os.environ.get("PATH", "")):
-        return {}
-    if shutil.which("apt-get") is None:
-        return None
-    if os.geteuid() == 0:
-        _install_redis()
-        return {} if _has_redis(os.environ.get("PATH", "")) else None
-    _unpack_redis()
-    libraries = ":".join(str(path) for path in (UNPACKED / "usr/lib").glob("*-linux-gnu"))
-    environment = {"PATH": f"{UNPACKED}/usr/bin:{os.environ.get('PATH', '')}", "LD_LIBRARY_PATH": libraries}
-    return environment if _has_redis(environment["PATH"]) else None
+def create_conda_prefix(prefix: Path, package: str, version: str) -> None:
+    create = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
+    command = [*create, f"--prefix={prefix}", f"{package}={version}"]
+    subprocess.run(command, env=machine_environment(), check=True, timeout=_DOWNLOAD_SECONDS)
 
 
+def which(program: str) -> str | None:
+    """Return the path of a program, even if the running test has not declared it."""
+    path = shutil.which(program, path=f"{UNPACKED}/bin:{MACHINE_PATH}")
+    return path and os.path.abspath(path)
+
+
+def machine_environment() -> dict[str, str]:
+    """Return the environment for an installer, which may run any program of the machine."""
+    return os.environ | {"PATH": MACHINE_PATH}
+
+
+def give_up(reason: str) -> Never:
+    """Skip the running test, because this machine lacks something. In CI, fail instead."""
+    import pytest  # noqa: PLC0415 (tests/run.py imports this module before pytest is installed)
+
+    (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(reason)
+
+
+def check_download() -> None:
+    assert may_download, "`make test` installs nothing outside the clone, so this test needs the marker `long`"
+
+
+@functools.cache
 def has_c_compiler() -> bool:
     """Return whether this machine can compile extensions for this Python, which takes a C compiler and header files."""
-    return subprocess.run([ROOT / "deploy/has-compiler.sh", sys.executable], check=False).returncode == 0
+    command = [ROOT / "deploy/has-compiler.sh", sys.executable]
+    return subprocess.run(command, env=machine_environment(), check=False).returncode == 0
 
 
-def _has_redis(path: str) -> bool:
-    return all(shutil.which(program, path=path) for program in _REDIS_PROGRAMS)
+@functools.cache
+def redis_problem() -> str | None:
+    """Return why the tests cannot use this machine's Redis, or None."""
+    if (server := which("redis-server")) and (version := _version_of(server)) != f"Redis {COMPARED_REDIS}":
+        return f"redis-server is {version}"
+    return next((f"{name} is not installed" for name in REDIS_PROGRAMS if which(name) is None), None)
 
 
-def _install_redis() -> None:
-    quiet = {"DEBIAN_FRONTEND": "noninteractive", **os.environ}
-    subprocess.run(["apt-get", "update", "-qq"], env=quiet, check=False)
-    command = ["apt-get", "install", "-qq", "--no-install-recommends", *REDIS_PACKAGES]
-    subprocess.run(command, env=quiet, check=False, stdout=subprocess.DEVNULL)
-
-
-def _unpack_redis() -> None:
-    if _has_redis(str(UNPACKED / "usr/bin")):
+def unpack_redis() -> None:
+    """Put Redis into the clone, if apt has the right version. An installation would replace the user's own server."""
+    if not unpack_from_apt(UNPACKED, [f"redis-tools=5:{COMPARED_REDIS}.*", *_REDIS_LIBRARIES]):
         return
-    UNPACKED.mkdir(exist_ok=True)
-    subprocess.run(["apt-get", "download", "-q", *REDIS_PACKAGES, *REDIS_LIBRARIES], cwd=UNPACKED, check=False)
-    for package in UNPACKED.glob("*.deb"):
-        subprocess.run(["dpkg", "-x", package, UNPACKED], check=False)
+    # The name under which this program is called decides what it does.
+    shutil.copy(UNPACKED / "usr/bin/redis-check-rdb", UNPACKED / "usr/bin/redis-server")
+    libraries = shlex.quote(":".join(str(path) for path in UNPACKED.glob("usr/lib/*-linux-*")))
+    (UNPACKED / "bin").mkdir(exist_ok=True)
+    for name in REDIS_PROGRAMS:
+        script, program = UNPACKED / "bin" / name, shlex.quote(str(UNPACKED / "usr/bin" / name))
+        script.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH={libraries} exec {program} "$@"\n')
+        script.chmod(0o755)
+    redis_problem.cache_clear()
+
+
+def unpack_from_apt(directory: Path, *choices: list[str]) -> bool:
+    """Unpack the first list of packages that apt can download. Return False if there is none.
+
+    This needs no root, and changes nothing outside the directory: apt gets lists of its own, and runs no hooks.
+    """
+
+    def run(*command: str | Path) -> bool:
+        options = {"cwd": directory, "env": machine_environment(), "capture_output": True}
+        return subprocess.run(command, **options, timeout=_DOWNLOAD_SECONDS, check=False).returncode == 0
+
+    if which("apt-get") is None:
+        return False
+    apt = ["apt-get", "-c", "apt.conf", "-o", f"Dir::State::Lists={directory}/lists", "-o", f"Dir::Cache={directory}"]
+    with suppress(OSError, subprocess.SubprocessError):
+        (directory / "lists/partial").mkdir(parents=True, exist_ok=True)
+        (directory / "apt.conf").write_text('#clear APT::Update;\nAcquire::Retries "0";\n')
+        run(*apt, "update")
+        if any(run(*apt, "download", *packages) for packages in choices):
+            return all(run("dpkg", "-x", package, directory) for package in sorted(directory.glob("*.deb")))
+    return False
+
+
+def _version_of(server: str) -> str:
+    with suppress(OSError, subprocess.SubprocessError):
+        printed = subprocess.check_output([server, "--version"], env=machine_environment(), text=True, timeout=60)
+        if found := re.match(r"(\w+).* v=(\d+\.\d+)", printed):
+            return f"{found[1]} {found[2]}"
+    return "an unknown program"

@@ -18,7 +18,6 @@ INDEX = ROOT / "docs/README.md"
 NOT_EXAMPLES = {"text", "mermaid", "pyi"}
 # The sections with blocks that no test can run, and what runs their commands instead.
 RUN_ELSEWHERE = {
-    ("README.md", "Run and test it"): ".ci/run runs `make test`, and tests/processes/deploy/cli/test_demo.py the demo",
     ("docs/tour.md", "Set up"): "`make test` makes the same installation",
 }
 # What `trivet node` and `trivet sentinel` take beside settings.

@@ -13,6 +13,7 @@ old_hiredis      does that with hiredis before 3.2
 reply_parsing    parses maps and INFO
 answers          the deprecated name of reply_parsing
 cluster_shards   parses CLUSTER SHARDS
+lineage          whether one data set contains all writes of another
 promotion        the rule that says which replica may replace a failed primary
 tracking         the options of CLIENT TRACKING
 slots            maps keys to hash slots

@@ -17,11 +17,11 @@ from tests.support.shells import Entered
 from tests.support.tools import newer_server
 from trivet_deploy import LocalSentinels, LocalServer
 
-# Each runs on one shell. The quick ones cover each server, deployment and shell once.
-QUICK = {"trivet-cluster": "asyncio", "redis-sentinels": "trio", "valkey-node": "sync"}
+# Each runs on one shell. The quick ones cover each deployment and shell once.
+QUICK = {"trivet-cluster": "asyncio", "redis-sentinels": "trio", "trivet-node": "sync"}
 LONG = {
     "trivet-sentinels": "sync",
-    "trivet-node": "trio",
+    "valkey-node": "trio",
     "redis-cluster": "sync",
     "redis8-node": "uvloop",
     "valkey-cluster": "trio",

@@ -31,7 +31,7 @@ def project(tmp_path: Path) -> PytestProject:
         pytest.param("embedded", {}, id="embedded"),
         pytest.param("simulated", {}, id="simulated", marks=pytest.mark.long),
         pytest.param("trivet", WITHOUT_LINUX, id="without Linux", marks=pytest.mark.long),
-        pytest.param("redis-server", {}, id="Redis", marks=pytest.mark.long),
+        pytest.param("redis-server", {}, id="Redis", marks=[pytest.mark.long, pytest.mark.needs("redis-server")]),
         pytest.param("valkey", {}, id="Valkey", marks=pytest.mark.long),
     ],
 )

@@ -7,6 +7,7 @@ import sysconfig
 import pytest
 
 from tests.support.processes import ServerProcess, free_port, start_server, start_trivet_node
+from tests.support.programs import require
 from tests.support.tools import ROOT
 from trivet_node.persistence.crc64 import slow_checksums_notice
 from trivet_wire.process import linux
@@ -50,6 +51,7 @@ def fallbacks(server, request=("INFO", "server")):
 @pytest.fixture(scope="module")
 def with_bridge(tmp_path_factory):
     """Code that gives an interpreted node the C forms, too."""
+    require("gcc")
     directory = tmp_path_factory.mktemp("bridge")
     sources = ROOT.glob("node/trivet_node/scripting/*.c")
     options = ["-shared", "-fPIC", "-I", sysconfig.get_path("include"), "-o", directory / "bridge.so"]

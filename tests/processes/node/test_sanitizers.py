@@ -8,6 +8,7 @@ import pytest
 
 
 @pytest.mark.release
+@pytest.mark.needs("gcc")
 @pytest.mark.skipif(sys.platform != "linux", reason="the sanitizers are those of gcc")
 @pytest.mark.parametrize("fuzzer", ["lua_libraries", "quick_io"])
 def test_the_sanitizers_find_no_fault(fuzzer):

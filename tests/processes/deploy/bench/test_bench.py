@@ -1,6 +1,5 @@
 """The benchmark tool: its arithmetic, and a short real run with redis-server on both sides."""
 
-import shutil
 import sys
 from contextlib import nullcontext
 from pathlib import Path
@@ -29,7 +28,7 @@ from trivet_deploy.bench.summary import mean_ratio, summarize
 
 pytestmark = pytest.mark.release
 
-needs_redis = pytest.mark.skipif(shutil.which("redis-benchmark") is None, reason="redis-server is not installed")
+needs_redis = pytest.mark.needs("redis-server")
 
 
 def sample(server: str, round_number: int, rate: float, cpu_us: float) -> Sample:
@@ -69,7 +68,8 @@ def test_synchronous_replication_is_compared_with_asynchronous_and_with_wait() -
 
 
 @needs_redis
-@pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is not installed")
+@pytest.mark.release
+@pytest.mark.needs("haproxy")
 def test_the_proxy_is_compared_with_haproxy_and_holds_its_connections() -> None:
     figures = bench_proxy(sys.executable, 1, 0.004, "", Console(quiet=True))
     assert [row["peer"] for row in figures["summary"]] == [HAPROXY] * 4

@@ -2,7 +2,6 @@
 
 import json
 import re
-import shutil
 import sys
 
 import attrs
@@ -75,7 +74,7 @@ def test_an_error_of_the_node_ends_the_run():
 
 
 @pytest.mark.release
-@pytest.mark.skipif(shutil.which("redis-server") is None, reason="redis-server is not installed")
+@pytest.mark.needs("redis-server")
 def test_the_command_compares_with_the_peers_that_have_a_command(tmp_path):
     result = run_trivet("bench", "--growth", "--interpreted", "--only", "small string", "--output", tmp_path)
     assert result.returncode == 0, result.stderr

@@ -53,6 +53,7 @@ def test_a_missing_library_is_reported_with_the_extra():
         require_libraries([attrs.evolve(LOADS["limits"], needs=("limits", "no_such_library"))])
 
 
+@pytest.mark.needs("redis-server")
 def test_the_command_writes_the_figures(tmp_path):
     options = ("--interpreted", "--quick", "--rounds", "2", "--only", "limits", "--output", tmp_path)
     result = run_trivet("bench", "--libraries", *options)

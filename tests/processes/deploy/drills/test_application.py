@@ -80,7 +80,11 @@ def test_an_application_that_crashes_fails(project):
     ("options", "reason"),
     [
         ("--run 'echo oops; exit 0' --probe /", "ended with status 0 before the first fault\noops"),
-        ("--run 'sleep 600' --timeout 0.3 --target redis-cluster", "it has not connected to $REDIS_URL"),
+        pytest.param(
+            "--run 'sleep 600' --timeout 0.3 --target redis-cluster",
+            "it has not connected to $REDIS_URL",
+            marks=pytest.mark.needs("redis-server"),
+        ),
     ],
 )
 def test_an_application_that_does_not_start_is_an_error(project, options, reason):

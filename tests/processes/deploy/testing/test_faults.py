@@ -16,6 +16,7 @@ from redis.retry import Retry
 
 from tests.support.forms import IN_PROCESS
 from tests.support.processes import call, start_server, wait_until
+from tests.support.programs import require
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, Node
 from trivet_deploy.testing.faults import disk
 
@@ -51,6 +52,8 @@ everywhere = on("server", "sentinels", "cluster", "redis")
 @pytest.fixture
 def group(request, clean_group):
     name, form = request.param
+    if name == "redis":
+        require("redis-server")
     kind, arguments = KINDS[name]
     return clean_group(kind, server=form, **arguments)
 
