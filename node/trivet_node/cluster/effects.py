@@ -197,6 +197,8 @@ class DeleteSlotKeys(ServerEffect):
 
     def __init__(self, slots: int) -> None:
         self.slots: int = slots
+        # The slots whose keys the new owner has got by an atomic move.
+        self.moved: int = 0
 
 
 @final

@@ -11,6 +11,7 @@ from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.cluster import confirmation, slot_ledger
 from trivet_node.cluster.claims import missed_moves
 from trivet_node.cluster.claims.ownership import accept_claim, give_up
+from trivet_node.cluster.effects import DeleteSlotKeys
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, observe_epoch, take_epoch
 from trivet_node.cluster.nodes import FAIL, ID_LENGTH, NEVER, ClusterNode, new_id
 from trivet_node.cluster.slots import slot_flags, slots_of_ranges
@@ -141,6 +142,9 @@ def accept_target(state: ClusterState, migration: Migration, epoch: int) -> None
         _accept(state, target, migration, epoch)
         # The target waits for this node's heartbeat (claims/missed_moves.py).
         state.todo |= ANNOUNCE
+    for effect in state.effects:
+        if isinstance(effect, DeleteSlotKeys):
+            effect.moved |= migration.slots
 
 
 def follow_claim(state: ClusterState, migration: Migration, epoch: int) -> None:

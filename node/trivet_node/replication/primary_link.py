@@ -35,6 +35,8 @@ class PrimaryLinkState:
         self.transfer_bytes: int = 0
         self.transferred_bytes: int = 0
         self.last_io_ms: int = 0
+        # The offset of a snapshot from its last byte until it has replaced the data; otherwise -1.
+        self.arrived_offset: int = -1
         # The snapshot has arrived, and is being loaded.
         self.is_loading: bool = False
         # The primary has lost the data that this replica has, and does not take them back: see KEEP_DATA.

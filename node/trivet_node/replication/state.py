@@ -11,6 +11,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.recovery import EmptyStart, Recovery
 from trivet_node.replication.replicas import Replicas
 from trivet_node.replication.role import Role
+from trivet_wire.lineage import Position
 
 
 @final
@@ -32,8 +33,12 @@ class Replication:
         # primary, and from an operator's REPLICAOF, which gives the data up, until the next synchronization.
         self.source: str = ""
         self.is_given_up: bool = False
-        # The latest file with data that a full synchronization has replaced (shell/replaced_data.py).
-        self.replaced_file: str = ""
+        # For server/replication/replaced_data.py, until the next synchronization: the ID and the offset that this node
+        # has loaded as a primary, and whether it has handed over to a replica because that had later data.
+        self.loaded_point: Position | None = None
+        self.has_newer_replica: bool = False
+        # Why data could not be set aside; empty if they could.
+        self.set_aside_error: str = ""
         # Whether the data set is exactly at the offset of `history`, as a partial synchronization requires.
         self.can_resume: bool = False
         # Why the data differs from the primary's; empty if it does not. See server/replication/divergence.py.
@@ -58,6 +63,10 @@ class Replication:
     def is_empty_since_start(self) -> bool:
         """Return whether this node has started as a primary without data, and has got none from another node."""
         return self.empty_start is not None and not self.empty_start.has_copied()
+
+    def has_arrived_snapshot(self) -> bool:
+        """Return whether this replica has received a whole snapshot, which has not replaced its data yet."""
+        return self.primary_link is not None and self.primary_link.arrived_offset >= 0
 
     def append(self, data: bytes) -> None:
         """Add bytes of the stream to the offset and the backlog. Without a backlog, nothing is counted."""

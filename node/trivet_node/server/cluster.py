@@ -45,11 +45,12 @@ from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT
 from trivet_node.cluster.machine import ClusterMachine
 from trivet_node.cluster.nodes import NEVER, new_id
 from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
+from trivet_node.cluster.slot_export import GRANTED
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slot_ranges, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState, new_state
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import flush_all
-from trivet_node.keyspace.slot_migration import break_watches, drop_slots
+from trivet_node.keyspace.slot_migration import break_watches, count_keys, drop_slots
 from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.role import Cause
@@ -57,6 +58,7 @@ from trivet_node.server.connections import pause
 from trivet_node.server.connections.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.failover import promotion, roles
 from trivet_node.server.monitoring import metrics
+from trivet_node.server.replication import replaced_data
 from trivet_node.server.slot_migration import claims, exports, fencing, imports
 from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Server
 from trivet_node.server.synchronous.machine.held_replies import Publication
@@ -291,7 +293,8 @@ def finish_loading(server: Server) -> None:
     if machine is not None and server.role.is_primary:
         imports.end_followed(server, machine.state)
         exports.resume(server, machine.state)
-        _drop_slots(server, outdated_slots(machine.state))
+        # shell/foreign_keys.py has set these keys aside.
+        _drop_slots(server, outdated_slots(machine.state), ALL_SLOTS)
     carry_out_deferred(server)
 
 
@@ -361,6 +364,8 @@ def _report_replication(server: Server, state: ClusterState) -> None:
         state.accepts_handover = False
     state.standing.copy = promotion.copy_of(server)
     state.standing.is_unsettled = server.checks & CHECK_LOADING != 0 or len(server.deferred_effects) != 0
+    if replication.has_arrived_snapshot() and not server.synchronous.in_sync.is_member():
+        state.standing.is_unsettled = True
     announces_files = NO_FILES not in state.options.metadata
     if state.options.replica_no_failover != _stays_replica(server) or announces_files != promotion.keeps_files(server):
         apply_options(state, _present_options(server))
@@ -443,7 +448,7 @@ def _apply(server: Server, effect: ServerEffect) -> None:
     elif isinstance(effect, PauseWrites):
         _pause_writes(server)
     elif isinstance(effect, DeleteSlotKeys):
-        _drop_slots(server, effect.slots)
+        _drop_slots(server, effect.slots, effect.moved)
     elif isinstance(effect, DeleteAllKeys):
         flush_all(server.keyspace)
         _propagate_deletion(server, [b"FLUSHALL"])
@@ -458,6 +463,10 @@ def _pause_writes(server: Server) -> None:
         # The replica does not know yet whether these slots still belong to its shard. It gives up after some time.
         return
     _report_replication(server, machine.state)
+    myself = machine.state.myself
+    server.replication.has_newer_replica = any(
+        each.offset > myself.offset for each in machine.state.replicas_of(myself)
+    )
     machine.writes_paused()
     _carry_out(server, machine.take_effects(), False)
 
@@ -491,8 +500,18 @@ def _close_shard_channels(server: Server, slots: int) -> None:
             close_shard_channel(server, channel)
 
 
-def _drop_slots(server: Server, slots: int) -> None:
-    """Delete the keys of slots that this primary has lost, here and on its replicas."""
+def _drop_slots(server: Server, slots: int, copied: int = 0) -> None:
+    """Delete the keys of slots that this primary has lost, here and on its replicas.
+
+    Set them aside first, except in the slots that are `copied`, and in those that a move has brought to its target.
+    """
+    for export in server.slot_exports:
+        if export.state == GRANTED:
+            copied |= export.migration.slots
+    if slots & ~copied and replaced_data.is_guarded(server):
+        flags = slot_flags(slots & ~copied)
+        if count_keys(server.keyspace, flags) != 0:
+            server.drivers.replaced_data.keep_slots(flags)
     if drop_slots(server.keyspace, slot_flags(slots)):
         ranges = [b"%d" % slot for each in slot_ranges(slots) for slot in each]
         _propagate_deletion(server, [b"CLUSTER", b"SYNCSLOTS", b"DROP", *ranges])

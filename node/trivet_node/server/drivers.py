@@ -280,9 +280,21 @@ class PrimaryLinkControl:
         """Keep Replication.divergence for the next start of the process."""
         raise NotImplementedError
 
-    def has_replaced_file(self) -> bool:
-        """Return whether Replication.replaced_file still exists."""
-        raise NotImplementedError
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class ReplacedDataControl:
+    """The files with data that this node has set aside. A host without a disk has none."""
+
+    def names(self) -> list[str]:
+        """Return the names of the files that still exist, the latest last."""
+        return []
+
+    def keep_slots(self, slots: bytes) -> None:
+        """Set the keys of the slots aside that are 1 in `slots`. The caller may delete them at once."""
+
+    def has_unwritten_slots(self) -> bool:
+        """Return whether keys of keep_slots() are still only in memory."""
+        return False
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -362,6 +374,7 @@ class Drivers:
         self.snapshots: SnapshotControl = SnapshotControl()
         self.aof: AofControl = AofControl()
         self.sockets: SocketControl = SocketControl()
+        self.replaced_data: ReplacedDataControl = ReplacedDataControl()
         self.primary_link: PrimaryLinkControl = PrimaryLinkControl()
         self.in_sync: InSyncControl = InSyncControl()
         self.cluster_bus: ClusterBusControl = ClusterBusControl()

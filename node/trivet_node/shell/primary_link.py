@@ -4,6 +4,7 @@
     2. full synchronization: receive a snapshot (replication/snapshot_parser.py), load it, and replace the data
     3. pass the socket to the reactor, which receives the replication stream
 
+Once the whole snapshot has arrived, steps 2 and 3 end even if the primary fails: no other copy may be left.
 One task does this, and starts again when the link is lost. It sleeps while the link works, and on a primary.
 """
 
@@ -12,12 +13,13 @@ import math
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, TypeVar
 
 from trivet_node.clients.client import Client
 from trivet_node.engine import Engine
 from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.keyspace.keyspace import Keyspace
+from trivet_node.persistence.aux_fields import earlier_ids
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.replication.handshake import (
@@ -28,23 +30,28 @@ from trivet_node.replication.handshake import (
     Handshake,
     HandshakeError,
 )
+from trivet_node.replication.history import History
 from trivet_node.replication.primary_link import CONNECT, CONNECTED, CONNECTING, HANDSHAKE, TRANSFER, PrimaryLinkState
 from trivet_node.replication.snapshot_parser import SnapshotError, SnapshotParser
 from trivet_node.server.drivers import PrimaryLinkControl
 from trivet_node.server.failover import failover, recovery, roles
-from trivet_node.server.replication import divergence, replica
+from trivet_node.server.replication import divergence, replaced_data, replica
 from trivet_node.server.synchronous.handshake import new_handshake
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.received_snapshot import ReceivedSnapshot
-from trivet_node.shell.replaced_data import has_unrelated_data, keep_replaced_data, would_lose_data
+from trivet_node.shell.replaced_data import ReplacedFiles
 from trivet_node.shell.snapshot_loading import load_keys
 from trivet_node.shell.tls import NodeTls
 from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import set_keepalive
+from trivet_wire.host.steps import declare_step
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
+from trivet_wire.replaced_files import Replaced
+
+_Result = TypeVar("_Result")
 
 _RETRY_FIRST_S: Final = 0.1
 _RETRY_MAX_S: Final = 1.0
@@ -53,6 +60,8 @@ _RETRY_AFTER_BAD_SNAPSHOT_S: Final = 5.0
 # A primary that starts again in a new container has a new address. Then its name must be looked up again.
 _CONNECT_MAX_S: Final = 10.0
 _RECEIVE_BYTES: Final = 256 * 1024
+# So much of the stream waits here during a load. It is applied in one step.
+_EARLY_STREAM_BYTES: Final = 1024 * 1024
 _LINE_MAX: Final = 64 * 1024
 _KEEPALIVE_S: Final = 1.0
 # If a link breaks within this time, the next one waits before it connects.
@@ -60,6 +69,10 @@ _EARLY_FAILURE_S: Final = 1.0
 # The primary probably repeats a command that failed here, and each time that costs it a snapshot. So the wait before a
 # full synchronization begins with repl-timeout, and doubles up to this time.
 _RESYNC_WAIT_MAX_S: Final = 3600
+# Each attempt to set data aside costs the primary a snapshot, too.
+_DISK_WAIT_MAX_S: Final = 60.0
+
+_ARRIVED: Final = declare_step("full synchronization: the replica has received the snapshot, and has not loaded it")
 
 
 class LinkBroken(Exception):
@@ -82,6 +95,8 @@ class PrimaryLink(PrimaryLinkControl):
         self._failed_early = False
         self._resync_wait_s = 0
         self._has_just_diverged = False
+        self._disk_wait_s = _RETRY_MAX_S
+        self.server.drivers.replaced_data = self._replaced = ReplacedFiles(host, self.server)
         self._load_divergence()
 
     def _divergence_path(self) -> Path:
@@ -112,12 +127,9 @@ class PrimaryLink(PrimaryLinkControl):
         except OSError as error:
             self.server.log.warning(f"Failed to update {path}, which tells the next start of missing writes: {error}")
 
-    def has_replaced_file(self) -> bool:
-        with contextlib.suppress(OSError):
-            return self._host.disk.is_file(self._host.disk.absolute(self.server.replication.replaced_file))
-        return False
-
     def primary_changed(self) -> None:
+        if not self._replaced.has_unwritten_slots():
+            self.server.replication.set_aside_error = ""
         self._resync_wait_s = 0
         self._has_just_diverged = False
         self._retry_s = _RETRY_FIRST_S
@@ -137,6 +149,12 @@ class PrimaryLink(PrimaryLinkControl):
     async def run(self) -> None:
         """Follow the primary. Call it when the data is loaded."""
         roles.accept_divergence(self.server)
+        replaced_data.note_start(self.server)
+        async with self._host.open_nursery() as nursery:
+            nursery.start_soon(self._replaced.run)
+            await self._follow()
+
+    async def _follow(self) -> None:
         while True:
             self._changed = self._host.event()
             link = self.server.replication.primary_link
@@ -176,6 +194,7 @@ class PrimaryLink(PrimaryLinkControl):
         except Exception:
             self.server.log.exception(f"The link to MASTER {link.name()} failed")
         finally:
+            link.arrived_offset = -1
             if link.state != CONNECTED:
                 link.state = CONNECT
         if is_hopeless:
@@ -205,14 +224,28 @@ class PrimaryLink(PrimaryLinkControl):
             )
         async with Stream(self._host, sock) as stream:
             self.server.log.notice("MASTER <-> REPLICA sync started")
+            # A socket has no peer any more when that has reset the connection.
+            ends = str(Address(*sock.getpeername()[:2])), str(Address(*sock.getsockname()[:2]))
+            set_keepalive(sock, self.server.config.tcp_keepalive)
             receiver = _Receiver(self._host, stream, timeout_s)
             handshake = await self._do_handshake(link, receiver)
             if handshake.outcome == FULL_RESYNC:
                 rest = await self._load_snapshot(link, receiver, handshake)
             else:
+                await self._set_aside(link, receiver, replaced_data.before_stream(self.server))
                 replica.continue_stream(self.server, handshake.replication_id)
-                rest = receiver.take_rest()
-            self._pass_to_reactor(link, stream, rest)
+                rest = b""
+            self._pass_to_reactor(link, stream, ends, rest + receiver.take_rest())
+
+    async def _set_aside(self, link: PrimaryLinkState, receiver: "_Receiver", kind: Replaced | None) -> None:
+        """Write the data to a file of this kind, if there is one. Raises LinkBroken if they must stay."""
+        if kind is None:
+            return
+        link.state = TRANSFER
+        if not await receiver.keep_alive_during(lambda: self._replaced.keep_all(kind)):
+            self._retry_s, self._disk_wait_s = self._disk_wait_s, min(2 * self._disk_wait_s, _DISK_WAIT_MAX_S)
+            raise LinkBroken(f"This replica keeps its data, and synchronizes again in {self._retry_s:.0f} seconds")
+        self._disk_wait_s = _RETRY_MAX_S
 
     async def _do_handshake(self, link: PrimaryLinkState, receiver: "_Receiver") -> Handshake:
         """Return the finished handshake."""
@@ -240,18 +273,20 @@ class PrimaryLink(PrimaryLinkControl):
         link.state = TRANSFER
         with ReceivedSnapshot(self._host, self.server) as snapshot:
             rest = await self._receive_snapshot(link, receiver, snapshot)
+            link.arrived_offset = handshake.offset
+            self.server.reach(_ARRIVED)
             # A slow disk can need longer than the primary's repl-timeout.
             await receiver.keep_alive_during(snapshot.sync)
             keyspace, reader = await self._read_snapshot(link, receiver, snapshot.file)
             replication_id, offset = handshake.replication_id, handshake.offset
-            if would_lose_data(self.server, offset):
-                await receiver.keep_alive_during(lambda: keep_replaced_data(self._host, self.server))
-            elif has_unrelated_data(self.server, replication_id, reader.aux_fields):
-                await receiver.keep_alive_during(lambda: keep_replaced_data(self._host, self.server, "other"))
+            history = History(replication_id)
+            history.reset(replication_id, offset, earlier_ids(reader.aux_fields))
+            await self._set_aside(link, receiver, replaced_data.before_snapshot(self.server, history))
             replica.replace_dataset(
                 self.server, keyspace, reader, replication_id, offset, snapshot=snapshot.synced_path
             )
             snapshot.replace_saved()
+            link.arrived_offset = -1
         return rest
 
     async def _read_snapshot(
@@ -295,13 +330,10 @@ class PrimaryLink(PrimaryLinkControl):
             data = await receiver.receive()
             self.server.stats.replication_input_bytes += len(data)
 
-    def _pass_to_reactor(self, link: PrimaryLinkState, stream: Stream, rest: bytes) -> None:
-        """Serve the link as a client from now on. `rest` is the first part of the stream."""
+    def _pass_to_reactor(self, link: PrimaryLinkState, stream: Stream, ends: tuple[str, str], rest: bytes) -> None:
+        """Serve the link as a client. `ends` are its remote and local address. `rest` begins the stream."""
         sock = stream.release()
-        peer = str(Address(*sock.getpeername()[:2]))
-        local = str(Address(*sock.getsockname()[:2]))
-        set_keepalive(sock, self.server.config.tcp_keepalive)
-        client: Client = self.server.add_client(peer, local)
+        client: Client = self.server.add_client(*ends)
         client.last_active_ms = self.server.stopwatch.clock.now_ms()
         replica.link_connected(self.server, client)
         self.reactor.add(sock, client)
@@ -345,15 +377,28 @@ class _Receiver:
         rest, self._buffer = self._buffer, b""
         return rest
 
-    async def keep_alive_during(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Do some work, and send empty lines meanwhile, so that the primary does not close the link."""
+    async def keep_alive_during(self, work: Callable[[], Awaitable[_Result]]) -> _Result:
+        """Do some work, and send empty lines meanwhile, so that the primary does not close the link.
+
+        The work goes on if the link breaks.
+        """
         with unwrap_group(RdbError, OSError):
             async with self._host.open_nursery() as nursery:
                 nursery.start_soon(self._keep_alive)
-                await work()
+                result = await work()
                 nursery.cancel_scope.cancel()
+        self._receive_arrived()
+        return result
 
     async def _keep_alive(self) -> None:
-        while True:
-            await self._host.sleep(_KEEPALIVE_S)
-            await self.stream.send_all(b"\n")
+        with contextlib.suppress(OSError):
+            while True:
+                await self._host.sleep(_KEEPALIVE_S)
+                self._receive_arrived()
+                await self.stream.send_all(b"\n")
+
+    def _receive_arrived(self) -> None:
+        """Take the writes that the kernel has received. A line to a dead primary resets the link, and can lose them."""
+        with contextlib.suppress(OSError):
+            while len(self._buffer) < _EARLY_STREAM_BYTES and (data := self.stream.sock.recv(_RECEIVE_BYTES)):
+                self._buffer += data

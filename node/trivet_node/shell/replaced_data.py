@@ -1,82 +1,181 @@
-"""Keeps the data of a replica that a full synchronization would lose.
+"""Writes, lists and limits the files `replaced-PORT-TIME*.rdb`. server/replication/replaced_data.py says when."""
 
-A primary that has restarted with an old snapshot, or without data, has a lower offset than its replica. In Redis, the
-replica then deletes the newer data. Here it first writes them to a file of their own. It does the same with data
-that its primary never had, unless an operator has named that primary: a snapshot that someone has put in place, or the
-data of a primary that an empty replica has replaced.
-"""
-
+import contextlib
 import fnmatch
-from contextlib import closing
+from collections.abc import Generator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from trivet_node.persistence.aux_fields import earlier_ids, snapshot_aux_fields
+from trivet_node.persistence.aux_fields import snapshot_aux_fields
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
+from trivet_node.server.drivers import ReplacedDataControl
+from trivet_node.server.replication.divergence import info_text
 from trivet_node.server.state import Server
 from trivet_node.shell.large_files import write_in_steps
-from trivet_wire.host.disk import Disk
 from trivet_wire.host.host import Host
+from trivet_wire.replaced_files import Replaced, kind_of
 from trivet_wire.units import US_PER_S
 
-_PREFIX: Final = "replaced"
+# The keys of lost slots must go at once. The node waits for a file of up to this size, and writes a larger one beside
+# its clients, from a snapshot in memory.
+_AT_ONCE_BYTES: Final = 256 * 1024
+_RETRY_FIRST_S: Final = 1.0
+_RETRY_MAX_S: Final = 60.0
+
+_EVENTS: Final = {
+    Replaced.MOVED: "This replica has moved to another shard",
+    Replaced.LOADED: "This node has loaded a backup or outdated files, and takes the later data of its shard instead",
+    Replaced.SLOTS: "Another shard has claimed slots of which this node still had keys",
+    Replaced.WRITES: "This replica may have newer data than its primary, which it must follow now",
+}
 
 
-def would_lose_data(server: Server, offset: int) -> bool:
-    """Return whether the data is newer than a snapshot that begins at `offset` of the primary's stream."""
-    replication = server.replication
-    # The offsets of different shards say nothing about each other.
-    is_comparable = replication.can_resume and not server.role.has_foreign_data()
-    is_newer = is_comparable and replication.history.offset > offset
-    return is_newer and server.config.replica_replaced_files > 0 and server.keyspace.size() > 0
+class ReplacedFiles(ReplacedDataControl):
+    def __init__(self, host: Host, server: Server) -> None:
+        self._host = host
+        self._disk = host.disk
+        self._server = server
+        self._paths: list[Path] = []
+        # The state of the data in the latest file. A synchronization that fails again and again writes only one.
+        self._latest: tuple[bytes, int, int] | None = None
+        # The unwritten files of lost slots: the chunks that are encoded, and the rest.
+        self._waiting: list[tuple[list[bytes], Generator[bytes]]] = []
+        self._has_work = host.event()
 
+    async def run(self) -> None:
+        """Find the files of earlier processes. Then write those that keep_slots() has left, until cancelled."""
+        self._disk.delete_in_background(*self._find(f"temp-*.{self._prefix()}*.rdb"))
+        self._list()
+        while True:
+            await self._has_work.wait()
+            self._has_work = self._host.event()
+            while self._waiting:
+                await self._finish(*self._waiting[0])
+                del self._waiting[0]
 
-def has_unrelated_data(server: Server, replication_id: bytes, aux_fields: dict[bytes, bytes]) -> bool:
-    """Return whether the data share no history with this snapshot, and nobody has given them up."""
-    replication = server.replication
-    has_moved = server.role.has_foreign_data() and not replication.history.is_loaded
-    if replication.is_given_up or replication.divergence or has_moved:
-        return False
-    if server.config.replica_replaced_files == 0 or server.keyspace.size() == 0:
-        return False
-    own = {replication.history.id, *dict(replication.history.earlier_ids())}
-    return own.isdisjoint([replication_id, *dict(earlier_ids(aux_fields))])
+    def has_unwritten_slots(self) -> bool:
+        return bool(self._waiting)
 
+    def names(self) -> list[str]:
+        with contextlib.suppress(OSError):
+            self._paths = [path for path in self._paths if self._disk.is_file(path)]
+        return [path.name for path in self._paths]
 
-async def keep_replaced_data(host: Host, server: Server, kind: str = "newer") -> None:
-    """Write the present data to a new file, and delete the oldest files. Log the result, with `kind` of data."""
-    path = host.disk.absolute(_new_name(server, host.unix_us()))
-    offset = server.replication.history.offset
-    try:
-        await _write(host, server, path)
-    except OSError as error:
-        server.log.warning(f"This replica loses {kind} data than its primary has, and cannot keep them: {error}")
-        return
-    server.log.warning(
-        f"This replica has {kind} data than its primary: up to offset {offset}. It must follow the primary now. Its "
-        f"old data is kept in {path.name}"
-    )
-    server.replication.replaced_file = path.name
-    _delete_oldest(host.disk, server, path.parent)
+    async def keep_all(self, kind: Replaced) -> bool:
+        """Write all data to a new file. Return whether they may be replaced now."""
+        server = self._server
+        state = server.replication.history.id, server.replication.history.offset, int(server.keyspace.dirty)
+        if state == self._latest:
+            return True
+        path = self._new_path(kind)
+        try:
+            with contextlib.closing(self._chunks()) as chunks:
+                await write_in_steps(self._host, path, chunks)
+        except OSError as error:
+            self._failed(path, error)
+            # Otherwise a primary would go on with older data than its replica has, and lose the later writes.
+            return kind is Replaced.LOADED
+        self._latest = state
+        self._written(path)
+        return True
 
+    def keep_slots(self, slots: bytes) -> None:
+        encoded, rest = [], self._chunks(slots)
+        for chunk in rest:
+            encoded.append(chunk)
+            if sum(map(len, encoded)) > _AT_ONCE_BYTES:
+                break
+        else:
+            path = self._new_path(Replaced.SLOTS)
+            try:
+                self._disk.replace_file(path, encoded)
+            except OSError as error:
+                self._failed(path, error)
+            else:
+                self._written(path)
+                return
+        self._waiting.append((encoded, rest))
+        self._has_work.set()
 
-def _new_name(server: Server, now_us: int) -> str:
-    """Return a name with the time. Nodes with different ports can share a folder."""
-    moment = datetime.fromtimestamp(now_us / US_PER_S, UTC).strftime("%Y%m%d-%H%M%S-%f")
-    return f"{_PREFIX}-{server.config.port}-{moment}.rdb"
+    async def _finish(self, encoded: list[bytes], rest: Generator[bytes]) -> None:
+        """The keys are deleted already, so the chunks stay in memory until the disk has them."""
+        with contextlib.closing(rest):
+            for chunk in rest:
+                encoded.append(chunk)
+                await self._host.sleep(0)
+        retry_s = _RETRY_FIRST_S
+        while self._server.config.replica_replaced_files > 0:
+            path = self._new_path(Replaced.SLOTS)
+            try:
+                await write_in_steps(self._host, path, encoded)
+            except OSError as error:
+                self._failed(path, error)
+            else:
+                self._written(path)
+                return
+            await self._host.sleep(retry_s)
+            retry_s = min(2 * retry_s, _RETRY_MAX_S)
+        self._server.replication.set_aside_error = ""
 
+    def _chunks(self, slots: bytes = b"") -> Generator[bytes]:
+        """Yield a snapshot of the moment of its first chunk.
 
-def _delete_oldest(disk: Disk, server: Server, folder: Path) -> None:
-    kept = server.config.replica_replaced_files
-    for name in fnmatch.filter(disk.names(folder), f"{_PREFIX}-{server.config.port}-*.rdb")[:-kept]:
-        disk.delete_in_background(folder / name)
+        It names no history. So a node that starts with it does not take later data from a replica again.
+        """
+        server = self._server
+        memory_bytes = server.drivers.process.memory_info()["used_memory"]
+        fields = snapshot_aux_fields(server.replication, -1, int(server.keyspace.now_ms), memory_bytes)
+        fields = [field for field in fields if not field[0].startswith(b"repl-")]
+        options = WriterOptions(server.config.rdbchecksum, server.config.rdbcompression, slots=slots)
+        libraries = [] if slots else server.scripts.libraries.codes()
+        writer = RdbWriter(server.keyspace, fields, server.encoding_limits, options, libraries)
+        with contextlib.closing(writer):
+            yield from writer.chunks()
 
+    def _prefix(self) -> str:
+        """Nodes with different ports can share a directory."""
+        return f"replaced-{self._server.config.port or self._server.config.tls_port}-"
 
-async def _write(host: Host, server: Server, path: Path) -> None:
-    memory_bytes = server.drivers.process.memory_info()["used_memory"]
-    aux_fields = snapshot_aux_fields(server.replication, -1, int(server.keyspace.now_ms), memory_bytes)
-    libraries = server.scripts.libraries.codes()
-    writer = RdbWriter(server.keyspace, aux_fields, server.encoding_limits, WriterOptions(), libraries)
-    with closing(writer):
-        await write_in_steps(host, path, writer.chunks())
+    def _new_path(self, kind: Replaced) -> Path:
+        now_us = self._host.unix_us()
+        while True:
+            moment = datetime.fromtimestamp(now_us / US_PER_S, UTC).strftime("%Y%m%d-%H%M%S-%f")
+            path = self._disk.absolute(f"{self._prefix()}{moment}{kind.value}")
+            if path not in self._paths:
+                return path
+            now_us += 1
+
+    def _failed(self, path: Path, error: OSError) -> None:
+        # The file is there if only the fsync of its directory has failed.
+        self._disk.delete_in_background(path)
+        self._server.replication.set_aside_error = info_text(error.strerror or str(error))
+        self._server.log.warning(
+            f"{_EVENTS[kind_of(path.name)]}. It cannot keep its old data in {path}: {error}. Repair or free the disk, "
+            "or give these data up with CONFIG SET replica-replaced-files 0"
+        )
+
+    def _written(self, path: Path) -> None:
+        server = self._server
+        server.replication.set_aside_error = ""
+        server.log.warning(
+            f"{_EVENTS[kind_of(path.name)]}. Its old data is kept in {path.name}, which `trivet restore` reads"
+        )
+        others = [each for each in self._find(f"{self._prefix()}*.rdb") if each.name != path.name]
+        others.sort(key=lambda each: list(Replaced).index(kind_of(each.name)))
+        while len(others) >= server.config.replica_replaced_files > 0:
+            server.log.warning(f"Deleting {others[0].name}, because replica-replaced-files permits no more files")
+            self._disk.delete_in_background(others.pop(0))
+        self._list()
+
+    def _list(self) -> None:
+        """The files of shell/foreign_keys.py need an operator's attention in the same way."""
+        self._paths = self._find(f"foreign-{self._server.config.port}-*.rdb") + self._find(f"{self._prefix()}*.rdb")
+
+    def _find(self, pattern: str) -> list[Path]:
+        try:
+            names = fnmatch.filter(self._disk.names(self._disk.absolute(".")), pattern)
+        except OSError:
+            return []
+        # Only an operator gives a file a name that INFO cannot show.
+        return [self._disk.absolute(name) for name in names if name == info_text(name) and " " not in name]

@@ -19,6 +19,7 @@ from trivet_deploy.selftest.load.links import Links
 from trivet_deploy.selftest.load.long_connections import SentinelReader, watch_missing_key
 from trivet_deploy.selftest.load.losses import Losses
 from trivet_deploy.selftest.load.receipts import SessionLinks
+from trivet_deploy.selftest.load.replaced_data import ReplacedData
 from trivet_deploy.selftest.load.workloads import DELETE, TORN, TTL_MS, WORKLOADS, Workload
 from trivet_deploy.selftest.system import HEALED_LIMIT_MS, Deployment, System
 from trivet_deploy.simulation.clients import ClientMachine
@@ -72,6 +73,7 @@ class Load:
         self.sessions = SessionLinks(self.machine, system, lambda: self.history)
         self.conditions = Conditions(system)
         self.losses = Losses(system, self.conditions)
+        self.replaced_data = ReplacedData(system)
         self._reader = SentinelReader(system, self._links, lambda: self.history)
         if _READER in names:
             self.machine.begin(self._reader.run(self._random, partial(self.counts.update, [_READER])))
@@ -134,8 +136,10 @@ class Load:
         value = None if template == DELETE else value
         operation = Operation(node.name, kind, key, slot, value, self._now_s())
         self.history.add(operation, workload.check)
-        if workload.name == "log" and is_write and not self.history.has_promise:
-            self.losses.add(operation)
+        if workload.name == "log" and is_write:
+            self.replaced_data.add(operation)
+            if not self.history.has_promise:
+                self.losses.add(operation)
         self._waiting[node, is_write] += 1
         self.machine.begin(self._run(self.sessions if in_session else self._links, node, workload, operation, template))
         return operation
@@ -203,6 +207,7 @@ class Load:
         nodes = [node for node in self.system.nodes if node not in without]
         check_copies(self.system, nodes)
         self.losses.check(nodes)
+        self.replaced_data.check()
         self._reader.check(without)
 
     def wait_until_served(self, without: frozenset[Machine], meanwhile: Callable[[], object] = lambda: None) -> None:

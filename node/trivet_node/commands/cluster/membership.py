@@ -12,6 +12,7 @@ from trivet_node.server.cluster import commit
 from trivet_node.server.execution import receipts
 from trivet_node.server.failover import promotion
 from trivet_node.server.replication import divergence
+from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.values.strings import parse_integer
@@ -85,6 +86,7 @@ def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
         promotion.check_order(server, client)
     elif option != b"takeover":
         divergence.refuse_promotion(server)
+    require_loaded(server)
     synchronous.require_member(server)
     if option and synchronous.promote(server):
         client.reply.ok()

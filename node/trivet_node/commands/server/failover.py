@@ -8,6 +8,7 @@ from trivet_node.commands.arguments import integer, option
 from trivet_node.replication.failover import Failover, is_at
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server.failover.failover import abort, is_under_way, members_among_targets, start
+from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_wire import errors
@@ -16,6 +17,7 @@ from trivet_wire import errors
 def failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]. Only in Trivet: FAILOVER ACCEPT-LOSS."""
     if len(arguments) == 2 and option(arguments[1]) == b"ACCEPT-LOSS":
+        require_loaded(server)
         if not synchronous.promote(server, accepts_loss=True):
             raise CommandError(b"ERR FAILOVER ACCEPT-LOSS needs a shard with synchronous replication.")
         client.reply.ok()

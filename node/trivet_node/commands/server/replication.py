@@ -32,6 +32,7 @@ from trivet_node.server import shutdown
 from trivet_node.server.failover import failover, promotion, recovery, roles
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import divergence, sync
+from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.replication.wait import AofWait, ReplicaWait, request_acknowledgements
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
@@ -73,6 +74,8 @@ def _become_primary(server: Server, client: Client) -> None:
     if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
         promotion.check_order(server, client)
     client.order = b""
+    if not goes_on_recovering:
+        require_loaded(server)
     if not synchronous.promote(server) and server.role.is_replica and not goes_on_recovering:
         server.log.notice(f"MASTER MODE enabled (user request from '{_describe(client)}')")
         roles.become_primary(server, Cause.REPLICAOF)

@@ -54,11 +54,18 @@ def _promotion_fields(server: Server) -> list[tuple[str, str]]:
         fields += [("shard_id", promotion.shard_of(server)), ("node_id", server.cluster.state.myself.id)]
     elif replication.is_empty_since_start():
         fields.append(("started_empty", "1"))
-    if replication.replaced_file and server.drivers.primary_link.has_replaced_file():
-        fields.append(("replaced_file", replication.replaced_file))
+    fields += _replaced_fields(server)
     wait = promotion.wait(server)
     if wait is not None:
         fields += [("waits_for", wait.address), ("wait_reason", wait.reason), ("wait_command", wait.command)]
+    return fields
+
+
+def _replaced_fields(server: Server) -> list[tuple[str, str]]:
+    names = server.drivers.replaced_data.names()
+    fields = [("replaced_file", names[-1]), ("replaced_files", " ".join(names))] if names else []
+    if server.replication.set_aside_error:
+        fields.append(("replaced_file_error", server.replication.set_aside_error))
     return fields
 
 
@@ -80,6 +87,8 @@ def _primary_link_fields(server: Server, primary_link: PrimaryLinkState) -> list
     ]
     if primary_link.state == TRANSFER:
         fields += _transfer_fields(primary_link, now_ms)
+    if replication.has_arrived_snapshot():
+        fields.append(("master_sync_arrived_offset", str(primary_link.arrived_offset)))
     if primary_link.state != CONNECTED:
         down_s = (now_ms - primary_link.down_since_ms) // MS_PER_S if primary_link.down_since_ms else _NEVER
         fields.append(("master_link_down_since_seconds", str(down_s)))

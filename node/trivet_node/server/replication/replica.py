@@ -2,6 +2,7 @@
 
     continue_stream()          the primary accepted a partial synchronization
     replace_dataset()          the snapshot of a full synchronization is loaded
+    require_loaded()           refuse a promotion while a whole snapshot waits to be loaded
     link_connected()           the primary's stream arrives from now on
     link_lost()                the connection to the primary is gone
     send_acknowledgement()     tell the primary which offset this node has applied
@@ -12,6 +13,7 @@
 from typing import Final
 
 from trivet_node.clients.client import IN_TRANSACTION, PRIMARY, UNAUTHENTICATED, Client
+from trivet_node.command import CommandError
 from trivet_node.keyspace.databases import replace_databases
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.aux_fields import earlier_ids, stream_database
@@ -24,6 +26,7 @@ from trivet_node.server.persistence import aof
 from trivet_node.server.replication import divergence
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server
+from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
 from trivet_wire.replies import encode_command
 from trivet_wire.requests import ANY_BULK_LEN
@@ -71,6 +74,15 @@ def replace_dataset(
     server.log.notice("MASTER <-> REPLICA sync: Finished with success")
 
 
+def require_loaded(server: Server) -> None:
+    """Raise CommandError if a promotion would discard a snapshot that has arrived. Its sender may be gone for good.
+
+    A member of an in-sync set has all acknowledged writes without that snapshot.
+    """
+    if server.replication.has_arrived_snapshot() and not server.synchronous.in_sync.is_member():
+        raise CommandError(errors.LOADING)
+
+
 def link_connected(server: Server, client: Client) -> None:
     """Apply the stream that arrives through `client`, the connection to the primary, from now on."""
     replication = server.replication
@@ -80,6 +92,7 @@ def link_connected(server: Server, client: Client) -> None:
     client.parser.bulk_max = ANY_BULK_LEN
     client.database = server.keyspace.database(replication.stream_database)
     replication.can_resume = True
+    replication.loaded_point, replication.has_newer_replica, replication.set_aside_error = None, False, ""
     divergence.end(server)
     replication.create_backlog(server.config.repl_backlog_size)
     server.role.mark_connected(client)

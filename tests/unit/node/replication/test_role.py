@@ -8,7 +8,6 @@ from trivet_node.cluster.nodes import PRIMARY
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.role import Cause, Role
 from trivet_node.server.replication import replica
-from trivet_node.shell.replaced_data import would_lose_data
 
 THIRD_ID = "d" * 40
 
@@ -56,15 +55,6 @@ def test_data_is_foreign_until_the_new_shard_is_copied() -> None:
     assert role.link.down_since_ms == 0
     synchronize(node)
     assert not role.has_foreign_data()
-
-
-def test_data_of_another_shard_is_not_newer() -> None:
-    node = synchronized_replica()
-    node.server.keyspace.database(0).put(b"a", b"1")
-    node.server.replication.history.offset = 100
-    assert would_lose_data(node.server, 50)
-    node.call("CLUSTER", "REPLICATE", THIRD_ID)
-    assert not would_lose_data(node.server, 50)
 
 
 def test_psync_does_not_promote_a_replica_behind_the_cluster() -> None:

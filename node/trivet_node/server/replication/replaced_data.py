@@ -1,0 +1,85 @@
+"""Decides which data a node sets aside before it replaces them. shell/replaced_data.py writes the files.
+
+Sentinels, votes and operators choose the copy that leads, and each of them can be wrong. This guard does not ask who
+has chosen. Data may go without a file only if the new history provably contains them.
+
+A history contains a backup, too, together with the FLUSHALL that the backup should undo. A node cannot tell a backup
+from files that a crash has left behind. So a primary also keeps what it has loaded, if it had written more before.
+"""
+
+from typing import Final
+
+from trivet_node.replication.history import History
+from trivet_node.replication.state import Replication
+from trivet_node.server.failover.promotion import keeps_files
+from trivet_node.server.state import Server
+from trivet_wire.lineage import PING_BYTES, Position, contains
+from trivet_wire.replaced_files import Replaced
+from trivet_wire.replies import encode_command
+
+_PING: Final = encode_command([b"PING"])
+_GETACK: Final = encode_command([b"REPLCONF", b"GETACK", b"*"])
+_SEARCHED_BYTES: Final = 16 * 1024
+
+
+def is_guarded(server: Server) -> bool:
+    has_data = server.keyspace.size() != 0 or len(server.scripts.libraries.libraries) != 0
+    return has_data and keeps_files(server) and server.config.replica_replaced_files > 0
+
+
+def note_start(server: Server) -> None:
+    """Call this when the node has loaded its files."""
+    history = server.replication.history
+    if server.role.is_primary and history.is_loaded:
+        server.replication.loaded_point = Position(history.resume_id().decode(errors="replace"), history.offset)
+
+
+def before_snapshot(server: Server, new: History) -> Replaced | None:
+    """Return the file that the data need before a snapshot of the history `new` replaces them; None for none."""
+    if not is_guarded(server):
+        return None
+    replication = server.replication
+    if not _has_all_writes(new, replication):
+        return Replaced.MOVED if server.role.has_foreign_data() else Replaced.WRITES
+    point = replication.loaded_point
+    if point is not None and dict(_lineage(new, new.offset)).get(point.history_id, 0) > point.offset + PING_BYTES:
+        return Replaced.LOADED
+    return before_stream(server)
+
+
+def before_stream(server: Server) -> Replaced | None:
+    """Return the file that the data need before a partial synchronization continues them; None for none."""
+    replication = server.replication
+    gives_way = server.role.is_recovering() or replication.has_newer_replica
+    return Replaced.LOADED if gives_way and replication.loaded_point is not None and is_guarded(server) else None
+
+
+def _lineage(history: History, offset: int) -> list[Position]:
+    """Return the lineage that the data had at `offset`."""
+    ends = [(history.id, offset + 1), *history.earlier_ids()[::-1]]
+    return [Position(name.decode(errors="replace"), min(end - 1, offset)) for name, end in ends]
+
+
+def _has_all_writes(new: History, replication: Replication) -> bool:
+    if not replication.can_resume:
+        return False
+    own = replication.history
+    if (new.id, own.offset) in own.earlier_ids() and not replication.role.is_recovering():
+        # A crash has torn this replica's file. Its last writes came from the primary that still writes that history.
+        return own.offset <= new.offset
+    return contains(_lineage(new, new.offset), _lineage(own, _end_of_writes(replication)))
+
+
+def _end_of_writes(replication: Replication) -> int:
+    """Return the offset before the PINGs at the end of the stream, which an idle primary also sends while cut off.
+
+    If a value ends like a PING, the result lies inside its command. No history ends there, so that is safe.
+    """
+    backlog, offset = replication.backlog, replication.applied_offset()
+    if backlog is None or int(backlog.next_offset) != offset + 1:
+        return offset
+    tail = backlog.since(max(backlog.first_offset(), offset + 1 - _SEARCHED_BYTES))
+    rest = tail
+    while rest.endswith((_PING, _GETACK)):
+        rest = rest.removesuffix(_PING).removesuffix(_GETACK)
+    return offset - len(tail) + len(rest)
