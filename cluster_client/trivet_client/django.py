@@ -50,7 +50,7 @@ class Cache(BaseCache):  # type: ignore[misc]
     def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> int | None:
         """Return the time to live in ms. None means for ever, and 0 that the key must not exist."""
         seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
-        return None if seconds is None else max(0, int(seconds * 1000))
+        return None if seconds is None else max(0, int(float(seconds) * 1000))
 
     def add(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name, ttl_ms = self.make_and_validate_key(key, version), self.get_backend_timeout(timeout)

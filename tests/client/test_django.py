@@ -55,6 +55,16 @@ def test_timeouts(cache):
     assert cache.get_many("abcd") == {"a": 1}
 
 
+def test_a_timeout_can_be_text_from_the_environment(cache):
+    cache.set("a", 1, "600")
+    assert cache.add("b", 2, "600")
+    assert 500 < cache.client.ttl(":1:a") <= 600
+    assert cache.touch("b", "900")
+    with pytest.raises(ValueError, match="soon"):
+        cache.set("b", 3, "soon")
+    assert 800 < cache.client.ttl(":1:b") <= 900
+
+
 def test_a_counter_is_exact_and_keeps_its_timeout(cache):
     with pytest.raises(ValueError, match="not found"):
         cache.incr("visits")
