@@ -16,6 +16,7 @@ from trivet_wire.build import IS_COMPILED
 _COMMANDS = {
     "up": ("trivet_deploy.cli.up:up", "Start a whole cluster, or its processes that have died."),
     "down": ("trivet_deploy.cli.status:down", "Stop a cluster that `trivet up` started."),
+    "run": ("trivet_deploy.cli.run:run", "Run a command with servers that last only as long as it does."),
     "status": ("trivet_deploy.cli.status:status", "Show the roles and states of a cluster's servers."),
     "list": ("trivet_deploy.cli.status:list_command", "Show the clusters on this machine."),
     "cli": ("trivet_deploy.cli.prompt:prompt", "Open a prompt that follows redirections."),
@@ -44,6 +45,8 @@ _SERVERS = {
     "sentinel": "Run a sentinel: trivet sentinel FILE [--OPTION VALUE ...], with the options of redis-sentinel.",
     "proxy": "Run a proxy that follows the primary of sentinels: trivet proxy [FILE] [--OPTION VALUE ...].",
 }
+# What other tools call these commands.
+_MEANT = {"start": "up", "stop": "down"}
 
 
 class _LazyGroup(click.Group):
@@ -51,6 +54,8 @@ class _LazyGroup(click.Group):
         return [*_SERVERS, *_COMMANDS]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        if cmd_name in _MEANT and not ctx.resilient_parsing:
+            ctx.fail(f"No such command '{cmd_name}'. To {cmd_name} a cluster, run `trivet {_MEANT[cmd_name]}`.")
         if cmd_name not in _COMMANDS:
             return None
         module, _, attribute = _COMMANDS[cmd_name][0].partition(":")

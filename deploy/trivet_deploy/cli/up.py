@@ -1,7 +1,6 @@
 """The command line of `trivet up`."""
 
 import os
-import re
 import shlex
 import signal
 from pathlib import Path
@@ -14,10 +13,11 @@ import trio
 from click.core import ParameterSource
 
 from trivet_deploy.admin.cluster.formation import NotReady
-from trivet_deploy.admin.queries.sync_view import ASYNC, MODE_SETTING, SYNC, promise
+from trivet_deploy.admin.queries.sync_view import ASYNC, SYNC, promise
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import observe
 from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.cli.setting_option import parse_setting
 from trivet_deploy.local.launcher import members, renames, settings
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.folders import saved_mode
@@ -26,7 +26,6 @@ from trivet_deploy.local.launcher.lifecycle import Cluster, LaunchError, launch,
 from trivet_deploy.local.launcher.plan import (
     AUTHORITY,
     CERTIFICATE_FOLDER,
-    PLANNED_SETTINGS,
     TLS_PORT_OFFSET,
     AddedNode,
     ClusterPlan,
@@ -36,7 +35,6 @@ from trivet_deploy.local.launcher.plan import (
     check_ports,
     make_plan,
     proxy_obstacle,
-    setting_options,
     sync_obstacle,
 )
 from trivet_deploy.local.launcher.ports import (
@@ -58,7 +56,6 @@ from trivet_deploy.local.supervisor.processes import ProcessId, age_s, identify
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import Terminal, echo
-from trivet_node.config.loading import ConfigError, load_config
 from trivet_node.system.installation import interpreted_notice
 from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
@@ -123,7 +120,7 @@ class _Incomplete(click.ClickException):
     help="Folder for data, logs and configuration.  [default: a folder for each port in ~/.local/state/trivet]",
 )
 @click.option("--fresh", is_flag=True, help="Delete the cluster of an earlier call first, with its data.")
-@click.option("--detach", is_flag=True, help="Return when the cluster is ready, and leave it running.")
+@click.option("--detach", "-d", is_flag=True, help="Return when the cluster is ready, and leave it running.")
 @click.pass_context
 def up(
     context: click.Context, /, *, folder: Path | None, fresh: bool, detach: bool, sync: bool | None, **options: Any
@@ -264,29 +261,8 @@ def _same_plan(folder: Path, state: ClusterState, options: dict[str, Any], given
 
 def _changeable(options: dict[str, Any]) -> dict[str, Any]:
     """Return the arguments of Options. Raises PlanError for a wrong setting."""
-    pairs = tuple(_setting(text) for text in options["settings"])
+    pairs = tuple(parse_setting(text) for text in options["settings"])
     return {name: options[name] for name in ("bind", "announce", "password", "tls")} | {"settings": pairs}
-
-
-def _setting(text: str) -> tuple[str, str]:
-    """Return the name and value in `NAME=VALUE`. Raises PlanError if nodes would not accept them."""
-    name, _, value = text.partition("=")
-    if not re.fullmatch(r"[\w-]+", name):
-        raise PlanError(f"--set {text}: write it as NAME=VALUE")
-    if option := {**PLANNED_SETTINGS, MODE_SETTING: "--sync"}.get(name.lower()):
-        raise PlanError(f"--set cannot change {name}: use {option}")
-    commands = _command_names() if name.lower() == "rename-command" else []
-    try:
-        load_config(setting_options([(name, value)]), lambda _: [], commands)
-    except ConfigError as error:
-        raise PlanError(f"--set {text}: {str(error).splitlines()[-1]}") from error
-    return name, value
-
-
-def _command_names() -> list[str]:
-    from trivet_node.commands.table import COMMANDS  # noqa: PLC0415 (all commands of a node: that takes long)
-
-    return [command.name for command in COMMANDS]
 
 
 def _start_or_undo(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:

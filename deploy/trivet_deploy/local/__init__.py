@@ -3,4 +3,5 @@
 launcher/     `trivet up`, `down`, `status`, `kill` ...: the plan of a cluster, its files and its state
 backends/     how to run one server: of Trivet, Redis or Valkey, as a process or in a container
 supervisor/   starts, finds and stops processes
+foreground    runs the command of `trivet run`
 """

@@ -10,6 +10,8 @@ from typing import Final
 
 import trio
 
+from trivet_deploy.local.foreground import shell_status
+
 # A background process kills the group when the drill closes the standard input. After SIGTERM, the shell waits for the
 # running program and passes its exit status on.
 _SCRIPT: Final = """exec 3<&0 </dev/null
@@ -23,8 +25,6 @@ _STOP_TIMEOUT_S: Final = 10.0
 _OUTPUT_TIMEOUT_S: Final = 2.0
 _LINE_BYTES_MAX: Final = 2000
 _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
-# Shells report the end by a signal as this number plus that of the signal.
-_SIGNALED: Final = 128
 
 
 class ShellCommand:
@@ -35,8 +35,7 @@ class ShellCommand:
 
     async def wait(self) -> int:
         """Return the exit status, as a shell reports it."""
-        status = await self._process.wait()
-        return status if status >= 0 else _SIGNALED - status
+        return shell_status(await self._process.wait())
 
     async def stop(self) -> None:
         """Send SIGTERM to all its processes. Kill those that are left when the command ends, or after ten seconds."""

@@ -12,7 +12,7 @@ from trivet_deploy.local.launcher.plan import PRIMARY_NAME
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.testing.faults.rules import CLIENTS
 from trivet_deploy.testing.group import ServerGroup
-from trivet_deploy.testing.standalone import LocalSentinels
+from trivet_deploy.testing.standalone import LocalSentinels, sentinel_variables
 from trivet_wire.addresses import Address
 
 
@@ -113,8 +113,9 @@ class Target:
         node = next(process for process in self.processes if process.address.port == port)
         variables = {"REDIS_URL": f"redis://{self.address_for_clients(node)}"}
         if isinstance(self.group, LocalSentinels):
-            sentinels = [str(self.address_for_clients(each)) for each in self.processes if each.is_sentinel]
-            variables |= {"REDIS_SENTINELS": ",".join(sentinels), "REDIS_SENTINEL_SERVICE": PRIMARY_NAME}
+            variables |= sentinel_variables(
+                self.address_for_clients(each) for each in self.processes if each.is_sentinel
+            )
         return variables
 
     def client_of(self, process: Process, options: OptionArguments) -> BaseClient[bytes]:

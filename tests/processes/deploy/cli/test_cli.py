@@ -11,6 +11,7 @@ import pytest
 from tests.support.commands import run_trivet
 from tests.support.processes import TRIVET
 from trivet_deploy.cli import main
+from trivet_deploy.cli.up import up
 
 
 def run(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -33,6 +34,17 @@ def test_an_unknown_command_is_an_error() -> None:
     result = run_trivet("upp")
     assert result.returncode == 2
     assert "No such command 'upp'" in result.stderr
+
+
+@pytest.mark.parametrize(("typed", "meant"), [("start", "up"), ("stop", "down")])
+def test_the_usual_name_of_a_command_points_to_ours(typed, meant):
+    result = run_trivet(typed)
+    assert result.returncode == 2
+    assert f"`trivet {meant}`" in result.stderr
+
+
+def test_d_is_short_for_detach():
+    assert up.make_context("up", ["-d"]).params["detach"]
 
 
 def test_servers_get_their_arguments_untouched() -> None:

@@ -1,0 +1,147 @@
+"""`trivet run` gives a command servers, passes on its signals and its status, and leaves nothing behind."""
+
+import contextlib
+import fcntl
+import os
+import pty
+import signal
+import socket
+import subprocess
+import sys
+import termios
+from pathlib import Path
+
+import psutil
+import pytest
+
+from tests.support.processes import HOST, TRIVET, wait_until
+from trivet_deploy.network import free_ports, release_ports
+
+PRELUDE = "import os, signal, sys, time, redis\nurl = os.environ['REDIS_URL']\n"
+# It tells where its node is, and ends with the number of the signals that it has got before SIGUSR1.
+WAITING = """
+client, awaited = redis.Redis.from_url(url), {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1}
+parent, count = os.getppid(), 0
+signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
+print(client.info()["process_id"], client.config_get("dir")["dir"], flush=True)
+while (number := signal.sigwait(awaited)) != signal.SIGUSR1:
+    count += 1
+    is_alone = os.getppid() != parent
+    assert is_alone or client.ping()
+    print(number.name, flush=True)
+    if is_alone:
+        break
+sys.exit(count)
+"""
+
+
+def command(code, *options):
+    return [*TRIVET, "run", *options, "--", sys.executable, "-c", PRELUDE + code]
+
+
+def run(words, **options):
+    return subprocess.run(words, capture_output=True, text=True, check=False, timeout=120, **options)
+
+
+@contextlib.contextmanager
+def waiting(**options):
+    """Yield `trivet run` with the program WAITING. Afterwards, its node and the node's files must disappear."""
+    words = command(WAITING)
+    with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True, **options) as process:
+        try:
+            pid, directory = process.stdout.readline().rstrip().split(" ", 1)
+            node = psutil.Process(int(pid))
+            yield process
+        finally:
+            process.kill()
+    wait_until(lambda: not node.is_running() and not Path(directory).exists(), 60, "the node and its files are gone")
+
+
+def test_the_command_gets_a_node_its_arguments_and_the_streams():
+    code = """
+client = redis.Redis.from_url(url)
+print(client.info()["role"], client.config_get("hz"), input(), sys.argv[1:], "REDIS_SENTINELS" in os.environ)
+sys.exit(7)
+"""
+    words = [*command(code, "--password", "p@ss/ w", "--set", "hz=20"), "--port", "$HOME; *"]
+    done = run(words, input="typed", env=os.environ | {"REDIS_URL": "other", "REDIS_SENTINELS": "others"})
+    assert (done.stdout, done.stderr) == ("master {'hz': '20'} typed ['--port', '$HOME; *'] False\n", "")
+    assert done.returncode == 7
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("options", "expression", "expected"),
+    [
+        ("--cluster", "len(redis.RedisCluster.from_url(url).get_nodes())", "6"),
+        (
+            "--replicas 2",
+            "len(redis.Sentinel([each.split(':') for each in os.environ['REDIS_SENTINELS'].split(',')])"
+            ".discover_slaves(os.environ['REDIS_SENTINEL_SERVICE']))",
+            "2",
+        ),
+        ("--proxy --sync", "b'total_receipts_used' in redis.from_url(url).execute_command('PROXY', 'INFO')", "True"),
+    ],
+    ids=["cluster", "sentinels", "proxy"],
+)
+def test_the_other_topologies(options, expression, expected):
+    done = run(command(f"print({expression})", *options.split()))
+    assert done.stdout.strip() == expected, done.stderr
+
+
+@pytest.mark.long
+def test_a_chosen_port_is_used_and_a_taken_one_keeps_the_command_from_running():
+    with socket.create_server((HOST, 0)) as other:
+        port = str(other.getsockname()[1])
+        refused = run(command("print(url)", "--port", port))
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert f"port {port} is in use" in refused.stderr
+    [port] = free_ports(1)
+    release_ports([port])
+    assert run(command("print(url)", "--port", str(port))).stdout == f"redis://{HOST}:{port}\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("words", "status", "text"),
+    [
+        (["no-such-program"], 127, "cannot run 'no-such-program'"),
+        (["sh", "-c", "kill -9 $$"], 137, ""),
+        (["--cluster", "--proxy", "true"], 2, "cannot serve a cluster"),
+        (["--replicas", "-1", "true"], 1, "must not be negative"),
+        (["--set", "maxmemory=much", "true"], 1, "--set maxmemory=much"),
+    ],
+)
+def test_failures(words, status, text):
+    done = run([*TRIVET, "run", *words])
+    assert done.returncode == status
+    assert text in done.stderr and "Traceback" not in done.stderr
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("portable", ["", "1"])
+def test_signals_and_ctrl_c_arrive_once_while_the_servers_still_run(portable):
+    keyboard, terminal = pty.openpty()
+    options = {"stdin": terminal, "env": os.environ | {"TRIVET_PORTABLE": portable}}
+    with waiting(preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0), **options) as process:
+        # Meanwhile `trivet run` stands still, so that a second SIGINT could not merge with the first.
+        process.send_signal(signal.SIGSTOP)
+        os.write(keyboard, b"\x03")
+        assert process.stdout.readline() == "SIGINT\n"
+        process.send_signal(signal.SIGCONT)
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            process.send_signal(number)
+            assert process.stdout.readline() == f"{number.name}\n"
+        process.send_signal(signal.SIGUSR1)
+        assert process.wait(60) == 3
+    os.close(keyboard)
+    os.close(terminal)
+
+
+@pytest.mark.long
+def test_nothing_outlives_kill_9():
+    with waiting() as process:
+        process.send_signal(signal.SIGINT)
+        assert process.stdout.readline() == "SIGINT\n"
+        process.kill()
+        assert process.stdout.read() == "SIGTERM\n"
