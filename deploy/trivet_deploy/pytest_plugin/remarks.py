@@ -58,7 +58,8 @@ def warnings_of(story: Story, findings: Findings) -> list[str]:
 def idle_faults(removed_keys: Mapping[str, int]) -> list[str]:
     """Return a warning for each fault of data that has removed no key in any seed."""
     return [
-        f"No seed had the fault {kind}. It needs a command whose key exists, and for expiry has a time to live."
+        f"No seed had the fault {kind}. It needs a command whose key exists, and "
+        + ("has a time to live." if kind == "expiry" else "settings with which the node could evict that key.")
         for kind, count in removed_keys.items()
         if not count
     ]

@@ -15,6 +15,7 @@ from trivet_deploy.testing.simulated.findings import Findings
 
 # The failure of a run whose commands have not reached the servers.
 UNTESTED: Final = ("untested",)
+_AT_LIMIT: Final = "TimeLimitReached"
 
 
 @attrs.define
@@ -33,7 +34,7 @@ class Run:
 
     @property
     def has_reached_limit(self) -> bool:
-        return "TimeLimitReached" in (self.failure or ())
+        return _AT_LIMIT in (self.failure or ())
 
     @property
     def verdict(self) -> str:
@@ -57,7 +58,8 @@ class Run:
             error = call.excinfo
             # A lost reply can raise at any depth of a client, so only the lines of the test's own file count.
             lines = [entry.lineno for entry in error.traceback if str(entry.path) == str(_path(item))]
-            self.failure = (call.when, error.typename, lines[-1:])
+            # A loop can reach the time limit at any of its lines.
+            self.failure = (call.when, error.typename, [] if error.typename == _AT_LIMIT else lines[-1:])
             is_timeout = error.errisinstance(pytest.fail.Exception) and str(error.value).startswith("Timeout")
             self.is_shrinkable = report.failed and not is_timeout
         elif report.failed and self.failure is None and not str(report.longrepr).startswith("[XPASS(strict)]"):

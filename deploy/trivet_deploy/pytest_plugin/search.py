@@ -28,8 +28,10 @@ from trivet_deploy.testing.chaos.telling import doubts
 if TYPE_CHECKING:
     from trivet_deploy.pytest_plugin.seeds import Seeds
 
-# A run that reaches the limit of virtual time takes long, so its shrinking ends after this real time.
-_SHRINKING_AT_LIMIT_S: Final = 60
+# A run that reaches the limit of virtual time takes long. So its shrinking ends after this real time, and these runs
+# get only a share of the limit. The last run checks their result with the whole limit.
+_SHRINKING_AT_LIMIT_S: Final = 5
+_LIMIT_SHARE: Final = 0.05
 # A new process gets this time, and a multiple of that of the search.
 _START_S: Final = 120
 _SLOWDOWN: Final = 3
@@ -96,19 +98,21 @@ class Search:
         """
         best, numbers = first, itertools.count(1)
         until_s = time.monotonic() + (_SHRINKING_AT_LIMIT_S if first.has_reached_limit else math.inf)
+        limit_share = _LIMIT_SHARE if first.has_reached_limit else 1.0
 
         def fails_with(faults: Sequence[int]) -> Sequence[int] | None:
             nonlocal best
             if time.monotonic() > until_s:
                 return None
             self.progress.show(f"seed {first.story.seed} has failed, shrinking: run {next(numbers)}")
-            run = self._run(Story(first.story.seed, faults))
+            run = self._run(Story(first.story.seed, faults, limit_share))
             if run.failure != first.failure:
                 return None
             best = run
             run.story.only = sorted(run.story.faults)
             return run.story.only
 
+        heading = lines[0]
         # A run that has met a real database or a thread mostly repeats all the same.
         if first.is_shrinkable and first.story.unrepeatable is not None and (faults := sorted(first.story.faults)):
             if fewest := shrink(faults, fails_with):
@@ -120,6 +124,11 @@ class Search:
         self.progress.erase()
         self._nextitem = None if ends_fixtures else self._nextitem
         replay = self._run(Story(best.story.seed, best.story.only), is_last=True, may_debug=True)
+        if best.story.limit_share < 1:
+            if replay.failure == first.failure:
+                return replay
+            lines[0] = heading
+            return first
         is_exact = first.is_shrinkable and not doubts(best.story)
         if is_exact and (replay.failure, replay.story.outline()) != (best.failure, best.story.outline()):
             how = "has passed" if replay.failure is None else "has gone another way"

@@ -102,7 +102,7 @@ class BreakableGroup(ServerGroup):
         rate   the share of commands that get a fault
         only   the numbers of the commands that keep their faults, from `Chaos.faults` of an earlier run
         """
-        setting = Setting(self, self._shape, self._relay(), self._insight(), self._workers)
+        setting = Setting(self, self._shape, self._relay(), self._insight(), self._workers, self._chosen_settings)
         with run_chaos(setting, self._story, kinds=kinds, rate=rate, only=only) as chaos:
             yield chaos
 

@@ -91,7 +91,8 @@ class ServerGroup(ABC):
         # The repairs that the open `with` blocks will need.
         self._open_repairs: list[Repair] = []
         self._password = password
-        if fixed := PLANNED_SETTINGS.keys() & {name.lower() for name in settings or {}}:
+        self._chosen_settings = {name.lower() for name in settings or {}}
+        if fixed := PLANNED_SETTINGS.keys() & self._chosen_settings:
             hint = ". For a password, there is `password`" if min(fixed) in ("requirepass", "masterauth") else ""
             raise LocalServerError(f"settings cannot contain {min(fixed)}{hint}")
         try:

@@ -275,3 +275,44 @@ def test_a_command_that_was_given_up_is_not_repeated_later(server, between):
         between(client)
         client.incr("visits")
     assert "again" not in chaos.story
+
+
+def test_the_line_of_a_fault_is_marked(server):
+    with Redis.from_url(server.url, **PATIENT) as client, server.chaos(kinds=["lost_reply"], rate=1, only=[2]) as chaos:
+        for _ in range(3):
+            client.incr("count")
+    assert [line[0] for line in chaos.story.splitlines()] == [" ", ">", " ", " "]
+
+
+def test_the_expiry_of_a_lock_is_told_at_its_moment(server):
+    with Redis.from_url(server.url) as client, server.chaos(rate=0) as chaos:
+        for key in ("lock", "released", "extended", "unused"):
+            client.set(key, 1, ex=5)
+        client.delete("released")
+        client.pipeline().expire("extended", 60).execute()
+        time.sleep(7)
+        client.mget("released", "extended")
+        assert client.lock("lock").acquire()
+    assert chaos.story.count("expired") == 1
+    assert re.search(r" 5\.00\d s  the key lock expired\n.*MGET.*\n.*SET lock", chaos.story)
+
+
+def test_an_expiry_is_not_invented_after_a_flush_nor_dated_after_a_jump(server):
+    with Redis.from_url(server.url) as client, server.chaos(rate=0) as chaos:
+        client.set("flushed", 1, ex=5)
+        client.flushall()
+        client.set("lock", 1, ex=5)
+        server.advance_time(60)
+        client.mget("flushed", "lock")
+    assert [line for line in lines(chaos) if "expired" in line] == [lines(chaos)[-2]] == ["the key lock had expired"]
+
+
+def test_a_client_that_polls_in_vain_gets_no_further_faults_until_a_write(server):
+    with Redis.from_url(server.url, **PATIENT) as client, server.chaos(kinds=["lost_request"], rate=1) as chaos:
+        client.set("lock", "other")
+        assert not client.lock("lock", blocking_timeout=40).acquire(token="own")
+        during_polls = len(chaos.faults)
+        client.delete("lock")
+        assert client.lock("lock").acquire(token="own")
+    assert 100 <= during_polls <= 105
+    assert len(chaos.faults) == during_polls + 2

@@ -309,9 +309,19 @@ def test_by_default_only_workers_get_the_new_kinds():
     assert not any(sign in of_test + of_worker for sign in ("evicted", "past the expiry"))
 
 
-@pytest.mark.parametrize(("policy", "left"), [("noeviction", []), ("allkeys-lru", []), ("volatile-lru", [b"plain"])])
-def test_eviction_follows_the_policy(policy, left):
-    with LocalServer(server="simulated", settings={"maxmemory-policy": policy}) as server:
+@pytest.mark.parametrize(
+    ("settings", "left"),
+    [
+        ({}, []),
+        ({"maxmemory-policy": "allkeys-lru"}, []),
+        ({"maxmemory-policy": "volatile-lru"}, [b"plain"]),
+        ({"maxmemory-policy": "noeviction"}, [b"plain", b"volatile"]),
+        ({"maxmemory": "1gb"}, [b"plain", b"volatile"]),
+        ({"maxmemory": 0, "maxmemory-policy": "allkeys-lru"}, [b"plain", b"volatile"]),
+    ],
+)
+def test_eviction_follows_the_chosen_settings(settings, left):
+    with LocalServer(server="simulated", settings=settings) as server:
         client = Redis.from_url(server.url)
         client.set("plain", 1)
         client.set("volatile", 1, ex=60)
@@ -319,8 +329,8 @@ def test_eviction_follows_the_policy(policy, left):
             for key in ("plain", "volatile") * 2:
                 client.get(key)
                 time.sleep(1)
-        assert client.keys() == left
-    assert "evicted the key volatile" in chaos.story
+        assert sorted(client.keys()) == left
+    assert ("evicted the key volatile" in chaos.story) == (b"volatile" not in left)
 
 
 def test_expiry_lets_the_time_of_day_pass_for_servers_and_application(server, client):

@@ -8,6 +8,8 @@ on_workers      the same for crashes, pauses and clocks of workers
 on_data         the same for keys that are evicted or expire
 action          what these three have in common
 record          writes the commands into the story, in the order in which the nodes ran them
+expiries        adds the keys that have expired in between
+polls           recognizes a client that polls in vain, which gets no further faults
 stage           what all parts of a block share
 story           what has happened in a run
 telling         the story as a short text; `words` has the texts of commands and replies

@@ -8,7 +8,7 @@ import attrs
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.chaos.director import Director
-from trivet_deploy.testing.chaos.draw import OF_DATA, OF_WORKERS, Draw, chosen_kinds, draw
+from trivet_deploy.testing.chaos.draw import OF_DATA, OF_WORKERS, Draw, abilities_of, chosen_kinds, draw
 from trivet_deploy.testing.chaos.stage import Group, Setting, Stage
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.chaos.telling import doubts, tell
@@ -54,11 +54,11 @@ def run_chaos(
     if links.observer is not None:
         raise LocalServerError("these servers are in a chaos() block already")
     story = Story.current or own_story
-    stage = Stage(setting, _keeps_data(group), story)
+    stage = Stage(setting, abilities_of(setting.shape, _settings_of(group)), story)
     chosen = chosen_kinds(
         kinds,
         setting.shape,
-        stage.keeps_data,
+        stage.abilities,
         is_simulated=setting.insight is not None,
         is_trivet=group.backend.is_trivet,
     )
@@ -105,8 +105,10 @@ def _checked_numbers(only: Iterable[int] | None) -> Collection[int] | None:
     return numbers
 
 
-def _keeps_data(group: Group) -> bool:
+def _settings_of(group: Group) -> dict[bytes, bytes]:
+    """Return the settings of a node that decide its `Abilities`, or none if no node tells them."""
     running = [server for server in group.servers if not server.is_sentinel and server.state == "running"]
+    requests = [("CONFIG", "GET", name) for name in ("appendonly", "replica-priority", "cluster-replica-no-failover")]
     with failing_as("cannot begin chaos()"), contextlib.suppress(ErrorReply):
-        return any(server.call("CONFIG", "GET", "appendonly")[1] == b"yes" for server in running[:1])
-    return False
+        return dict(running[0].call_all(*requests)) if running else {}
+    return {}

@@ -80,7 +80,8 @@ class Director:
             request.number, request.is_repeat = earlier.number, True
         else:
             self._story.commands = request.number = self._story.commands + 1
-            if (planned := self._fault_of(request.number, request.worker is not None)) is not None:
+            is_spared = self._stage.polls.is_in_vain(request.identity, request.sent_s)
+            if not is_spared and (planned := self._fault_of(request.number, request.worker is not None)) is not None:
                 self._planned[request.number] = planned
         if (fault := self._due(request, Moment.SENT, Moment.UNREPLICATED)) is None:
             return Verdict.PASS
@@ -116,7 +117,7 @@ class Director:
             self._recorder.overheard(exchange, reply)
 
     def _leave_unfinished(self, request: Request) -> None:
-        self._unfinished.setdefault(_words(request), []).append((request, self._stage.now_s()))
+        self._unfinished.setdefault(request.identity, []).append((request, self._stage.now_s()))
 
     def _forget_unfinished(self, later: Request) -> None:
         """A thread or task that has got the result of a new command has given up those that had failed before it."""
@@ -129,7 +130,7 @@ class Director:
 
     def _take_unfinished(self, request: Request) -> Request | None:
         """Return the earlier request that this one repeats. The same command of another client is a new one."""
-        earlier, sender = self._unfinished.get(_words(request), []), request.sender
+        earlier, sender = self._unfinished.get(request.identity, []), request.sender
         earlier[:] = [each for each in earlier if self._stage.now_s() - each[1] < _RETRY_MAX_S]
         for index, (each, _) in enumerate(earlier):
             is_unknown = sender.identity is None or each.sender.identity is None
@@ -189,7 +190,3 @@ def _target(kind: Kind) -> str | None:
     if kind in OF_CONNECTIONS or kind is Kind.WORKER_CLOCK:
         return None
     return "workers" if kind in OF_WORKERS else "servers"
-
-
-def _words(request: Request) -> object:
-    return request.exchange.database, tuple(map(tuple, request.exchange.requests))

@@ -87,18 +87,38 @@ def draw(seed: int, command: int, kinds: list[Kind], rate: float) -> Draw | None
     return Draw(command, kind, random.choice(_KINDS[kind][1]), random)
 
 
-def replaces_primaries(shape: Shape) -> bool:
-    """Return whether a replica takes over from a failed primary. Without sentinels, a majority of primaries votes."""
-    return shape.replicas > 0 and (shape.sentinels > 0 or shape.primaries >= 3)
+@attrs.frozen
+class Abilities:
+    """What the servers can do with their shape and their settings."""
+
+    # A killed node returns with all its data.
+    keeps_data: bool
+    # An operator can let a replica take over.
+    hands_over: bool
+    # A replica takes over from a failed primary.
+    replaces_primaries: bool
+
+
+def abilities_of(shape: Shape, settings: Mapping[bytes, bytes]) -> Abilities:
+    """`settings` are those of a node. Without sentinels, a majority of primaries votes."""
+    if shape.sentinels:
+        is_eligible = settings.get(b"replica-priority") != b"0"
+    else:
+        is_eligible = shape.primaries >= 3 and settings.get(b"cluster-replica-no-failover") != b"yes"
+    return Abilities(
+        keeps_data=settings.get(b"appendonly") == b"yes",
+        hands_over=shape.replicas > 0 and (is_eligible or shape.is_cluster),
+        replaces_primaries=shape.replicas > 0 and is_eligible,
+    )
 
 
 def chosen_kinds(
-    named: Iterable[str] | None, shape: Shape, keeps_data: bool, *, is_simulated: bool, is_trivet: bool
+    named: Iterable[str] | None, shape: Shape, abilities: Abilities, *, is_simulated: bool, is_trivet: bool
 ) -> list[Kind]:
     """Return the kinds that the user has named, or by default all that these servers survive."""
-    obstacles = _obstacles(shape, is_simulated, is_trivet)
+    obstacles = _obstacles(shape, abilities, is_simulated, is_trivet)
     if named is None:
-        survives_kills = keeps_data or replaces_primaries(shape)
+        survives_kills = abilities.keeps_data or abilities.replaces_primaries
         left_out = {*obstacles, *OF_DATA, *([] if survives_kills else [Kind.KILL])}
         return [kind for kind in Kind if kind not in left_out]
     names = [named] if isinstance(named, str) or not isinstance(named, Iterable) else list(named)
@@ -112,12 +132,12 @@ def chosen_kinds(
     return [kind for kind in Kind if kind in names]
 
 
-def _obstacles(shape: Shape, is_simulated: bool, is_trivet: bool) -> Mapping[Kind, str]:
+def _obstacles(shape: Shape, abilities: Abilities, is_simulated: bool, is_trivet: bool) -> Mapping[Kind, str]:
     """Return what is missing for each kind that these servers cannot have."""
     needs = {
         Kind.PARTITION: (shape.node_count + shape.sentinels > 1, "several servers"),
         Kind.LAG: (shape.replicas > 0, "replicas"),
-        Kind.FAILOVER: (shape.replicas > 0, "replicas"),
+        Kind.FAILOVER: (abilities.hands_over, "replicas that may be promoted"),
         Kind.SLOT_MOVE: (shape.is_cluster and shape.primaries > 1, "a cluster with at least two primaries"),
         Kind.EXPIRY: (is_trivet, "Trivet's servers, because others cannot move their clocks"),
         **dict.fromkeys(OF_WORKERS, (is_simulated, "workers, which need server='simulated'")),

@@ -13,24 +13,39 @@ _KEYS_MAX: Final = 20
 _JUMP_MAX_MS: Final = 31 * 24 * 3600 * MS_PER_S
 # What PTTL returns for a key without a time to live.
 _PERSISTENT: Final = -1
+_NO_EVICTION: Final = b"noeviction"
 
 
 class DataAction(Action):
     def _eviction(self) -> None:
         # A replica refuses the deletion, and so does a node that has just lost the slot.
         with contextlib.suppress(OSError, ErrorReply):
-            is_volatile = self._node.call("CONFIG", "GET", "maxmemory-policy")[1].startswith(b"volatile")
-            lowest_ms = 0 if is_volatile else _PERSISTENT
+            if (policy := self._eviction_policy()) == _NO_EVICTION:
+                return
+            lowest_ms = 0 if policy.startswith(b"volatile") else _PERSISTENT
             if keys := [key for key, ttl_ms in self._ttls_ms().items() if ttl_ms >= lowest_ms]:
                 key = self._fault.random.choice(keys)
 
                 def tell(has_deleted: bool) -> None:
                     if has_deleted:
-                        self._stage.story.removed_keys[self._fault.kind.value] += 1
+                        self._note_removal(key)
                         self._stage.note("fault", f"{self._node.name} evicted the key {self._key_text(key)}")
 
                 with self._told_when_run((b"DEL", key), tell) as tell_otherwise:
                     tell_otherwise(bool(self._call_all(self._exchange, (b"DEL", key))[0]))
+
+    def _eviction_policy(self) -> bytes:
+        """Return the policy by which the node could evict. If the test has chosen none, any key can go."""
+        names, chosen = ("maxmemory", "maxmemory-policy"), self._stage.chosen_settings
+        limit, policy = (bytes(each[1]) for each in self._node.call_all(*(("CONFIG", "GET", name) for name in names)))
+        if limit == b"0" and "maxmemory" in chosen:
+            return _NO_EVICTION
+        is_open = (limit, policy) == (b"0", _NO_EVICTION) and "maxmemory-policy" not in chosen
+        return b"allkeys-random" if is_open else policy
+
+    def _note_removal(self, key: bytes) -> None:
+        self._stage.story.removed_keys[self._fault.kind.value] += 1
+        self._stage.expiries.forget(self._exchange.database, key)
 
     def _expiry(self) -> None:
         ttls_ms = {}
@@ -42,7 +57,7 @@ class DataAction(Action):
         jump_s = (ttls_ms[key] + 1) / MS_PER_S
 
         def tell(_: bool) -> None:
-            self._stage.story.removed_keys[self._fault.kind.value] += 1
+            self._note_removal(key)
             jump = f"the time of day jumped {jump_s:.3f} s ahead"
             self._stage.note("fault", f"{jump}, past the expiry of {self._key_text(key)}")
             if self._stage.insight is not None:

@@ -11,7 +11,7 @@ from typing import Final, cast
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.chaos.action import Action
-from trivet_deploy.testing.chaos.draw import Kind, Moment, replaces_primaries
+from trivet_deploy.testing.chaos.draw import Kind, Moment
 from trivet_deploy.testing.chaos.stage import Cluster, Sentinels, role_of
 from trivet_deploy.testing.chaos.words import command_text
 from trivet_deploy.testing.faults.exchanges import Verdict
@@ -65,15 +65,21 @@ class ServerAction(Action):
             self._note_hit(victim, f"was killed{unsent}")
             self._stage.note_role(victim, "down")
             self._release(Verdict.CLOSE if victim is self._node else Verdict.PASS)
-            returns = self._fault.random.random() < _RETURN_CHANCE and self._stage.keeps_data and not hides_writes
-            if is_replaced := bool(replicas) and replaces_primaries(self._stage.shape) and not returns:
+            returns = (
+                self._fault.random.random() < _RETURN_CHANCE and self._stage.abilities.keeps_data and not hides_writes
+            )
+            if is_replaced := bool(replicas) and self._stage.abilities.replaces_primaries and not returns:
                 self._await_successor(replicas)
         self._last(_LENGTHS[:3] if is_replaced else _LENGTHS, () if is_replaced else replicas)
         # Clients can reach the node before restart() returns.
         event = self._stage.note("repair", f"{victim.name} started again")
         self._group.restart(victim.address.port)
-        is_empty = not (victim.is_sentinel or self._stage.keeps_data or is_replaced or role_of(victim) == "replica")
-        event.text += ", without its data" if is_empty else ""
+        is_empty = not (
+            victim.is_sentinel or self._stage.abilities.keeps_data or is_replaced or role_of(victim) == "replica"
+        )
+        if is_empty:
+            event.text += ", without its data"
+            self._stage.expiries.forget_all()
 
     def _pause(self) -> None:
         victim = self._victim()

@@ -22,6 +22,8 @@ from trivet_wire.replies import encode_command
 
 # They change no data, but other clients notice them.
 _PUBLISHING: Final = (b"publish", b"spublish")
+# They remove keys without naming them.
+_OF_DATABASES: Final = (b"flushall", b"flushdb", b"swapdb")
 _RECENT_MAX: Final = 8
 
 
@@ -47,6 +49,11 @@ class Request:
     @property
     def words(self) -> str:
         return command_text(self.exchange.requests) + database_text(self.exchange.database)
+
+    @property
+    def identity(self) -> object:
+        """What is equal for two requests with the same words."""
+        return self.exchange.database, tuple(map(tuple, self.exchange.requests))
 
     @property
     def worker(self) -> Worker | None:
@@ -171,6 +178,7 @@ class Recorder:
             attempt.is_write = effect.is_write or any(
                 each[0].lower() in _PUBLISHING for each in found.exchange.requests
             )
+            self._note_keys(found, attempt, effect)
             if effect.is_write and self._stage.shape.replicas:
                 self._stage.writes.append(Write(attempt, port, effect.position))
 
@@ -195,6 +203,14 @@ class Recorder:
     def failed(self, process: Process, error: BaseException) -> None:
         name = self._story.name_of(process.owner, name_text(process.name))
         self._stage.note("application", f"{name} ended with {error_text(error)}")
+
+    def _note_keys(self, request: Request, attempt: Attempt, effect: Effect) -> None:
+        stage, exchange = self._stage, request.exchange
+        stage.polls.note(request.identity, attempt.time_s, is_write=bool(attempt.is_write))
+        if any(each[0].lower() in _OF_DATABASES for each in exchange.requests):
+            stage.expiries.forget_all()
+        if stage.insight is not None and effect.is_on_primary:
+            stage.expiries.note(attempt, effect.database, stage.insight.expiry_times(exchange, effect.database))
 
     def _add_run(self, request: Request) -> Attempt:
         text = f"ran on {self._node(request)}"

@@ -2,14 +2,16 @@
 
 import contextlib
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, Protocol
 
 import attrs
 
 from trivet_deploy.local.backends.backend import Backend
 from trivet_deploy.local.launcher.plan import Shape
-from trivet_deploy.testing.chaos.draw import Kind
+from trivet_deploy.testing.chaos.draw import Abilities, Kind
+from trivet_deploy.testing.chaos.expiries import Expiries
+from trivet_deploy.testing.chaos.polls import Polls
 from trivet_deploy.testing.chaos.story import Attempt, Event, RoleSeen, Story
 from trivet_deploy.testing.environment import Environment
 from trivet_deploy.testing.faults.exchanges import Exchange
@@ -66,6 +68,8 @@ class Setting:
     links: LinkFaults
     insight: Insight | None
     workers: Sequence[Worker]
+    # The names of the settings that the test has given to the nodes.
+    chosen_settings: Collection[str]
 
 
 @attrs.frozen
@@ -80,9 +84,12 @@ class Write:
 class Stage:
     """Once the block `is_ending`, its faults end as soon as they can."""
 
-    def __init__(self, setting: Setting, keeps_data: bool, story: Story) -> None:
+    def __init__(self, setting: Setting, abilities: Abilities, story: Story) -> None:
         self.group, self.shape, self.insight = setting.group, setting.shape, setting.insight
-        self.keeps_data = keeps_data
+        self.abilities = abilities
+        self.chosen_settings = setting.chosen_settings
+        self.expiries = Expiries(story)
+        self.polls = Polls()
         self.story = story
         self.is_ending = False
         self.writes: list[Write] = []

@@ -54,13 +54,14 @@ class Attempt:
 class Event:
     """`kind` is `fault`, `repair`, or `nodes` for what the servers have done by themselves.
 
-    If the text names a command, `client` has sent that.
+    If the text names a command, `client` has sent that. A long story may leave out an event that `is_routine`.
     """
 
     time_s: float
     kind: str
     text: str
     client: str = ""
+    is_routine: bool = False
 
 
 @attrs.frozen
@@ -84,6 +85,8 @@ class Story:
 
     seed: int | None = None
     only: Collection[int] | None = None
+    # The run gets this share of the simulation's time limit.
+    limit_share: float = 1.0
     entries: list[Attempt | Event] = attrs.field(factory=list, repr=False)
     roles: list[RoleSeen] = attrs.field(factory=list, repr=False)
     faults: list[int] = attrs.Factory(list)

@@ -44,7 +44,7 @@ def tell(story: Story) -> str:
 
 
 def _with_time(line: Line) -> str:
-    return f"{line.time_s:8.3f} s  {line.text}"
+    return f"{'>' if line.kind == 'fault' else ' '}{line.time_s:7.3f} s  {line.text}"
 
 
 def _shortened(lines: Sequence[Line]) -> Iterator[str]:
@@ -122,7 +122,7 @@ def _lines(folded: Sequence[_Series | Event], context: int, names_clients: bool)
         for index, entry in enumerate(entries):
             if isinstance(entry, Event):
                 sender = f"  (sent by {entry.client})" if entry.client and names_clients else ""
-                yield Line(entry.time_s, entry.kind, entry.text + sender, is_event=True)
+                yield Line(entry.time_s, entry.kind, entry.text + sender, is_event=not entry.is_routine)
                 subject = 0
             elif not context <= index < context + len(untold):
                 yield _line(entry, subject, names_clients)

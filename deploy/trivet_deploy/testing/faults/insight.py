@@ -1,7 +1,7 @@
 """What only a simulation shows: who has sent a command, when a node has run it, and the application's processes."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 import attrs
@@ -49,6 +49,15 @@ class Effect:
     is_write: bool
     is_on_primary: bool
     position: tuple[bytes, int]
+    database: int
+
+
+@attrs.frozen
+class ExpiryTimes:
+    """A node's time of day, and that at which each of some keys expires. None: the key is missing, or never does."""
+
+    now_ms: int
+    at_ms: Mapping[bytes, int | None]
 
 
 class Witness(Protocol):
@@ -82,6 +91,10 @@ class Insight(ABC):
     @abstractmethod
     def sender(self, connection: int) -> Sender:
         """Return who has last written to a connection."""
+
+    @abstractmethod
+    def expiry_times(self, exchange: Exchange, database: int) -> ExpiryTimes:
+        """Return the times for the keys of an exchange that its node has just run."""
 
     @abstractmethod
     def is_lost(self, port: int, position: tuple[bytes, int]) -> bool:

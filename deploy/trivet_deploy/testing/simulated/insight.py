@@ -1,5 +1,6 @@
 """Lets chaos() and workers look into the simulated nodes, and act on the processes of the application."""
 
+import contextlib
 import inspect
 import threading
 from collections.abc import Callable, Coroutine
@@ -12,14 +13,17 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.backend import Backend
 from trivet_deploy.testing.faults import insight
 from trivet_deploy.testing.faults.exchanges import Exchange
-from trivet_deploy.testing.faults.insight import Effect, Insight, Process, Sender, Witness
+from trivet_deploy.testing.faults.insight import Effect, ExpiryTimes, Insight, Process, Sender, Witness
 from trivet_deploy.testing.in_process.backend import InProcessBackend
 from trivet_deploy.testing.in_process.machines import GroupNode
 from trivet_deploy.testing.simulated.processes import until_killed
 from trivet_deploy.testing.simulated.turns import Ended, Turns
 from trivet_deploy.testing.simulated.waits import Kind
 from trivet_node.clients.client import BLOCKED, Client
+from trivet_node.command import look_up
 from trivet_node.server.state import Server
+from trivet_node.values.expiry_times import NO_EXPIRY
+from trivet_wire.errors import CommandError
 from trivet_wire.units import US_PER_S
 
 
@@ -56,6 +60,12 @@ class SimulatedInsight(Insight):
 
     def sender(self, connection: int) -> Sender:
         return self._processes.senders.get(connection) or Sender()
+
+    def expiry_times(self, exchange: Exchange, database: int) -> ExpiryTimes:
+        server = self._nodes(exchange.port)[-1].server
+        data = server.keyspace.database(database)
+        times = {key: data.expires_at_ms(key) for request in exchange.requests for key in _keys(server, [*request])}
+        return ExpiryTimes(server.keyspace.now_ms, {key: None if at == NO_EXPIRY else at for key, at in times.items()})
 
     def is_lost(self, port: int, position: tuple[bytes, int]) -> bool:
         written_id, offset = position
@@ -134,7 +144,9 @@ class SimulatedInsight(Insight):
     def _ran(self, port: int, server: Server, client: Client, request: list[bytes], is_write: bool) -> None:
         history = server.replication.history
         is_waiting = bool(request) and client.flags & BLOCKED != 0
-        effect = Effect(is_waiting, is_write, server.role.is_primary, (history.id, history.offset))
+        effect = Effect(
+            is_waiting, is_write, server.role.is_primary, (history.id, history.offset), client.database.index
+        )
         for witness in self._processes.witnesses:
             witness.ran(port, _connection(client), request, effect)
 
@@ -145,6 +157,14 @@ def _run_coroutine(coroutine: Coroutine[Any, Any, object], process: Process) -> 
     import asyncio  # noqa: PLC0415 (most tests do not need it, and it takes long to import)
 
     return asyncio.run(coroutine)
+
+
+def _keys(server: Server, request: list[bytes]) -> list[bytes]:
+    command = look_up(server.command_table, request)
+    with contextlib.suppress(CommandError):
+        if command is not None and command.accepts(request):
+            return command.keys(request)
+    return []
 
 
 def _ids_of(node: GroupNode) -> list[tuple[bytes, int]]:

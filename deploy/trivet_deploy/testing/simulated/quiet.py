@@ -59,8 +59,8 @@ class Quiet:
         self._logged_bytes = 0
         self._settled_at_us = 0
 
-    def is_settled(self) -> bool:
-        """Return whether the servers have dealt with all that has happened. Call it ten times in a second."""
+    def is_settled(self, for_us: int = 0) -> bool:
+        """Return whether the servers had dealt with all events `for_us` ago. Call it ten times in a second."""
         servers, now_us = self._servers(), self._world.scheduler.now_us
         links = self._links()
         stopped = self.stopped()
@@ -73,7 +73,7 @@ class Quiet:
             # While a fault lasts, servers log each attempt to connect.
             self._settled_at_us = now_us + _SETTLING_US
         self._faults, self._logged_bytes = faults, logged_bytes
-        return now_us >= self._settled_at_us
+        return now_us >= self._settled_at_us + for_us
 
     def is_busy(self) -> bool:
         """Return whether a server is in the middle of a command, a proxy holds one, or a link is about to deliver."""

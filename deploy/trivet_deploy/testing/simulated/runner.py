@@ -11,6 +11,7 @@ from greenlet import greenlet
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.simulation.machine import Machine, World
 from trivet_deploy.simulation.process import SimulatedHost
+from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.ending import Ending
 from trivet_deploy.testing.in_process.backend import InProcessBackend
 from trivet_deploy.testing.in_process.runner import RUNNING, Runner
@@ -162,7 +163,8 @@ class SimulatedRunner(Runner):
         self._turns.dismiss(for_good=True)
 
     def _limit_s(self) -> float:
-        return max((backend.time_limit_s for backend in self._backends), default=math.inf)
+        share = 1.0 if Story.current is None else Story.current.limit_share
+        return share * max((backend.time_limit_s for backend in self._backends), default=math.inf)
 
     def _close_world(self) -> None:
         try:

@@ -26,6 +26,8 @@ _ANSWER_US: Final = 5000
 _HEARTBEATS_US: Final = 2_000_000
 # If faults never stop, the servers never settle. Then a wait without a timeout is endless after this time.
 _SILENCE_US: Final = 60_000_000
+# If the servers have been settled for so long, even the short sleeps of a client that polls are skipped.
+_HURRY_AFTER_US: Final = 5_000_000
 
 # Its moment, a number that keeps the order, and its function.
 Appointment = tuple[int, int, Callable[[], object]]
@@ -76,11 +78,12 @@ class Timeline:
         # Until then, a reply that no request has just caused may be on its way to the application.
         self._stirred_until_us = 0
         self._real_us = 0
+        self._hurried_us = 0
 
     @property
     def awake_us(self) -> int:
-        """The virtual time without the skips."""
-        return self.scheduler.now_us - self.scheduler.skipped_us
+        """The virtual time without the skips. Those of short sleeps count, so that polls reach the time limit."""
+        return self.scheduler.now_us - self.scheduler.skipped_us + self._hurried_us
 
     def appoint(self, delay_us: int, action: Callable[[], object]) -> Appointment:
         """Call a function inside the world after a delay. Unlike the servers' timers, it is not moved by a skip."""
@@ -156,8 +159,21 @@ class Timeline:
             skip_us = min(next_us, due_us) - MARGIN_US - scheduler.now_us
             if is_quiet and idle_us >= MARGIN_US and skip_us > 0:
                 scheduler.skip(int(skip_us))
+        elif idle_us >= _ANSWER_US and self.awake_us >= _HURRY_AFTER_US:
+            self._hurry(int(min(next_us - scheduler.now_us, MARGIN_US - idle_us)))
         self._run(min(step_us, next_us - scheduler.now_us))
         return True
+
+    def _hurry(self, duration_us: int) -> None:
+        """Skip a part of the margin after a request, if the servers have long had nothing to do but answer."""
+        now_us, quiet = self.scheduler.now_us, self.quiet
+        if duration_us <= 0 or self.open_requests or not quiet.is_settled(_HURRY_AFTER_US) or quiet.is_busy():
+            return
+        if quiet.next_us() <= now_us + duration_us + MARGIN_US:
+            self._stirred_until_us = now_us + duration_us + MARGIN_US + _ANSWER_US
+        elif now_us >= self._stirred_until_us:
+            self.scheduler.skip(duration_us)
+            self._hurried_us += duration_us
 
     def _run_paced(self, next_us: float) -> None:
         if self._real_us <= 0:

@@ -59,7 +59,7 @@ def notes(project):
 
 
 def story(output):
-    return re.findall(r"^ +\d+\.\d{3} s  .*", output, re.M)
+    return re.findall(r"^[ >]+\d+\.\d{3} s  .*", output, re.M)
 
 
 def test_a_failure_is_shrunk_told_and_replayed(project):

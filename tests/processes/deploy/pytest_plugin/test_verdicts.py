@@ -366,6 +366,23 @@ def test_it(trivet_server):
     assert "Replay: " in output and "not been tried" not in output and "not confirmed" not in output
 
 
+@pytest.mark.release
+def test_a_lock_that_polls_under_all_faults_is_shrunk_and_reported_soon(project, time_limit):
+    tests = f"""{IMPORTS}
+@pytest.mark.trivet_seeds(20)
+def test_it(trivet_server):
+    client = connect(trivet_server)
+    with trivet_server.chaos():
+        for _ in range(10):
+            client.lock("seat").acquire()
+            client.delete("seat")
+"""
+    with time_limit(30):
+        output = project.run(tests)
+    assert "after the limit of 600 s" in output
+    assert int(re.search(r"Of its (\d+) faults, it needs", output)[1]) < 40
+
+
 def test_the_fork_of_rq_is_named(project):
     tests = f"""{IMPORTS}
 import rq
