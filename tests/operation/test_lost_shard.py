@@ -1,6 +1,7 @@
 """A shard waits for its data or has lost them: what the commands say, and the way out that they name."""
 
 import contextlib
+import json
 import re
 import shlex
 import shutil
@@ -106,3 +107,60 @@ def test_without_a_cluster_check_reports_data_that_are_out_of_service(site):
         )
 
     wait_until(is_reported, TIMEOUT_S, "check names the missing data")
+
+
+def test_the_tools_tell_working_nodes_from_a_lost_one(site):
+    (primary, replica), _ = fill(site, "--primaries", 2, "--sentinels", 0)
+    name = site.call(primary.address, "CLUSTER", "MYID").decode()[:8]
+    site.trivet("kill", primary.name, "--dir", site.folder)
+    shutil.rmtree(site.folder / primary.name)
+    site.trivet("restart", primary.name, "--dir", site.folder)
+
+    def knows_the_loss():
+        has_no_address = b"noaddr" in site.call(replica.address, "CLUSTER", "NODES")
+        return has_no_address and b"cluster_state:fail" in site.call(replica.address, "CLUSTER", "INFO")
+
+    wait_until(knows_the_loss, TIMEOUT_S, "the loss")
+    rows = json.loads(site.trivet("status", "--json", "--dir", site.folder, status=1))["servers"]
+    (row,) = [each for each in rows if each["name"] == replica.name]
+    assert (row["serves"], row["state"].removesuffix(", waits")) == (f"of {name}", "up, cluster down")
+    assert "127.0.0.1:0" not in site.trivet("cluster", "check", replica.address, status=2)
+
+
+def test_a_backup_in_the_primarys_directory_is_named_and_can_be_restored(site, tmp_path):
+    site.create("--no-cluster", "--sentinels", 0, "--set", "replica-recovery-wait=5000")
+    primary, replica = site.plan.nodes
+    directory = site.folder / primary.name
+    site.call(primary.address, "SET", "key", "saved")
+    site.trivet("backup", primary.address, tmp_path / "backup")
+    site.call(primary.address, "FLUSHALL")
+    wait_until(lambda: site.call(replica.address, "DBSIZE") == 0, TIMEOUT_S, "the deletion")
+    site.trivet("down", "--dir", site.folder)
+    shutil.rmtree(directory / "appendonlydir")
+    shutil.copy(tmp_path / "backup/shard-1.rdb", directory / "dump.rdb")
+    for node in (replica, primary):
+        site.trivet("restart", node.name, "--dir", site.folder)
+    name = wait_until(lambda: next(directory.glob("replaced-*"), None), TIMEOUT_S, "the file").name
+    site.up()
+    assert name in site.trivet("status", "--dir", site.folder, status=None)
+    assert name in site.trivet("cluster", "check", "--dir", site.folder, status=None)
+    site.trivet("restore", directory / name, primary.address, "--flush")
+    assert site.call(primary.address, "GET", "key") == b"saved"
+
+
+@pytest.mark.release
+def test_a_replica_finishes_the_snapshot_of_a_primary_that_has_died(site):
+    site.create("--no-cluster", "--set", "repl-backlog-size=16384")
+    primary, replica = site.plan.nodes
+    write = "for n = 1, ARGV[1] do redis.call('SET', n, n) end"
+    site.call(primary.address, "EVAL", write, 0, 1000)
+    wait_until(lambda: site.call(replica.address, "DBSIZE") == 1000, TIMEOUT_S, "a copy")
+    site.call(replica.address, "CONFIG", "SET", "key-load-delay", 2500)
+    site.trivet("pause", replica.name, "--dir", site.folder)
+    site.call(primary.address, "CLIENT", "KILL", "TYPE", "replica")
+    site.call(primary.address, "EVAL", write, 0, 4000)
+    site.trivet("resume", replica.name, "--dir", site.folder)
+    wait_until(lambda: b"\nloading:1" in site.call(replica.address, "INFO"), TIMEOUT_S, "the load")
+    site.trivet("kill", primary.name, "--dir", site.folder)
+    wait_until(lambda: site.call(replica.address, "ROLE")[0] == b"master", TIMEOUT_S, "the replica takes over")
+    assert site.call(replica.address, "DBSIZE") == 4000

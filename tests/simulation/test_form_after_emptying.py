@@ -90,6 +90,34 @@ def test_an_old_copy_waits_for_a_primary_that_has_only_lost_its_address(simulate
 
 
 @long
+@pytest.mark.parametrize("absence", ["kill", "pause"])
+def test_form_names_the_better_replica_that_is_down(simulate, absence):
+    system, tools, promotions = start(simulate, Deployment(shards=2, replicas=2, mode="async", sentinels=0))
+    (primary, outdated, better), others = system.shards
+    getattr(outdated, absence)()
+    system.world.run(8000)
+    assert system.call(primary, "SET", "b", "2") == b"OK"
+    system.world.run(2000)
+    better.kill()
+    empty(primary)
+    outdated.resume()
+    outdated.start()
+    system.world.run(3000)
+
+    async def form():
+        with pytest.raises(NotReady, match=f"its replica {better.address}:6379, which is down"):
+            await tools.form([[primary, outdated], others])
+
+    system.operator.complete(form())
+    assert promotions == []
+    better.start()
+    system.world.run(3000)
+    system.operator.complete(tools.form(system.shards))
+    system.wait_until_whole()
+    assert [system.call(node, "GET", "b") for node in system.shards[0] if node.is_primary] == [b"2"]
+
+
+@long
 def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
     system, tools, promotions = start(simulate, Deployment(shards=2, mode="async"))
     (primary, replica), (_, newcomer) = system.shards

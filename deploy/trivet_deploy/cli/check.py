@@ -12,6 +12,7 @@ from trivet_deploy.admin.monitoring.monitor import open_monitor
 from trivet_deploy.admin.monitoring.samples import FleetSample
 from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS
 from trivet_deploy.admin.monitoring.views import CRITICAL, OK, WARNING, colored
+from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.connection import describe
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
 from trivet_deploy.tables import Terminal, echo, printable
@@ -60,6 +61,9 @@ def _show(sample: FleetSample, findings: list[rules.Finding]) -> None:
         for finding in found:
             console.print(colored(rule.severity), f"{rule.name}: {printable(finding.problem)}")
         console.print(f"  {advice}")
+    for node in sample.nodes:
+        for notice in replaced_files.notices(node.address, node.info):
+            echo(notice)
     # This is no finding: tests and small uses need no compiler.
     if count := sum(node.info.get("trivet_build") == "interpreted" for node in sample.nodes):
         advice = interpreted_notice() or "To compile them, install Trivet there with TRIVET_COMPILED=1."

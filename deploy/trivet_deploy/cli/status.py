@@ -10,6 +10,7 @@ import trio
 from rich import box
 from rich.table import Table
 
+from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.waits import distinct
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
 from trivet_deploy.local.launcher import state as state_file
@@ -54,6 +55,9 @@ def status(port: int | None, folder: Path | None, as_json: bool) -> None:
         Terminal().print(status_table(rows, str(cluster.folder)))
         for wait in distinct(wait for row in rows for wait in row.waits):
             echo(str(wait))
+        if sentences := [sentence for row in rows for sentence in row.set_aside]:
+            for sentence in (*sentences, replaced_files.ADVICE):
+                echo(sentence)
     if any(row.state != OK for row in rows):
         raise SystemExit(1)
 

@@ -134,7 +134,7 @@ class Servers:
 
     async def _primary(self, node: NodeView, owners: dict[str, int]) -> Primary:
         if not node.is_usable:
-            raise TemporaryError(f"the primary {node.address} has failed")
+            raise TemporaryError(f"the primary {node.name} has failed")
         nodes = await self._nodes(node.address)
         myself = own_view(nodes)
         if myself.open_slots():

@@ -143,7 +143,7 @@ async def leave(cluster: Cluster, leaver: NodeView, progress: Progress) -> None:
     if leaver.is_usable:
         await wait_until_none(problem_of_reset, runtime=cluster.runtime)
     else:
-        progress.note(f"{leaver.address} has failed, so it is not reset. If it returns, empty it by CLUSTER RESET HARD")
+        progress.note(f"{leaver.name} has failed, so it is not reset. If it returns, empty it by CLUSTER RESET HARD")
 
 
 async def forget(cluster: Cluster, node_id: str, others: Sequence[NodeView], note: Callable[[str], None]) -> None:

@@ -126,7 +126,7 @@ def remove_node(entry: Address, node: str, metric: Metric, find_sentinels: FindS
         shard = [each for each in view.nodes.values() if each.is_usable and view.primary_of(each.id) == primary_id]
         if proposal.moves:
             heirs.extend(each.id for each in view.nodes.values() if each.primary_id == leaver.id)
-            steps.append(f"the shard of {leaver.address} is removed. `trivet cluster replace-node` would keep it")
+            steps.append(f"the shard of {leaver.name} is removed. `trivet cluster replace-node` would keep it")
         elif len(rest := [each for each in shard if each.id != leaver.id]) == 1:
             cluster.warn(f"{rest[0].address} will have no replica")
         return attrs.evolve(proposal, after=steps)
@@ -149,7 +149,7 @@ async def _find_new(cluster: Cluster, view: ClusterView, address: Address) -> No
 async def _primary_for(cluster: Cluster, view: ClusterView, leaver: NodeView, successor: NodeView) -> str:
     """Return the ID of the primary in whose shard the successor replaces the leaver. Raises ClusterProblem."""
     if successor.id == leaver.id:
-        raise ClusterProblem(f"{leaver.address} cannot replace itself. Start an empty node")
+        raise ClusterProblem(f"{leaver.name} cannot replace itself. Start an empty node")
     primary = await succession.primary_of_shard(cluster, view, leaver)
     if primary is None:
         return successor.primary_id or await membership.choose_primary(cluster, view, successor.address, successor.id)
@@ -193,8 +193,8 @@ async def _join(cluster: Cluster, view: ClusterView, node: NodeView, primary_id:
 
 
 def _leaving_steps(leaver: NodeView, successor: NodeView | None) -> list[str]:
-    steps = [f"{successor.address} takes over the slots of {leaver.address}"] if successor and leaver.slots else []
-    return [*steps, f"{leaver.address} leaves the cluster{', and is reset' if leaver.is_usable else ''}"]
+    steps = [f"{successor.address} takes over the slots of {leaver.name}"] if successor and leaver.slots else []
+    return [*steps, f"{leaver.name} leaves the cluster{', and is reset' if leaver.is_usable else ''}"]
 
 
 def _without_moves(view: ClusterView, steps: list[str]) -> Proposal:

@@ -22,6 +22,7 @@ from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_node
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
+from trivet_wire.lineage import PING_BYTES, Lineage, Position, contains
 from trivet_wire.promotion import Copy, describe_copy
 from trivet_wire.reply_parsing import as_dict, info_fields
 
@@ -53,8 +54,28 @@ class _Copy:
 
     @property
     def rank(self) -> tuple[bool, int, bool, int]:
-        is_member, offset = self.info.get("sync_is_member") == "1", int(self.info.get("slave_repl_offset", "0"))
-        return is_member, -self.state, self.link_down_s != -1, offset
+        return self.is_member, -self.state, self.link_down_s != -1, self.offset
+
+    @property
+    def is_member(self) -> bool:
+        return self.info.get("sync_is_member") == "1"
+
+    @property
+    def offset(self) -> int:
+        return int(self.info.get("slave_repl_offset") or self.info.get("master_repl_offset", "0"))
+
+    @property
+    def lineage(self) -> Lineage:
+        lineage = [Position(self.info.get("master_replid", ""), self.offset)]
+        if (end := int(self.info.get("second_repl_offset", "-1"))) > 0:
+            lineage.append(Position(self.info["master_replid2"], end - 1))
+        return lineage
+
+    def continues(self, other: "_Copy") -> bool:
+        """Return whether this copy has all writes of `other`, and more. A member of an in-sync set needs no more."""
+        if other.is_member or Copy.NONE in (self.state, other.state):
+            return False
+        return contains(self.lineage, other.lineage) and not contains(other.lineage, self.lineage)
 
     @property
     def command_for_loss(self) -> str:
@@ -132,12 +153,15 @@ async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address],
     slots = " ".join(former.slots)
     shard = await _rest_of_shard(cluster, former)
     copies = [copy for node in shard if node.is_usable and (copy := await _ask_copy(cluster, node.address))]
+    answering = {*empty, *(copy.address for copy in copies)}
+    down = [node for node in shard if node.address.port and node.address not in answering]
     if not copies:
         heirs = "".join(f" --to {address}" for address in empty[: 1 + len(shard)])
         command = f"trivet cluster give-up-shard {former.id[:8]} {cluster.entry}{heirs}"
         raise ClusterProblem(
-            f"the node that owned slots {slots} has lost its data, and no replica has them. "
-            "Start a node of that shard with its files. If they are lost for good, this command serves those slots "
+            f"the node that owned slots {slots} has lost its data, and no replica {'answers' if down else 'has them'}. "
+            f"Start {_names(down) or 'a node of that shard'} with its files. "
+            "If they are lost for good, this command serves those slots "
             f"again, empty, and keeps all other keys: `{command}`"
         )
     waiting = f"no replica has taken over slots {slots}"
@@ -145,14 +169,23 @@ async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address],
         # A failover has happened, and not all nodes know that yet.
         return waiting
     best = max(copies, key=lambda copy: copy.rank)
+    if best.state < Copy.STALE and best.link_down_s < _FAILOVER_WAIT_S and await _can_fail_over(cluster, best):
+        return waiting
+    # A replica that has restarted calls its copy stale, although it may have more than one that has only lost its link.
+    best = max((copy for copy in copies if copy.continues(best)), key=lambda copy: copy.offset, default=best)
+    if better := await _may_have_more(cluster, down, best):
+        raise ClusterProblem(
+            f"slots {slots} wait for node {former.id[:8]} or its replica {_names(better)}, which is down: "
+            f"{best.address} {'has less data' if best.state is Copy.CURRENT else describe_copy(best.state)}. "
+            "Start one of the missing nodes with its files, and repeat this command. Only if all their files are lost "
+            f"for good, send `{best.command_for_loss}` to {best.address}"
+        )
     if best.state is Copy.NONE or (best.state is Copy.STALE and not is_emptied):
         lacks = describe_copy(best.state)
         raise ClusterProblem(
             f"slots {slots} wait for node {former.id[:8]}, because its replica {best.address} {lacks}. Start that "
             f"node with its files. If they are lost for good, send `{best.command_for_loss}` to {best.address}"
         )
-    if best.state < Copy.STALE and best.link_down_s < _FAILOVER_WAIT_S and await _can_fail_over(cluster, best):
-        return waiting
     (reply,) = await cluster.connection(best.address).call_all([("CLUSTER", "FAILOVER", "TAKEOVER")])
     if isinstance(reply, ErrorReply):
         return f"{waiting}: {best.address} says: {reply}"
@@ -160,6 +193,23 @@ async def _replace(cluster: Cluster, former: NodeView, empty: Sequence[Address],
     if best.state is Copy.STALE:
         cluster.warn(f"{best.address} was not in sync at that time, so it can lack the latest writes")
     return waiting
+
+
+def _names(nodes: Sequence[NodeView]) -> str:
+    return " or ".join(node.name for node in nodes)
+
+
+async def _may_have_more(cluster: Cluster, down: Sequence[NodeView], best: _Copy) -> list[NodeView]:
+    """Return the replicas that are `down` and worth the wait. Beside a current copy, their last offsets decide that."""
+    if not down or best.is_member:
+        return []
+    if best.state is not Copy.CURRENT:
+        return list(down)
+    (reply,) = await cluster.connection(cluster.entry).call_all([("CLUSTER", "SHARDS")])
+    shards = [] if isinstance(reply, ErrorReply) else reply
+    entries = [as_dict(entry) for shard in shards for entry in as_dict(shard)[b"nodes"]]
+    offsets = {entry[b"id"].decode(): entry[b"replication-offset"] for entry in entries}
+    return [node for node in down if offsets.get(node.id, 0) > best.offset + PING_BYTES]
 
 
 async def _rest_of_shard(cluster: Cluster, former: NodeView) -> list[NodeView]:

@@ -36,7 +36,7 @@ async def spread(cluster: Cluster, uptime_min_s: int = 0) -> str:
         infos: dict[str, dict[str, str]] = {}
         for node in list(view.nodes.values()):
             if not node.is_usable:
-                return f"{node.address} has failed"
+                return f"{node.name} has failed"
             server = cluster.connection(node.address)
             # The other nodes may not know about the last step yet.
             view.nodes[node.id] = attrs.evolve(own_view(await ask_cluster_nodes(server)), address=node.address)

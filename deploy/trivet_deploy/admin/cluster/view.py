@@ -83,13 +83,13 @@ class ClusterView:
 
     def name(self, node_id: str) -> str:
         """Return how to call a node in messages."""
-        return str(self.nodes[node_id].address) if node_id in self.nodes else node_id
+        return self.nodes[node_id].name if node_id in self.nodes else node_id
 
     def find(self, name: str) -> NodeView:
         """Return the node with an address or an ID, of which the beginning suffices. Raises ClusterProblem."""
         found = [node for node in self.nodes.values() if str(node.address) == name or node.id.startswith(name)]
         if len(found) != 1:
-            nodes = ", ".join(sorted(str(node.address) for node in self.nodes.values()))
+            nodes = ", ".join(sorted(node.name for node in self.nodes.values()))
             raise ClusterProblem(f"{name!r} is not one node of this cluster; its nodes are {nodes}")
         return found[0]
 
@@ -223,8 +223,9 @@ def _check_failed(nodes: Sequence[NodeView]) -> None:
     for node in nodes:
         if node.slots and not node.is_usable:
             raise Unsettled(
-                f"{node.address} has failed, and owns slots. Start it again, or let a replica take over: "
-                "CLUSTER FAILOVER TAKEOVER on the replica. If all its copies are lost: `trivet cluster give-up-shard`"
+                f"{node.name} has failed, and owns slots. Start it again. If it is lost for good, start all its "
+                "replicas, and send CLUSTER FAILOVER TAKEOVER to the one with the highest replication offset. "
+                "If all its copies are lost: `trivet cluster give-up-shard`"
             )
 
 

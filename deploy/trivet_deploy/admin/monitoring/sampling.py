@@ -109,7 +109,7 @@ def _has_open_bus(settings: dict[bytes, bytes]) -> bool:
 
 async def _cluster_failovers(server: ServerConnection, known: list[NodeView]) -> list[Failover]:
     try:
-        return parse_timeline(await server.call("CLUSTER", "TIMELINE"), {node.id: str(node.address) for node in known})
+        return parse_timeline(await server.call("CLUSTER", "TIMELINE"), {node.id: node.name for node in known})
     except ErrorReply:
         return []
 

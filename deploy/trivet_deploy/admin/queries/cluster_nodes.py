@@ -27,6 +27,11 @@ class NodeView:
     is_connected: bool = attrs.field(default=True, eq=False)
 
     @property
+    def name(self) -> str:
+        """The address for messages; the beginning of the ID if another node has taken the address."""
+        return str(self.address) if self.address.port else self.id[:8]
+
+    @property
     def is_myself(self) -> bool:
         return "myself" in self.flags
 

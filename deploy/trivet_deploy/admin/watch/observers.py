@@ -78,7 +78,7 @@ async def _observe_node(server: ServerConnection, names: Mapping[Address, str], 
     seen_ms = int(time.time() * MS_PER_S)
     while True:
         try:
-            nodes = {node.id: names.get(node.address, str(node.address)) for node in await ask_cluster_nodes(server)}
+            nodes = {node.id: names.get(node.address, node.name) for node in await ask_cluster_nodes(server)}
             failovers = await server.call("CLUSTER", "TIMELINE", _LATEST_FAILOVERS)
         except (ErrorReply, ConnectionRejected, *UNREACHABLE):
             failovers = []

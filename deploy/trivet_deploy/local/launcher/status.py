@@ -7,6 +7,7 @@ import trio
 from rich.table import Table
 
 from trivet_client import ConnectionRejected
+from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
@@ -40,6 +41,8 @@ class ServerStatus:
     wait_ms: float | None = None
     # The shards that wait for the only copy of their data, according to this server.
     waits: Sequence[ReportedWait] = ()
+    # A sentence for each file with data that this node has set aside.
+    set_aside: Sequence[str] = ()
 
 
 async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[ServerStatus]:
@@ -131,8 +134,9 @@ async def _add_status(
     for problem in filter(None, (sync_state(info), "waits" if waits else "")):
         state = problem if state == OK else f"{state}, {problem}"
     members, wait_ms = (member_addresses(info), average_wait_ms({}, info)) if role == "primary" else ((), None)
+    set_aside = [*replaced_files.warnings(server.address, info), *replaced_files.notices(server.address, info)]
     rows[server.name] = ServerStatus(
-        server.name, server.address.port, pid, role, serves, state, members, wait_ms, waits
+        server.name, server.address.port, pid, role, serves, state, members, wait_ms, waits, set_aside
     )
 
 
@@ -147,10 +151,12 @@ async def _role_of(server: ServerConnection, plan: ClusterPlan) -> tuple[str, st
 
 async def _cluster_node(server: ServerConnection) -> tuple[str, str, str]:
     state = info_fields(await server.call("CLUSTER", "INFO")).get("cluster_state", "unknown")
+    # That is the state of the whole cluster. The node itself has just answered.
+    state = "up, cluster down" if state == "fail" else state
     nodes = await ask_cluster_nodes(server)
     myself = own_view(nodes)
     if myself.is_replica:
-        primary = next((str(node.address) for node in nodes if node.id == myself.primary_id), myself.primary_id)
+        primary = next((node.name for node in nodes if node.id == myself.primary_id), myself.primary_id)
         return "replica", f"of {primary}", state
     return "primary", "slots " + (" ".join(myself.slots) or "none"), state
 

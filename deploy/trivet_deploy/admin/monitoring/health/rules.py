@@ -8,6 +8,7 @@ import attrs
 from trivet_deploy.admin.monitoring.health import copies, quorum, resources, service, sync
 from trivet_deploy.admin.monitoring.samples import FleetSample
 from trivet_deploy.admin.monitoring.views import CRITICAL, WARNING
+from trivet_deploy.admin.queries import replaced_files
 
 
 @attrs.frozen
@@ -93,7 +94,7 @@ RULES: Final = (
         "replaced-data",
         WARNING,
         service.replaced_data,
-        "Load that file into an empty server with `trivet restore`, and copy the keys that you need. Then delete it.",
+        replaced_files.ADVICE,
     ),
     Rule(
         "server-down",

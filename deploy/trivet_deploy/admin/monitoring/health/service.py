@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from trivet_deploy.admin.cluster.plan import slots_text
 from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.waits import distinct, waits_of_node, waits_of_sentinel
 from trivet_wire.slots import SLOT_COUNT
 
@@ -24,8 +25,7 @@ def waits_for_data(sample: FleetSample) -> Iterator[str]:
 
 def replaced_data(sample: FleetSample) -> Iterator[str]:
     for node in sample.nodes:
-        if name := node.info.get("replaced_file"):
-            yield f"{node.address} has saved keys that its shard no longer serves, in {name}"
+        yield from replaced_files.warnings(node.address, node.info)
 
 
 def no_primary(sample: FleetSample) -> Iterator[str]:

@@ -1,0 +1,38 @@
+"""What a node says about the data that it has set aside. No I/O."""
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from trivet_wire.addresses import Address
+from trivet_wire.replaced_files import Replaced, kind_of
+
+ADVICE: Final = (
+    "Load such a file into an empty server with `trivet restore`, and copy the keys that you need. Then delete it."
+)
+_CONTENTS: Final = {
+    Replaced.MOVED: "the keys of its former shard",
+    Replaced.LOADED: "the backup or outdated data that it had started with",
+    Replaced.SLOTS: "keys of slots that another shard has claimed",
+    Replaced.WRITES: "data with writes that its shard may lack",
+}
+
+
+def warnings(address: Address, info: Mapping[str, str]) -> Iterator[str]:
+    """Yield a sentence for each file that may have missing data, and for a failure to write one."""
+    yield from (_describe(address, name) for name in _names(info) if kind_of(name) is not Replaced.MOVED)
+    if error := info.get("replaced_file_error"):
+        yield f"{address} cannot set its old data aside: {error}. Free its disk, or set replica-replaced-files to 0"
+
+
+def notices(address: Address, info: Mapping[str, str]) -> Iterator[str]:
+    """Yield a sentence for each of the other files. A healthy cluster has them after a replica has moved."""
+    yield from (_describe(address, name) for name in _names(info) if kind_of(name) is Replaced.MOVED)
+
+
+def _names(info: Mapping[str, str]) -> list[str]:
+    """`info` has the fields of INFO replication. Release 0.5 names only its latest file."""
+    return info.get("replaced_files", info.get("replaced_file", "")).split()
+
+
+def _describe(address: Address, name: str) -> str:
+    return f"{address} has set aside {_CONTENTS[kind_of(name)]}, in {name}"
