@@ -13,12 +13,14 @@ import pytest
 
 from tests.support.manual import ROOT, Shell, examples
 from tests.support.processes import call, require_redis_server, wait_until
+from tests.support.pytest_project import PytestProject
 
 # `trivet status` fails if a server seems to be down, which a busy machine could cause with the usual timeout.
 PATIENT = "--down-after-ms 20000"
 
 
 @pytest.mark.release
+@pytest.mark.whole_path
 def test_a_new_installation_passes_the_readmes_test_and_finds_a_failing_seed(tmp_path):
     (install,) = examples("docs/install.md", "sh", "Install")
     (install_and_test,) = examples("README.md", "sh", "Break a cluster in your own tests")
@@ -99,3 +101,11 @@ def test_make_up_starts_a_cluster(tmp_path):
         output = shell.run(commands)
     assert "\nOK\n" in output
     assert "stopped 9 processes" in output
+
+
+def test_the_fixture_keeps_the_tests_of_anyio_on_asyncio(tmp_path):
+    project = PytestProject(tmp_path)
+    tests = "import asyncio, pytest\n@pytest.mark.anyio\nasync def test_it(): await asyncio.sleep(0.001)\n"
+    (fixture,) = examples("docs/install.md", "python", "If your tests use anyio")
+    (project.folder / "conftest.py").write_text(fixture)
+    assert "\n1 passed in" in project.run(tests, "-p", "anyio.pytest_plugin")

@@ -1,7 +1,7 @@
 """Loads the C forms, if both Python and Lua can use them.
 
 Their library calls the functions of Lua in lupa's module, and the sandbox opens it with package.loadlib(). lupa's
-wheels allow both. A lupa that pip has built from source has no package.loadlib().
+wheels allow both. A lupa that pip has built from source has no package.loadlib() by default.
 """
 
 import ctypes
@@ -27,7 +27,8 @@ def slow_scripts_notice() -> str | None:
     problem = _load()[1]
     return problem and (
         f"scripts run more slowly, because their C library does not load ({problem}). "
-        "It needs a wheel of lupa from PyPI, and so a version of Python for which lupa has one."
+        "If pip has built lupa from source, run: "
+        f"LUPA_WITH_LUA_DLOPEN=true pip install --force-reinstall --no-cache-dir lupa=={lupa.__version__}"
     )
 
 

@@ -3,13 +3,15 @@
 import subprocess
 import sys
 import sysconfig
+from importlib.util import find_spec
 
 import pytest
+from lupa.lua51 import LuaRuntime
 
 from tests.support.processes import ServerProcess, free_port, start_server, start_trivet_node
 from tests.support.programs import require
 from tests.support.tools import ROOT
-from trivet_node.persistence.crc64 import slow_checksums_notice
+from trivet_wire.build import IS_COMPILED
 from trivet_wire.process import linux
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(linux.IS_PORTABLE, reason="it needs epoll")]
@@ -36,6 +38,10 @@ sys.meta_path.insert(0, Broken)
 }
 
 
+def has_loadlib():
+    return LuaRuntime().eval("select(3, package.loadlib('/no/such/file', 'f'))") != "absent"
+
+
 def command(prelude, package="trivet_node"):
     return [sys.executable, "-c", f"import runpy, sys\n{prelude}\nrunpy.run_module({package!r}, run_name='__main__')"]
 
@@ -59,11 +65,13 @@ def with_bridge(tmp_path_factory):
     return f"import trivet_node.scripting as scripting; scripting.__path__.insert(0, {str(directory)!r})"
 
 
-def check_scripts_without_c(prelude, directory):
-    with start_server(command(prelude), directory) as node:
+@pytest.mark.parametrize("prelude", ["", WITHOUT_LOADLIB], ids=["installed", "without loadlib"])
+def test_scripts_run_with_each_lupa(tmp_path, with_bridge, prelude):
+    """tests/machines repeats this with a lupa that is built from source."""
+    with start_server(command(prelude + with_bridge), tmp_path) as node:
         assert node.call("EVAL", "return redis.call('ECHO', cjson.encode({1}))", 0) == b"[1]"
-        assert "lua" in fallbacks(node)
-        assert "dynamic libraries not enabled" in node.log()
+        is_slow = bool(prelude) or not has_loadlib()
+        assert ("lua" in fallbacks(node)) == ("dynamic libraries not enabled" in node.log()) == is_slow
         assert node.call("FUNCTION", "LOAD", LIBRARY) == b"shop"
         assert node.call("SAVE") == b"OK"
         node.kill()
@@ -72,8 +80,9 @@ def check_scripts_without_c(prelude, directory):
 
 
 def test_a_usual_node_has_no_fallback(tmp_path):
+    lacks = {"lua": IS_COMPILED and not has_loadlib(), "checksums": find_spec("crcmod._crcfunext") is None}
     with start_trivet_node(tmp_path) as node:
-        assert fallbacks(node) == (["checksums"] if slow_checksums_notice() else [])
+        assert fallbacks(node) == [name for name in lacks if lacks[name]]
 
 
 @pytest.mark.parametrize("name", BROKEN)
@@ -88,7 +97,3 @@ def test_a_proxy_names_its_fallback(tmp_path):
     with ServerProcess([*command(BROKEN["sockets"], "trivet_proxy"), *options], port, tmp_path) as proxy:
         proxy.start()
         assert fallbacks(proxy, ("PROXY", "INFO")) == ["sockets"]
-
-
-def test_scripts_run_if_lua_cannot_load_libraries(tmp_path, with_bridge):
-    check_scripts_without_c(WITHOUT_LOADLIB + with_bridge, tmp_path)

@@ -3,6 +3,8 @@
 import pytest
 
 from tests.fuzz.lua_libraries import CASES, Forms
+from tests.support.tools import give_up
+from trivet_node.scripting.bridge_loader import slow_scripts_notice
 from trivet_wire.build import IS_COMPILED
 
 pytestmark = pytest.mark.skipif(not IS_COMPILED, reason="only the compiled build has the C forms")
@@ -10,6 +12,8 @@ pytestmark = pytest.mark.skipif(not IS_COMPILED, reason="only the compiled build
 
 @pytest.mark.parametrize("library", CASES)
 def test_both_forms_agree_on_random_input(library):
+    if notice := slow_scripts_notice():
+        give_up(notice)
     forms = Forms()
     for seed in range(5):
         assert forms.differences(library, seed) == []
