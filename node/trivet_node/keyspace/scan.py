@@ -38,6 +38,7 @@ def scan_keys(table: KeyTable, cursor: int, count: int, found: list[bytes], patt
     code: i64 = min(max(int(start), cursor - FIRST_CURSOR), CODE_END)
     count += len(found)
     while code < end:
+        PROGRESS.report()
         segment = table.segment_at(code)
         wanted = count - len(found)
         if wanted <= 0 and segment.size != 0:

@@ -117,6 +117,7 @@ class RdbSink:
 
     def _compress_string(self, text: bytes, before: bytes = b"") -> bool:
         """Write `before` and the compressed string if that saves space. Return whether they were written."""
+        PROGRESS.step_bytes(len(text))
         compressed = _compressor.compress(text, len(text) - _LEAST_SAVING) if IS_COMPILED else self._try_if_cheap(text)
         if not compressed:
             return False

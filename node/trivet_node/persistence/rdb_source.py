@@ -144,6 +144,7 @@ class RdbSource:
             raise RdbError(begin, f"unknown string encoding {encoding}")
         compressed_length = self.length()
         length = self.length()
+        PROGRESS.step_bytes(length)
         try:
             return decompress(self.take(compressed_length), length)
         except LzfError as error:

@@ -12,6 +12,7 @@ from typing import Final
 from librt.strings import BytesWriter, read_i64_le, write_i64_le
 from mypy_extensions import i64
 
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.build import IS_COMPILED
 
 _PIECE_BYTES: Final = 1 << 14
@@ -72,6 +73,7 @@ def count_ones(text: bytes | bytearray, first: int, last: int) -> int:
     stop = (last >> 3) + 1
     total = 0
     for at in range(start, stop, _PIECE_BYTES):
+        PROGRESS.step()
         total += _ones_of(_piece_of(text, at, min(_PIECE_BYTES, stop - at)))
     before = text[start] >> (8 - (first & 7))
     behind = text[stop - 1] & ((1 << (7 - (last & 7))) - 1)
@@ -110,6 +112,7 @@ def combine(operation: int, texts: list[bytes | bytearray]) -> bytearray:
     result = bytearray(length)
     with memoryview(result) as view:
         for at in range(0, length, _PIECE_BYTES):
+            PROGRESS.step()
             size = min(_PIECE_BYTES, length - at)
             piece = _result_piece(operation, texts, at, size)
             view[at : at + size] = piece if len(piece) == size else piece[:size]

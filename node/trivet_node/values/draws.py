@@ -2,6 +2,8 @@
 
 from random import Random
 
+from trivet_node.values.progress import PROGRESS
+
 
 def draw_positions(random: Random, size: int, count: int) -> list[int]:
     """Return `count` different numbers below `size`, in random order.
@@ -11,6 +13,7 @@ def draw_positions(random: Random, size: int, count: int) -> list[int]:
     moved: dict[int, int] = {}
     drawn: list[int] = []
     for done in range(count):
+        PROGRESS.step()
         place = done + int(random.random() * (size - done))
         drawn.append(moved.get(place, place))
         moved[place] = moved.get(done, done)

@@ -14,6 +14,7 @@ from mypy_extensions import i64
 from trivet_node.values import geohash
 from trivet_node.values.geohash import EARTH_RADIUS_M, LATITUDE_MAX, LONGITUDE_MAX, RADIANS, STEP_MAX, Bounds
 from trivet_node.values.partial_sort import PartialSort
+from trivet_node.values.progress import PROGRESS, sort_in_runs
 from trivet_node.values.ranked import Block
 from trivet_node.values.zsets import SortedSet
 
@@ -191,6 +192,7 @@ def search(members: SortedSet, area: Area, limit: int) -> list[Found]:
         start = members.rank_of_score(low, False) if whole is None else whole.position(low, b"")
         stop = members.rank_of_score(high, False) if whole is None else whole.position(high, b"")
         while start < stop:
+            PROGRESS.step()
             block, position = members.block_at(start) if whole is None else (whole, start)
             end = min(position + stop - start, len(block.members))
             _append_members(block, position, end, area, found)
@@ -205,7 +207,7 @@ def first_by_distance(found: list[Found], wanted: int, descending: bool) -> list
     if len(found) < 2:
         return found
     if wanted >= len(found):
-        return sorted(found, key=_distance_m, reverse=descending)
+        return sort_in_runs(found, _distance_m, descending)
     sign = -1.0 if descending else 1.0
     sorting = PartialSort([sign * item.distance_m for item in found], 0, wanted)
     sorting.sort(0, len(found))

@@ -159,6 +159,7 @@ class Hash:
             return [table[field] for field in fields]
         found: list[bytes] = []
         for field in fields:
+            PROGRESS.step()
             value = self.get(field)
             assert value is not None
             found.append(value)
@@ -217,6 +218,7 @@ def from_pairs(pairs: list[bytes], limits: EncodingLimits) -> Hash:
         return hashed
     index: i64 = 0
     while index < len(pairs):
+        PROGRESS.step()
         hashed.put(pairs[index], pairs[index + 1], limits)
         index += 2
     return hashed

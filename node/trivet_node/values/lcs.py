@@ -10,6 +10,8 @@ length[i-1][j] > length[i][j-1] exactly if the bit is 1.
 
 from typing import final
 
+from trivet_node.values.progress import PROGRESS
+
 
 @final
 class Match:
@@ -43,6 +45,7 @@ def common_matches(first: bytes, second: bytes) -> list[Match]:
     at = len(first)
     other = len(second)
     while at > 0 and other > 0:
+        PROGRESS.step()
         if first[at - 1] == second[other - 1]:
             at -= 1
             other -= 1
@@ -70,6 +73,7 @@ def _rows(first: bytes, second: bytes, keep_all: bool) -> list[int]:
     row = whole
     rows = [row]
     for byte in first:
+        PROGRESS.step()
         matching = row & masks[byte]
         row = ((row + matching) | (row - matching)) & whole
         if keep_all:

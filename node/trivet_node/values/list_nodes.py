@@ -11,6 +11,7 @@ from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack
 from trivet_node.values.allocation import REFERENCE_BYTES, bytes_object_size, instance_bytes
+from trivet_node.values.progress import PROGRESS
 
 # The size limit of a node if the setting is a number of entries.
 _NODE_BYTES: Final = 8192
@@ -206,6 +207,7 @@ def pack_nodes(values: list[bytes], limit: i64) -> list[Node]:
     out = BytesWriter()
     count: i64 = 0
     for value in values:
+        PROGRESS.step()
         is_plain = _is_too_large(value, limit)
         if count != 0 and (is_plain or not _fits(len(out) + len(value) + _AROUND_ENTRY, count + 1, limit)):
             nodes.append(_packed(out, count))

@@ -9,6 +9,8 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from trivet_node.values.progress import PROGRESS
+
 # Shorter parts use insertion sort. From the other length on, the pivot is a median of nine.
 _INSERTION_SORT_MAX: Final = 7
 _NINE_SAMPLES_MIN: Final = 40
@@ -55,6 +57,7 @@ class PartialSort:
         right = stop - 1
         right_equal = right
         while True:
+            PROGRESS.step()
             while left <= right and keys[left] <= pivot:
                 if keys[left] == pivot:
                     self._swap(left_equal, left)

@@ -5,17 +5,20 @@ loop that can have millions of turns reports its progress here, and the server a
 
     PROGRESS.step()      a small part is done, such as a bucket of a table
     PROGRESS.report()    a larger part is done, which took about a millisecond
+    with_progress(items) each item is a small part: for comprehensions
 
 There is one object in a process. If several nodes share the process, each attaches itself before it runs.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Final, TypeVar, final
 
 from mypy_extensions import i64
 
 # The number of small parts that are reported together.
 _STEPS: Final = 64
+_UNREPORTED_ITEMS: Final = 1000
+_SMALL_BYTES: Final = 512
 # So many elements are sorted at once.
 _RUN_LENGTH: Final = 1 << 17
 
@@ -41,12 +44,30 @@ class Progress:
             self._steps = 0
             self.report()
 
+    def step_bytes(self, count: int) -> None:
+        """Do step() or report(), whichever fits work on each of `count` bytes."""
+        if count < _SMALL_BYTES:
+            self.step()
+        else:
+            self.report()
+
     def report(self) -> None:
         if self.listener is not None:
             self.listener()
 
 
 PROGRESS: Final = Progress()
+
+
+def with_progress(items: Collection[T]) -> Iterable[T]:
+    """Return the items for one loop, which then reports its progress if they are many."""
+    return items if len(items) < _UNREPORTED_ITEMS else _stepping(items)
+
+
+def _stepping(items: Iterable[T]) -> Iterator[T]:
+    for item in items:
+        PROGRESS.step()
+        yield item
 
 
 def sort_in_runs(items: list[T], key: Callable[[T], Any] | None = None, reverse: bool = False) -> list[T]:

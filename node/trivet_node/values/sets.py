@@ -12,6 +12,7 @@ from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import intset, listpack
 from trivet_node.values.buckets import Buckets
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 
 # The limits of the listpack. Clients cannot see this encoding.
@@ -88,6 +89,7 @@ class Set:
         count: i64 = len(members)
         index = start
         while index < count:
+            PROGRESS.step()
             if self.add(members[index], max_intset_entries):
                 added += 1
             index += 1

@@ -17,6 +17,7 @@ from trivet_node.values.allocation import (
     instance_bytes,
 )
 from trivet_node.values.id_map import Cursor, IdMap
+from trivet_node.values.progress import PROGRESS
 
 # The value of `entries_read` if it is unknown.
 UNKNOWN_READ: Final = -1
@@ -125,6 +126,7 @@ class Group:
         """Remove a consumer and its pending entries."""
         entry_ids = consumer.pending.keys()
         for entry_id in entry_ids:
+            PROGRESS.step()
             self._pop(self.pending, entry_id)
         self.tally.total -= consumer.memory_bytes() + _PENDING_BYTES * len(entry_ids)
         del self.consumers[consumer.name]

@@ -17,7 +17,7 @@ from trivet_node.values.buckets import Buckets
 from trivet_node.values.doubles import score_at
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.lex_range import LexRange
-from trivet_node.values.progress import PROGRESS, sort_in_runs
+from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 from trivet_node.values.ranked import COPIED_MAX_BYTES, Block, Ranked
 
 # Results of add().
@@ -220,6 +220,7 @@ class SortedSet:
         scores = Buckets()
         scores.reserve(len(pairs))
         for score, member in pairs:
+            PROGRESS.step()
             scores.put(member, _stored(member, score))
         order = Ranked()
         order.extend(pairs)
@@ -253,7 +254,7 @@ def from_listpack(pack: bytes) -> SortedSet:
 def from_items(items: list[tuple[bytes, float]], limits: EncodingLimits) -> SortedSet:
     """Return a set for distinct members with scores, in any order."""
     PROGRESS.report()
-    pairs = sort_in_runs([(score, member) for member, score in items])
+    pairs = sort_in_runs([(score, member) for member, score in with_progress(items)])
     longest = max([len(member) for member, _ in items], default=0)
     if fits(len(pairs), longest, limits):
         return SortedSet(zset_packs.build(pairs))

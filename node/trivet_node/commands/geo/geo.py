@@ -13,6 +13,7 @@ from trivet_node.commands.zsets.zsets import zadd
 from trivet_node.server.state import Server
 from trivet_node.values import geohash
 from trivet_node.values.fixed_point import format_fixed
+from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.replies import ReplyBuffer
 
@@ -73,6 +74,7 @@ def geoadd(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise CommandError(errors.SYNTAX)
     request = [b"zadd", *arguments[1:start]]
     for index in range(start, len(arguments), 3):
+        PROGRESS.step()
         longitude, latitude = parse_position(arguments[index], arguments[index + 1])
         request.append(b"%d" % geohash.encode(longitude, latitude))
         request.append(arguments[index + 2])
@@ -103,6 +105,7 @@ def geohash_(server: Server, client: Client, arguments: list[bytes]) -> None:
     zset = read_zset(client.database, arguments[1])
     client.reply.array(len(arguments) - 2)
     for member in arguments[2:]:
+        PROGRESS.step()
         score = None if zset is None else zset.score(member)
         if score is None:
             client.reply.null()
@@ -116,6 +119,7 @@ def geopos(server: Server, client: Client, arguments: list[bytes]) -> None:
     zset = read_zset(client.database, arguments[1])
     client.reply.array(len(arguments) - 2)
     for member in arguments[2:]:
+        PROGRESS.step()
         score = None if zset is None else zset.score(member)
         if score is None:
             client.reply.null_array()

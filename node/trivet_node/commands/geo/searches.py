@@ -13,6 +13,7 @@ from trivet_node.commands.zsets.lookup import read_zset, store_zset
 from trivet_node.server.state import Server
 from trivet_node.values.geo_area import Area, Found, first_by_distance, search
 from trivet_node.values.geohash import decode
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.zsets import SortedSet, from_items
 from trivet_wire import errors
 
@@ -236,6 +237,7 @@ def _reply(client: Client, request: Search, found: list[Found]) -> None:
     details = int(request.with_distance) + int(request.with_hash) + int(request.with_position)
     reply.array(len(found))
     for item in found:
+        PROGRESS.step()
         if details != 0:
             reply.array(1 + details)
         reply.bulk(item.member)
@@ -254,7 +256,9 @@ def _hash(score: float) -> int:
 
 def _store(server: Server, client: Client, request: Search, target: bytes, found: list[Found]) -> None:
     by_distance = request.stores_distance
-    items = [(item.member, item.distance_m / request.unit_m if by_distance else item.score) for item in found]
+    items = [
+        (item.member, item.distance_m / request.unit_m if by_distance else item.score) for item in with_progress(found)
+    ]
     event = b"geosearchstore" if request.accepts & _BY_WORDS != 0 else b"georadiusstore"
     store_zset(server, client.database, target, from_items(items, server.encoding_limits), event)
     # Each member counts as a change. store_zset() counted one.

@@ -18,6 +18,7 @@ from trivet_node.server.state import Server
 from trivet_node.values.expiring_hash import FIELD_EXPIRY_MAX_MS, ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import Hash
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.units import MS_PER_S
@@ -111,6 +112,7 @@ def _expire(server: Server, client: Client, arguments: list[bytes], name: str) -
     change = FieldExpiryChange(server, client, key, hash_, expires_at_ms)
     client.reply.array(len(fields))
     for field in fields:
+        PROGRESS.step()
         if not hash_.hash.has(field):
             client.reply.integer(NO_FIELD)
         elif not is_allowed(condition, hash_.expiry_times.get(field), expires_at_ms):
@@ -167,6 +169,7 @@ def finish_fields(server: Server, client: Client, key: bytes, hash_: ExpiringHas
 def _reply_no_fields(client: Client, fields: list[bytes]) -> None:
     client.reply.array(len(fields))
     for _ in fields:
+        PROGRESS.step()
         client.reply.integer(NO_FIELD)
 
 
@@ -182,6 +185,7 @@ def hpersist(server: Server, client: Client, arguments: list[bytes]) -> None:
     persisted = False
     client.reply.array(len(fields))
     for field in fields:
+        PROGRESS.step()
         if not hash_.hash.has(field):
             client.reply.integer(NO_FIELD)
         elif hash_.expiry_times.drop(field):
@@ -224,6 +228,7 @@ def _reply_times(client: Client, arguments: list[bytes], unit_ms: int, base_ms: 
     expired_before_ms = client.database.keyspace.expired_before_ms()
     client.reply.array(len(fields))
     for field in fields:
+        PROGRESS.step()
         expires_at_ms = _field_expiry(hash_, field, expired_before_ms)
         if expires_at_ms >= 0:
             expires_at_ms = max(expires_at_ms - base_ms + unit_ms - 1, 0) // unit_ms

@@ -22,6 +22,7 @@ from trivet_node.server.state import Server
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import Hash
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_wire import errors
 from trivet_wire.replies import ReplyBuffer
 from trivet_wire.units import MS_PER_S
@@ -46,6 +47,7 @@ def hgetdel(server: Server, client: Client, arguments: list[bytes]) -> None:
     deleted: list[bytes] = []
     client.reply.array(len(fields))
     for field in fields:
+        PROGRESS.step()
         if _reply_value(client.reply, hash_, field) and hash_ is not None:
             hash_.remove(field)
             deleted.append(field)
@@ -84,10 +86,11 @@ def hgetex(server: Server, client: Client, arguments: list[bytes]) -> None:
     fields = parse_fields(arguments, start)
     hash_ = None if existing is None else delete_expired_fields(client.database, key, existing, fields)
     client.reply.array(len(fields))
-    found = [field for field in fields if _reply_value(client.reply, hash_, field)]
+    found = [field for field in with_progress(fields) if _reply_value(client.reply, hash_, field)]
     if hash_ is not None and expires_at_ms != NO_EXPIRY:
         change = FieldExpiryChange(server, client, key, hash_, expires_at_ms)
         for field in found:
+            PROGRESS.step()
             change.apply_to(field)
         change.finish()
     elif hash_ is not None and word == b"PERSIST":
@@ -95,7 +98,7 @@ def hgetex(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _persist(server: Server, client: Client, key: bytes, hash_: ExpiringHash, fields: list[bytes]) -> None:
-    persisted = [field for field in fields if hash_.expiry_times.drop(field)]
+    persisted = [field for field in with_progress(fields) if hash_.expiry_times.drop(field)]
     if persisted:
         notify(server, HASH, b"hpersist", key, client.database)
         finish_fields(server, client, key, hash_, len(persisted))
@@ -174,8 +177,8 @@ class HSetExOptions:
         if self.key_condition == (b"XX" if hash_.is_empty() else b"NX"):
             return True
         if self.condition == b"FNX":
-            return any(hash_.has(field) for field in fields)
-        return self.condition == b"FXX" and not all(hash_.has(field) for field in fields)
+            return any(hash_.has(field) for field in with_progress(fields))
+        return self.condition == b"FXX" and not all(hash_.has(field) for field in with_progress(fields))
 
 
 def hsetex(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -205,6 +208,7 @@ def hsetex(server: Server, client: Client, arguments: list[bytes]) -> None:
         return
     change = FieldExpiryChange(server, client, key, hash_, options.expires_at_ms)
     for field in fields:
+        PROGRESS.step()
         change.apply_to(field)
     change.finish()
     if not change.deletes and server.propagation.enabled:
@@ -215,6 +219,7 @@ def _set_values(server: Server, hash_: ExpiringHash, options: HSetExOptions) -> 
     pairs = options.pairs
     hash_.hash.convert_if_too_long(pairs, 0, server.encoding_limits)
     for index in range(0, len(pairs), 2):
+        PROGRESS.step()
         hash_.hash.put(pairs[index], pairs[index + 1], server.encoding_limits)
         if not options.keeps_ttl and options.expires_at_ms == NO_EXPIRY:
             hash_.expiry_times.drop(pairs[index])
@@ -223,7 +228,9 @@ def _set_values(server: Server, hash_: ExpiringHash, options: HSetExOptions) -> 
 def _effect(key: bytes, hash_: ExpiringHash, options: HSetExOptions) -> list[bytes]:
     """Return the command for replicas. If none of the fields expires, it is HSET, which Redis 7.0 has."""
     fields = options.pairs[::2]
-    if options.expires_at_ms == NO_EXPIRY and all(hash_.expiry_times.get(field) == NO_EXPIRY for field in fields):
+    if options.expires_at_ms == NO_EXPIRY and all(
+        hash_.expiry_times.get(field) == NO_EXPIRY for field in with_progress(fields)
+    ):
         return [b"HSET", key, *options.pairs]
     time = [b"KEEPTTL"] if options.keeps_ttl else [b"PXAT", b"%d" % options.expires_at_ms]
     return [b"HSETEX", key, *time, b"FIELDS", b"%d" % len(fields), *options.pairs]

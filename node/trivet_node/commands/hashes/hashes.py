@@ -17,6 +17,7 @@ from trivet_node.values import long_double
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import Hash
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.replies import ReplyBuffer
@@ -45,6 +46,7 @@ def _set_fields(server: Server, client: Client, arguments: list[bytes], command:
     created: i64 = 0
     index: i64 = 2
     while index < count:
+        PROGRESS.step()
         if hash_.put(arguments[index], arguments[index + 1], server.encoding_limits):
             created += 1
         index += 2
@@ -133,6 +135,7 @@ def hdel(server: Server, client: Client, arguments: list[bytes]) -> None:
     removed: i64 = 0
     if hash_ is not None:
         for field in arguments[2:]:
+            PROGRESS.step()
             if hash_.remove(field):
                 removed += 1
         if removed != 0:
@@ -151,6 +154,7 @@ def hmget(server: Server, client: Client, arguments: list[bytes]) -> None:
     hash_ = read_fields(client.database, arguments)
     client.reply.array(len(arguments) - 2)
     for field in arguments[2:]:
+        PROGRESS.step()
         _reply_value(client.reply, hash_, field)
 
 
@@ -190,6 +194,7 @@ def hgetall(server: Server, client: Client, arguments: list[bytes]) -> None:
     pairs: list[bytes] = [] if hash_ is None else hash_.pairs(hidden)
     client.reply.map(len(pairs) >> 1)
     for text in pairs:
+        PROGRESS.step()
         client.reply.bulk(text)
 
 
@@ -232,11 +237,12 @@ def hscan(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def _matching_pairs(hash_: Hash, fields: list[bytes], options: ScanOptions) -> list[bytes]:
     """Return the fields that match, each followed by its value unless NOVALUES is given."""
-    matching = [field for field in fields if options.matches(field)]
+    matching = [field for field in with_progress(fields) if options.matches(field)]
     if options.names_only:
         return matching
     pairs: list[bytes] = []
     for field, value in zip(matching, hash_.values_of(matching), strict=True):
+        PROGRESS.step()
         pairs.append(field)
         pairs.append(value)
     return pairs

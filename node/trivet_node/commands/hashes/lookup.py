@@ -17,6 +17,7 @@ from trivet_node.keyspace.field_expiry import expire_fields, prepare_read, store
 from trivet_node.keyspace.keyspace import EXPIRE_WAITS, Database
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.hashes import NO_FIELDS, Hash
+from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 
 
@@ -60,6 +61,7 @@ def find_to_overwrite(database: Database, arguments: list[bytes], step: int) -> 
         return None
     expiring = len(found.expiry_times)
     for field in fields:
+        PROGRESS.step()
         found.expiry_times.drop(field)
     if len(found.expiry_times) != expiring:
         store_hash(database, arguments[1], found)

@@ -10,6 +10,7 @@ from trivet_node.keyspace.field_expiry import prepare_read
 from trivet_node.server.state import Server
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.hashes import Hash
+from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.replies import RESP2, ReplyBuffer
 
@@ -71,6 +72,7 @@ def _reply_pairs(reply: ReplyBuffer, fields: list[bytes], values: list[bytes]) -
     is_flat = reply.protocol == RESP2
     reply.array(len(fields) * 2 if is_flat else len(fields))
     for field, value in zip(fields, values, strict=True):
+        PROGRESS.step()
         if not is_flat:
             reply.array(2)
         reply.bulk(field)

@@ -24,7 +24,7 @@ def delete(server: Server, client: Client, arguments: list[bytes]) -> None:
         if database.delete(key):
             notify(server, GENERIC, b"del", key, database)
             count += 1
-            PROGRESS.step()
+        PROGRESS.step()
     client.reply.integer(count)
 
 
@@ -38,6 +38,7 @@ def exists(server: Server, client: Client, arguments: list[bytes]) -> None:
     database = client.database
     count = 0
     for index in range(1, len(arguments)):
+        PROGRESS.step()
         if database.read_without_touch(arguments[index]) is not None:
             count += 1
     client.reply.integer(count)
@@ -51,6 +52,7 @@ def touch(server: Server, client: Client, arguments: list[bytes]) -> None:
     database = client.database
     count = 0
     for index in range(1, len(arguments)):
+        PROGRESS.step()
         if database.read(arguments[index]) is not None:
             count += 1
     usage.is_suspended = was_suspended

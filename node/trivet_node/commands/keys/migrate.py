@@ -16,6 +16,7 @@ from trivet_node.server.drivers import ANSWERED, NOT_CONNECTED, NOT_WRITTEN, Mig
 from trivet_node.server.slot_migration import fencing
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
@@ -74,6 +75,7 @@ def migrate(server: Server, client: Client, arguments: list[bytes]) -> None:
     keys: list[bytes] = []
     restores: list[bytes] = []
     for key in options.keys:
+        PROGRESS.step()
         value = client.database.read(key)
         if value is not None:
             keys.append(key)
@@ -149,6 +151,7 @@ def _delete_moved(server: Server, client: Client, keys: list[bytes], lines: list
     moved: list[bytes] = []
     if not _has_error(lines[:preamble]):
         for key, line in zip(keys, lines[preamble:], strict=False):
+            PROGRESS.step()
             if not line.startswith(b"-") and client.database.delete(key):
                 moved.append(key)
                 notify(server, GENERIC, b"del", key, client.database)

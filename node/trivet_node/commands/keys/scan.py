@@ -21,7 +21,7 @@ from trivet_node.keyspace.scan import matching_keys, scan_keys
 from trivet_node.server.execution.execute import propagate_expired
 from trivet_node.server.state import Server
 from trivet_node.values.buckets import Buckets
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.strings import parse_integer
 from trivet_node.values.types import type_name
 from trivet_wire import errors
@@ -103,6 +103,7 @@ def scan_buckets(buckets: Buckets, cursor: int, options: ScanOptions, found: lis
     """Append about COUNT elements to `found`, whether they match or not. Return the next cursor."""
     cursor = buckets.scan(cursor, found)
     while cursor != 0 and len(found) < options.count:
+        PROGRESS.step()
         cursor = buckets.scan(cursor, found)
     return cursor
 
@@ -121,7 +122,7 @@ def scan(server: Server, client: Client, arguments: list[bytes]) -> None:
     database = client.database
     seen: list[bytes] = []
     cursor = scan_keys(database.table, cursor, options.count, seen, options.pattern)
-    found = [key for key in seen if _matches_key(database, key, options)]
+    found = [key for key in with_progress(seen) if _matches_key(database, key, options)]
     _end_search(server)
     reply_scan(client, cursor, found)
 

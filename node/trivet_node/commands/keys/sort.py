@@ -21,7 +21,7 @@ from trivet_node.server.state import Server
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.lists import List, from_values
 from trivet_node.values.partial_sort import PartialSort
-from trivet_node.values.progress import PROGRESS, sort_in_runs
+from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 from trivet_node.values.sets import Set
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors
@@ -141,7 +141,9 @@ def _reply(client: Client, elements: list[bytes], options: SortOptions) -> None:
 def _store(server: Server, client: Client, elements: list[bytes], options: SortOptions, target: bytes) -> None:
     database = client.database
     if options.gets:
-        elements = [pattern.look_up(database, element) or b"" for element in elements for pattern in options.gets]
+        elements = [
+            pattern.look_up(database, element) or b"" for element in with_progress(elements) for pattern in options.gets
+        ]
     result = from_values(elements, server.encoding_limits.list_max_listpack_size) if elements else None
     store_result(server, database, target, result, event_class=LIST, event=b"sortstore")
     # Each element counts as a change. put() counted one.
@@ -201,8 +203,8 @@ def _partial_order(weights: list[tuple[float, bytes]], descending: bool, start: 
     agree.
     """
     sign = -1.0 if descending else 1.0
-    ranks = {weight: sign * rank for rank, weight in enumerate(sorted(set(weights)))}
-    sorting = PartialSort([ranks[weight] for weight in weights], start, stop)
+    ranks = {weight: sign * rank for rank, weight in enumerate(with_progress(sort_in_runs(list(set(weights)))))}
+    sorting = PartialSort([ranks[weight] for weight in with_progress(weights)], start, stop)
     sorting.sort(0, len(weights))
     return sorting.positions[start:stop]
 

@@ -15,6 +15,7 @@ from trivet_node.server.connections.notifications import LIST, notify
 from trivet_node.server.state import Server
 from trivet_node.values.lists import List
 from trivet_node.values.long_lists import Search
+from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 
 _ZERO_RANK: Final = (
@@ -144,6 +145,7 @@ def lpos(server: Server, client: Client, arguments: list[bytes]) -> None:
     if count is not None:
         client.reply.array(len(found))
         for index in found:
+            PROGRESS.step()
             client.reply.integer(index)
     elif found:
         client.reply.integer(found[0])

@@ -15,7 +15,7 @@ from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import SET
 from trivet_node.server.state import Server
 from trivet_node.values import intset
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.sets import Set, from_intset, from_members
 from trivet_wire import errors
 
@@ -72,7 +72,7 @@ def sdiffstore(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _read_sets(database: Database, keys: list[bytes]) -> list[Set | None]:
-    return [read_set(database, key) for key in keys]
+    return [read_set(database, key) for key in with_progress(keys)]
 
 
 def _store(server: Server, client: Client, key: bytes, result: Set, event: bytes) -> None:

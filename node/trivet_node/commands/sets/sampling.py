@@ -12,7 +12,7 @@ from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.sets.sets import find_set, read_set, reply_members
 from trivet_node.server.connections.notifications import SET, notify
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.sets import Set, from_members
 from trivet_wire import errors
 
@@ -55,7 +55,7 @@ def _pop_some(server: Server, client: Client, arguments: list[bytes]) -> None:
         effects = [[b"DEL", key]]
     else:
         popped = _pop_part(server, client, key, members, count)
-        effects = [[b"SREM", key, member] for member in popped] if server.propagation.enabled else []
+        effects = [[b"SREM", key, member] for member in with_progress(popped)] if server.propagation.enabled else []
     reply_members(client, popped)
     server.propagation.rewrite_as(effects)
 
@@ -79,7 +79,7 @@ def _pop_part(server: Server, client: Client, key: bytes, members: Set, count: i
         return popped
     # As in Redis, the new set may be an intset although the old one was not.
     rest = from_members(members.random_members(staying, server.random), server.encoding_limits.set_max_intset_entries)
-    popped = [member for member in members.members() if not rest.has(member)]
+    popped = [member for member in with_progress(members.members()) if not rest.has(member)]
     client.database.replace(key, rest)
     client.database.keyspace.dirty += count - 1
     return popped
@@ -101,6 +101,7 @@ def srandmember(server: Server, client: Client, arguments: list[bytes]) -> None:
     elif count < 0:
         client.reply.array(-count)
         for _ in range(-count):
+            PROGRESS.step()
             client.reply.bulk(members.random_member(server.random))
     else:
         client.reply.bulk_array(members.random_members(count, server.random))

@@ -11,6 +11,7 @@ from trivet_node.commands.keys.scan import ScanOptions, parse_cursor, reply_scan
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import SET, notify
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.sets import Set
 from trivet_wire import errors
 
@@ -34,6 +35,7 @@ def _as_set(value: object) -> Set | None:
 def reply_members(client: Client, members: list[bytes]) -> None:
     client.reply.set(len(members))
     for member in members:
+        PROGRESS.step()
         client.reply.bulk(member)
 
 
@@ -59,6 +61,7 @@ def srem(server: Server, client: Client, arguments: list[bytes]) -> None:
     removed: i64 = 0
     if members is not None:
         for member in arguments[2:]:
+            PROGRESS.step()
             if members.remove(member):
                 removed += 1
         if removed != 0:
@@ -118,6 +121,7 @@ def smismember(server: Server, client: Client, arguments: list[bytes]) -> None:
     members = read_set(client.database, arguments[1])
     client.reply.array(len(arguments) - 2)
     for member in arguments[2:]:
+        PROGRESS.step()
         client.reply.integer(1 if members is not None and members.has(member) else 0)
 
 
@@ -141,7 +145,7 @@ def sscan(server: Server, client: Client, arguments: list[bytes]) -> None:
     else:
         cursor = 0
         scanned = members.members()
-    reply_scan(client, cursor, [member for member in scanned if options.matches(member)])
+    reply_scan(client, cursor, [member for member in with_progress(scanned) if options.matches(member)])
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

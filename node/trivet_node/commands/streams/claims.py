@@ -14,6 +14,7 @@ from trivet_node.commands.streams.entry_reply import EntryReply, add_entry
 from trivet_node.commands.streams.groups import GroupEffects, active_consumer
 from trivet_node.commands.streams.lookup import group_of, read_to_change
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_groups import PendingCursor
 from trivet_node.values.stream_ids import SMALLEST_ID, id_text, parse_id
 from trivet_node.values.streams import Stream
@@ -50,6 +51,7 @@ class _ClaimOptions:
         self._now_ms: int = now_ms
         place = 5
         while place < len(arguments):
+            PROGRESS.step()
             entry_id = parse_id(arguments[place], 0)
             if entry_id is None:
                 break
@@ -104,6 +106,7 @@ def xclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
         group.last_id = claim.last_id
     claimed = EntryReply(client.reply.protocol)
     for place, entry_id in enumerate(claim.ids, 5):
+        PROGRESS.step()
         pending = group.find(entry_id)
         if not stream.has(entry_id):
             if pending is not None:
@@ -158,6 +161,7 @@ def xautoclaim(server: Server, client: Client, arguments: list[bytes]) -> None:
     cursor = PendingCursor(group.pending)
     more = cursor.seek(start)
     while attempts > 0 and count > 0 and more:
+        PROGRESS.step()
         attempts -= 1
         entry_id = cursor.entry_id()
         pending = cursor.pending()

@@ -17,7 +17,7 @@ from trivet_node.commands.streams.arguments import parse_entry_id
 from trivet_node.commands.streams.lookup import find_stream, read_to_change
 from trivet_node.server.connections.notifications import STREAM, notify
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.stream_ids import id_text
 from trivet_node.values.stream_references import ids_to_trim, is_needed
 from trivet_node.values.streams import Stream, TrimOptions
@@ -104,6 +104,7 @@ class Deletion:
         if self._policy == DELREF:
             for name in self._stream.groups:
                 for entry_id in ids:
+                    PROGRESS.step()
                     self.acknowledge(name, entry_id)
 
 
@@ -113,7 +114,7 @@ def xdelex(server: Server, client: Client, arguments: list[bytes]) -> None:
     policy, texts = _parse_options(arguments, 2)
     outcomes = [_NOT_FOUND] * len(texts)
     if stream is not None:
-        ids = [parse_entry_id(text) for text in texts]
+        ids = [parse_entry_id(text) for text in with_progress(texts)]
         deletion = Deletion(arguments[1], stream, policy)
         outcomes = [deletion.delete(entry_id) for entry_id in ids]
         deletion.finish(server, client)
@@ -126,9 +127,10 @@ def xackdel(server: Server, client: Client, arguments: list[bytes]) -> None:
     policy, texts = _parse_options(arguments, 3)
     outcomes = [_NOT_FOUND] * len(texts)
     if stream is not None and arguments[2] in stream.groups:
-        ids = [parse_entry_id(text) for text in texts]
+        ids = [parse_entry_id(text) for text in with_progress(texts)]
         deletion = Deletion(arguments[1], stream, policy)
         for index, entry_id in enumerate(ids):
+            PROGRESS.step()
             if deletion.acknowledge(arguments[2], entry_id):
                 # A pending entry that was deleted earlier counts as deleted.
                 outcomes[index] = _STILL_NEEDED if deletion.delete(entry_id) == _STILL_NEEDED else _DELETED
@@ -160,11 +162,12 @@ def _parse_options(arguments: list[bytes], place: int) -> tuple[bytes, list[byte
 def _reply_outcomes(client: Client, outcomes: list[int]) -> None:
     client.reply.array(len(outcomes))
     for outcome in outcomes:
+        PROGRESS.step()
         client.reply.integer(outcome)
 
 
 def _texts(ids: list[int]) -> list[bytes]:
-    return [id_text(entry_id) for entry_id in ids]
+    return [id_text(entry_id) for entry_id in with_progress(ids)]
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

@@ -6,6 +6,7 @@ from trivet_node.clients.client import Client
 from trivet_node.commands.streams.entry_reply import EntryReply, add_entry
 from trivet_node.commands.streams.groups import GroupEffects, active_consumer
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_groups import UNKNOWN_READ, Consumer, Group, Pending, PendingCursor
 from trivet_node.values.stream_idle import take_idle
 from trivet_node.values.stream_ids import id_text, signed
@@ -56,6 +57,7 @@ class Delivery:
         self._shows_deliveries = True
         group = self._group
         for entry_id in take_idle(self._stream, group, self._now_ms - min_idle_ms, count):
+            PROGRESS.step()
             pending = group.find(entry_id)
             assert pending is not None
             walk = EntryCursor(self._stream, entry_id, entry_id, backwards=False)
@@ -73,6 +75,7 @@ class Delivery:
         group = self._group
         more = more and (count == 0 or self.entries.number < count)
         while more:
+            PROGRESS.step()
             entry_id = walk.entry_id()
             self._advance_group(entry_id)
             if self._shows_deliveries:
@@ -91,6 +94,7 @@ class Delivery:
         cursor = PendingCursor(self._consumer.pending)
         more = cursor.seek(start)
         while more and (count == 0 or entries.number < count):
+            PROGRESS.step()
             entry_id = cursor.entry_id()
             if add_entry(entries, self._stream, entry_id):
                 pending = cursor.pending()

@@ -10,6 +10,7 @@ from trivet_node.commands.streams.entry_reply import EntryReply, reply_range
 from trivet_node.commands.streams.lookup import named_group, read_stream
 from trivet_node.server.state import Server
 from trivet_node.values.id_map import IdMap
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_groups import NEVER_ACTIVE, UNKNOWN_READ, Consumer, Group, PendingCursor
 from trivet_node.values.stream_ids import LARGEST_ID, SMALLEST_ID, id_text, signed
 from trivet_node.values.streams import EntryCursor, Stream
@@ -34,6 +35,7 @@ def xinfo_consumers(server: Server, client: Client, arguments: list[bytes]) -> N
     reply.array(len(consumers))
     now_ms = int(server.keyspace.now_ms)
     for consumer in consumers:
+        PROGRESS.step()
         reply.map(4)
         _bulk_field(reply, b"name", consumer.name)
         _integer_field(reply, b"pending", len(consumer.pending))
@@ -139,6 +141,7 @@ def _reply_group(reply: ReplyBuffer, stream: Stream, name: bytes, group: Group, 
     consumers = group.consumers_by_name()
     reply.array(len(consumers))
     for consumer in consumers:
+        PROGRESS.step()
         _reply_consumer(reply, consumer, count)
 
 
@@ -158,6 +161,7 @@ def _reply_pending(reply: ReplyBuffer, entries: IdMap, count: int, names_consume
     cursor = PendingCursor(entries)
     more = cursor.seek_first()
     while shown > 0 and more:
+        PROGRESS.step()
         pending = cursor.pending()
         reply.array(4 if names_consumer else 3)
         reply.bulk(id_text(cursor.entry_id()))

@@ -9,6 +9,7 @@ from trivet_node.commands.streams.arguments import parse_entry_id, parse_range_e
 from trivet_node.commands.streams.entry_reply import EntryReply
 from trivet_node.commands.streams.lookup import group_of, read_stream, read_to_change
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.stream_groups import Group, Pending, PendingCursor
 from trivet_node.values.stream_ids import id_text, signed
 from trivet_wire import errors
@@ -21,7 +22,8 @@ def xack(server: Server, client: Client, arguments: list[bytes]) -> None:
     group = None if stream is None else stream.groups.get(arguments[2])
     acknowledged = 0
     if group is not None:
-        for entry_id in [parse_entry_id(text) for text in arguments[3:]]:
+        for entry_id in [parse_entry_id(text) for text in with_progress(arguments[3:])]:
+            PROGRESS.step()
             pending = group.find(entry_id)
             if pending is not None:
                 group.drop(entry_id, pending)
@@ -61,6 +63,7 @@ def xpending(server: Server, client: Client, arguments: list[bytes]) -> None:
     found = EntryReply(client.reply.protocol)
     now_ms = int(server.keyspace.now_ms)
     while found.number < count and more and cursor.entry_id() <= end:
+        PROGRESS.step()
         pending = cursor.pending()
         idle_ms = now_ms - pending.delivered_ms
         if min_idle_ms == 0 or idle_ms >= min_idle_ms:

@@ -15,6 +15,7 @@ from trivet_node.commands.streams.entry_reply import reply_range
 from trivet_node.commands.streams.lookup import find_stream, read_stream
 from trivet_node.server.connections.notifications import STREAM, notify
 from trivet_node.server.state import Server
+from trivet_node.values.progress import with_progress
 from trivet_node.values.stream_ids import (
     HALF_MAX,
     SMALLEST_ID,
@@ -268,7 +269,7 @@ def xdel(server: Server, client: Client, arguments: list[bytes]) -> None:
     stream = find_stream(client.database, key)
     deleted = 0
     if stream is not None:
-        deleted = stream.delete([parse_entry_id(text) for text in arguments[2:]])
+        deleted = stream.delete([parse_entry_id(text) for text in with_progress(arguments[2:])])
     if deleted:
         client.database.modified(key, deleted)
         notify(server, STREAM, b"xdel", key, client.database)

@@ -15,6 +15,7 @@ from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import GENERIC, STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.strings import encode_string, string_bytes
 from trivet_wire import errors
 from trivet_wire.replies import bulk_line
@@ -291,6 +292,7 @@ def mget(server: Server, client: Client, arguments: list[bytes]) -> None:
     database = client.database
     reply.array(len(arguments) - 1)
     for index in range(1, len(arguments)):
+        PROGRESS.step()
         text = string_bytes(database.read(arguments[index]))
         if text is None:
             reply.null()
@@ -312,6 +314,7 @@ def msetnx(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise CommandError(errors.wrong_arity("msetnx"))
     database = client.database
     for index in range(1, len(arguments), 2):
+        PROGRESS.step()
         if database.find(arguments[index]) is not None:
             client.reply.integer(0)
             return
@@ -327,11 +330,12 @@ def msetex(server: Server, client: Client, arguments: list[bytes]) -> None:
     options = SetOptions(arguments, end, _MSETEX_OPTIONS)
     expires_at_ms = options.expires_at_ms("msetex", server.keyspace.now_ms)
     database = client.database
-    if any(options.forbids(database, key) for key in arguments[2:end:2]):
+    if any(options.forbids(database, key) for key in with_progress(arguments[2:end:2])):
         client.reply.integer(0)
         return
     effects: list[list[bytes]] = []
     for index in range(2, end, 2):
+        PROGRESS.step()
         key, text = arguments[index], arguments[index + 1]
         _store(database, key, text, options, expires_at_ms)
         if expires_at_ms != NO_EXPIRY:
@@ -345,6 +349,7 @@ def msetex(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def _put_all(server: Server, database: Database, arguments: list[bytes]) -> None:
     for index in range(1, len(arguments), 2):
+        PROGRESS.step()
         database.put(arguments[index], encode_string(arguments[index + 1]))
         notify(server, STRING, b"set", arguments[index], database)
 

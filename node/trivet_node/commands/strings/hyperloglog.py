@@ -15,6 +15,7 @@ from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import STRING, notify
 from trivet_node.server.state import Server
 from trivet_node.values import hyperloglog
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import string_text
 from trivet_wire import errors
 
@@ -37,6 +38,7 @@ def pfadd(server: Server, client: Client, arguments: list[bytes]) -> None:
         changes = 1
     limit = server.encoding_limits.hll_sparse_max_bytes
     for index in range(2, len(arguments)):
+        PROGRESS.step()
         changed = hyperloglog.add(sketch, arguments[index], limit)
         if changed < 0:
             # The earlier elements may have enlarged the value.
@@ -100,6 +102,7 @@ def _merge(database: Database, keys: list[bytes]) -> tuple[bytes, bool]:
     registers = b""
     any_dense = False
     for key in keys:
+        PROGRESS.report()
         sketch = _read_sketch(database.read(key))
         if sketch is not None:
             any_dense = any_dense or hyperloglog.is_dense(sketch)

@@ -14,7 +14,7 @@ from trivet_node.commands.arguments import INTEGER_MAX, double, integer, integer
 from trivet_node.commands.zsets.lookup import reply_pairs, store_zset
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS, sort_in_runs
+from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 from trivet_node.values.sets import Set
 from trivet_node.values.zsets import SortedSet, from_items
 from trivet_wire import errors
@@ -176,7 +176,7 @@ class Operation:
                     PROGRESS.step()
                     left.pop(member, None)
             else:
-                left = {member: score for member, score in left.items() if operand.score(member) is None}
+                left = {member: score for member, score in with_progress(left.items()) if operand.score(member) is None}
         return list(left.items())
 
     def _weighted(self, operand: Operand, score: float) -> float:

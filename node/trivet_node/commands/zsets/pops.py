@@ -12,6 +12,7 @@ from trivet_node.commands.zsets.lookup import find_zset, reply_pairs
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import ZSET, notify
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors
 
@@ -70,6 +71,7 @@ class Pop:
         reply.bulk(key)
         reply.array(len(self.members))
         for member, score in zip(self.members, self.scores, strict=True):
+            PROGRESS.step()
             reply.array(2)
             reply.bulk(member)
             reply.double(score)

@@ -8,6 +8,7 @@ from trivet_node.command import READONLY, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in, option
 from trivet_node.commands.zsets.lookup import read_zset, reply_pairs
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors
 
@@ -63,12 +64,14 @@ def _collect_ranks(zset: SortedSet, ranks: list[int], members: list[bytes], scor
     # A listpack is searched from one end for each rank.
     if len(ranks) * 3 < len(zset) and (zset.order is not None or len(ranks) <= _SEARCHED_MAX):
         for rank in ranks:
+            PROGRESS.step()
             zset.collect(rank, rank + 1, members, scores)
         return
     all_members: list[bytes] = []
     all_scores: list[float] = []
     zset.collect(0, len(zset), all_members, all_scores)
     for rank in ranks:
+        PROGRESS.step()
         members.append(all_members[rank])
         scores.append(all_scores[rank])
 

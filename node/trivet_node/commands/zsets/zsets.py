@@ -14,6 +14,7 @@ from trivet_node.server.connections.notifications import ZSET, notify
 from trivet_node.server.state import Server
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.zsets import ADDED, UNCHANGED, UPDATED, SortedSet
 from trivet_wire import errors
 from trivet_wire.replies import ReplyBuffer, format_double
@@ -121,6 +122,7 @@ def _add(server: Server, client: Client, arguments: list[bytes], start: i64, fla
     scores: list[float] = []
     position = start
     while position < len(arguments):
+        PROGRESS.step()
         scores.append(double(arguments[position]))
         position += 2
     database = client.database
@@ -128,6 +130,7 @@ def _add(server: Server, client: Client, arguments: list[bytes], start: i64, fla
     zset = SortedSet(listpack.EMPTY) if found is None else found
     addition = Addition()
     for number, score in enumerate(scores):
+        PROGRESS.step()
         member = arguments[start + 2 * number + 1]
         wanted = score if flags & (_CONDITIONS | _INCR) == 0 else _new_score(zset.score(member), score, flags)
         addition.add(zset, member, wanted, server.encoding_limits)
@@ -171,6 +174,7 @@ def zrem(server: Server, client: Client, arguments: list[bytes]) -> None:
     removed: i64 = 0
     if zset is not None:
         for member in arguments[2:]:
+            PROGRESS.step()
             if zset.remove(member):
                 removed += 1
         if removed != 0:
@@ -196,6 +200,7 @@ def zmscore(server: Server, client: Client, arguments: list[bytes]) -> None:
     zset = read_zset(client.database, arguments[1])
     client.reply.array(len(arguments) - 2)
     for member in arguments[2:]:
+        PROGRESS.step()
         _reply_score(client.reply, None if zset is None else zset.score(member))
 
 
@@ -258,6 +263,7 @@ def zscan(server: Server, client: Client, arguments: list[bytes]) -> None:
     seen: list[bytes] = []
     cursor = scan_buckets(zset.scores, cursor, options, seen)
     for member in seen:
+        PROGRESS.step()
         score = zset.score(member)
         if score is not None and options.matches(member):
             found += (member, format_double(score))

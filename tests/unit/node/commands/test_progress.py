@@ -66,6 +66,21 @@ def test_long_commands_report_progress(node: TestNode, reports: list[None], line
     assert reports
 
 
+NAMES = [f"name:{number}" for number in range(COUNT)]
+IDS = [f"1-{number + 1}" for number in range(COUNT)]
+WITH_MANY_ARGUMENTS = [
+    *[(start, NAMES) for start in ("MGET", "EXISTS", "TOUCH", "PFADD counter", "SMISMEMBER set", "HMGET hash")],
+    *[(start, NAMES) for start in ("HDEL hash", f"HTTL hash FIELDS {COUNT}", "ZMSCORE zset", "GEOPOS zset")],
+    *[(start, IDS) for start in ("MSET", "SREM set", "LPUSH new:list")],
+]
+
+
+@pytest.mark.parametrize(("start", "words"), WITH_MANY_ARGUMENTS, ids=[start for start, _ in WITH_MANY_ARGUMENTS])
+def test_loops_over_arguments_report_progress(node: TestNode, reports: list[None], start: str, words: list) -> None:
+    node.call(*start.split(), *words)
+    assert len(reports) > 30
+
+
 def test_leaving_out_fields_reports_progress(node: TestNode, reports: list[None]) -> None:
     hashed = node.database.find(b"hash")
     hashed.pairs()
