@@ -43,7 +43,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.config import apply_at_start, rename_commands
-from trivet_node.server.connections import pause
+from trivet_node.server.connections import busy, pause
 from trivet_node.server.connections.acl import define_users
 from trivet_node.server.connections.admission import is_dataless, note_refusal, refusal
 from trivet_node.server.execution import numbered, receipts, tracking
@@ -65,6 +65,7 @@ from trivet_node.server.state import (
     Server,
 )
 from trivet_node.server.synchronous.output_commit import let_pass
+from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.http_requests import HTTP_WARNING, HTTP_WORDS
 from trivet_wire.requests import SCRIPT_KEY_INDEX, ProtocolError
@@ -139,6 +140,7 @@ class Engine:
             self.resume(client)
             self._serve_released()
             self._pack_collections()
+            PROGRESS.step()
         return continued
 
     def _serve_released(self) -> None:
@@ -162,6 +164,7 @@ class Engine:
         depth = self.server.call_depth
         # Counts the requests until the keys of the next ones are prefetched.
         until_prefetch: i64 = 1 if is_worth_prefetching(client.database.table) else 0
+        client.has_turn = True
         try:
             while client.flags & (BLOCKED | CLOSING) == 0:
                 arguments = parser.next()
@@ -181,13 +184,27 @@ class Engine:
                 elif not parser.feed_held():
                     break
         except ProtocolError as error:
-            client.reply.error(errors.protocol(str(error)))
-            self.server.stats.count_error(client.reply.last_error)
-            client.flags |= CLOSE_AFTER_REPLY
+            self._refuse_bytes(client, error)
         except Exception:
             self._handle_exception(client, depth)
+        client.has_turn = False
         if client.numbering is not None:
             numbered.end_turn(self.server, client, client.numbering)
+
+    def answer_while_busy(self, client: Client) -> bool:
+        """Reply to what a sentinel has sent, in the middle of other work. Return whether no request is left."""
+        try:
+            if busy.answer(self.server, client):
+                return True
+        except ProtocolError as error:
+            self._refuse_bytes(client, error)
+        self._await_turn(client)
+        return False
+
+    def _refuse_bytes(self, client: Client, error: ProtocolError) -> None:
+        client.reply.error(errors.protocol(str(error)))
+        self.server.stats.count_error(client.reply.last_error)
+        client.flags |= CLOSE_AFTER_REPLY
 
     def _prefetch(self, client: Client, arguments: list[bytes]) -> None:
         """Load the keys of a request and of those that follow it."""
@@ -205,6 +222,9 @@ class Engine:
         if len(arguments) > _ARGUMENTS_FREED_AT_ONCE:
             client.parser.forget()
             self.server.keyspace.lazyfree.discard_arguments(arguments)
+        self._await_turn(client)
+
+    def _await_turn(self, client: Client) -> None:
         if client.flags & (BLOCKED | CLOSING | UNFINISHED) == 0:
             client.flags |= UNFINISHED
             self.unfinished.append(client)
@@ -412,6 +432,7 @@ class Engine:
                 self._apply_stream(client, b"")
             else:
                 self.resume(client)
+            PROGRESS.step()
 
     def _apply_stream(self, client: Client, data: bytes) -> None:
         """Run the commands that this node's primary has sent, and relay them byte for byte to this node's replicas."""
@@ -436,6 +457,7 @@ class Engine:
                         break
                 if client.flags & IN_TRANSACTION == 0:
                     primary_link.set_applied(client.parser.consumed())
+                PROGRESS.step()
         except ProtocolError as error:
             server.log.warning(f"Protocol error from master: {error}")
             divergence.stream_failed(server, f"protocol error ({error})")

@@ -86,6 +86,8 @@ class Client:
         self.created_ms: int = now_ms
         self.last_active_ms: i64 = now_ms
         self.last_command: Command | None = None
+        # Whether the engine is running its requests now.
+        self.has_turn: bool = False
         # The end of this client's last write in the replication stream: the offset that WAIT waits for.
         self.write_offset: int = 0
         # The number of the write to the append-only file that has it, for WAITAOF.

@@ -49,6 +49,7 @@ from trivet_wire.units import MS_PER_S
 # The first message of a node is a heartbeat, which is shorter.
 _UNKNOWN_PEER_MAX_BYTES: Final = 1024 * 1024
 _RECEIVE_BYTES: Final = 65536
+_BUSY_ROUNDS_MAX: Final = 16
 # The pause after an error, such as too many open files.
 _ACCEPT_RETRY_S: Final = 0.1
 _PORT_MAX: Final = 65535
@@ -153,7 +154,10 @@ class ClusterBus(ClusterBusControl):
         if self._nursery is None or self._is_busy:
             return
         self._is_busy = True
-        self._serve()
+        # A PING may wait behind new connections, or behind many publications.
+        for _ in range(_BUSY_ROUNDS_MAX):
+            if not self._serve():
+                break
         self._is_busy = False
         # As soon as the command has ended, run() carries out the effects that had to wait.
         self._timer.relative_deadline = 0
@@ -219,9 +223,10 @@ class ClusterBus(ClusterBusControl):
                 lambda offset: self._handle_event(OlderPrimaryPaused(effect.request, offset)),
             )
 
-    def _serve(self) -> None:
-        """Handle everything that has arrived, and the timer if it is due. This does not wait."""
-        for descriptor, mask in self._poller.poll(0):
+    def _serve(self) -> bool:
+        """Serve each ready socket once, and the timer if it is due. Return whether a socket was ready."""
+        events = self._poller.poll(0)
+        for descriptor, mask in events:
             link = self._sockets.get(descriptor)
             if link is None:
                 self._accept(descriptor)
@@ -238,6 +243,7 @@ class ClusterBus(ClusterBusControl):
             self._step(LinkFull(self._full_links.pop()))
         if self._host.monotonic_ms() >= self._machine.next_deadline():
             self._step(Tick())
+        return bool(events)
 
     def _reset_timer(self) -> None:
         """Set the timer to the next deadline of the cluster machine."""

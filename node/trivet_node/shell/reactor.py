@@ -8,8 +8,8 @@ Within a burst, all requests run before the first reply is sent. The replication
 the process is killed in between, no acknowledged write is lost. A script that exceeds `busy-reply-threshold` may never
 end, so the replies to the requests before it are sent then, in the same order.
 
-_poll() is the only function that reads sockets, and _flush() the only one that takes output. server/output.py decides
-what may leave.
+Only _poll() and answer_sentinels() read sockets, and only _flush() takes output. server/output.py decides what may
+leave.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ from trivet_node.clients.client import (
     PENDING,
     PRIMARY,
     REPLICA,
-    SPECIAL,
+    SENTINEL,
     UNFINISHED,
     WITHHELD,
     Client,
@@ -34,9 +34,9 @@ from trivet_node.clients.client import (
 from trivet_node.engine import Engine
 from trivet_node.server import output
 from trivet_node.server.cluster import check_absence, holds_writes, lost_slots
+from trivet_node.server.connections.busy import is_ping_link, may_be_answered
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
-from trivet_node.server.synchronous.output_commit import let_pass
 from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import host_and_port
@@ -44,7 +44,6 @@ from trivet_wire.host.acceptor import Acceptor
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE
 from trivet_wire.host.tls import HandshakeError, TlsListener
-from trivet_wire.requests import ProtocolError
 
 # While other tasks may have work: how long a burst waits for the next requests, and for how long bursts go on.
 _LINGER_S: Final = 0.001
@@ -63,16 +62,9 @@ _SEND_CHUNKS: Final = 256
 _FLUSH_BYTES: Final = 4 * 1024 * 1024
 # Small unsent chunks are joined up to this size.
 _CHUNK_BYTES: Final = 16 * 1024
-# The requests that sentinels repeat all the time. They ignore an error reply to all but PING.
-_SENTINEL_REQUESTS: Final = frozenset([b"ping", b"info", b"publish", b"replconf"])
-_BUSY: Final = b"BUSY a command has been running for long"
+# Until a burst is this old, sentinels wait for the next one, which can answer all their requests.
+_LONG_WORK_US: Final = 50_000
 _READ_EVENTS: Final = READABLE | BROKEN
-
-# The modes of _poll(): whom it serves. The last two are for the time in which a command runs.
-_EVERYONE: Final = 0
-# All but the client of that command, and this node's primary.
-_OTHERS: Final = 1
-_SENTINELS: Final = 2
 
 
 @final
@@ -137,6 +129,8 @@ class Reactor(SocketControl):
         self._sockets: dict[int, ClientSocket] = {}
         # The number of changes when the last burst began.
         self._dirty: i64 = 0
+        self._burst_began_us: i64 = 0
+        self._answers_sentinels: bool = False
 
     def listen(self, sock: socket.socket) -> None:
         """Accept connections on a listening socket."""
@@ -196,7 +190,7 @@ class Reactor(SocketControl):
 
     def burst(self, wait_s: float) -> int:
         """Wait for requests for at most `wait_s`, and serve them. Return the number of sockets that were ready."""
-        return self._poll(_EVERYONE, 0.0 if self.engine.unfinished else wait_s, None)
+        return self._poll(0.0 if self.engine.unfinished else wait_s, None)
 
     def serve_other_clients(self, busy: Client) -> None:
         server = self.engine.server
@@ -204,43 +198,58 @@ class Reactor(SocketControl):
             # The next Server.stay_alive() decides whether replies must be withheld.
             return
         self._flush_earlier_replies(busy)
-        self._poll(_OTHERS, 0.0, busy)
+        self._poll(0.0, busy)
         self._flush_pending(busy)
 
     def answer_sentinels(self) -> None:
-        self._poll(_SENTINELS, 0.0, None)
+        server = self.engine.server
+        if self._answers_sentinels or 0 <= server.stopwatch.clock.lap_us() - self._burst_began_us < _LONG_WORK_US:
+            return
+        self._answers_sentinels = True
+        try:
+            # A sentinel's new connection may wait behind those of clients that have given up on their old ones.
+            for acceptor in self._listeners.values():
+                self._accept_up_to(acceptor, max(1, server.config.tcp_backlog))
+            masks: dict[int, int] = dict(self.poller.poll(0.0))
+            for fd, entry in list(self._sockets.items()):
+                mask = masks.get(fd, 0)
+                if mask & BROKEN:
+                    _drop_withdrawn_orders(entry.client)
+                elif may_be_answered(entry.client):
+                    self._answer_sentinel(entry, mask & READABLE != 0 or entry.client.is_sentinel())
+        finally:
+            self._answers_sentinels = False
 
-    def _poll(self, mode: int, wait_s: float, busy: Client | None) -> int:
-        """Serve the ready sockets that `mode` admits. Return how many sockets and unfinished clients were ready."""
+    def _poll(self, wait_s: float, busy: Client | None) -> int:
+        """Serve the ready sockets. Return how many sockets and unfinished clients were ready.
+
+        While a script of the client `busy` runs, leave out that client and this node's primary.
+        """
         events: list[tuple[int, int]] = self.poller.poll(wait_s)
         unfinished = len(self.engine.unfinished)
         if not events and unfinished == 0:
             return 0
         clock = self.engine.server.stopwatch.clock
         begin_us: i64 = clock.lap_us()
-        begin_ms: i64 = self._begin_burst() if mode == _EVERYONE else 0
+        self._burst_began_us = begin_us
+        begin_ms: i64 = self._begin_burst() if busy is None else 0
         touched: list[ClientSocket] = []
         for fd, mask in events:
             entry = self._sockets.get(fd)
-            if mask & BROKEN and entry is not None and entry.client.is_sentinel():
-                # The sentinel has withdrawn the orders that still wait here (trivet_sentinel/machine/orders.py).
-                entry.client.flags |= CLOSE_NOW
+            if mask & BROKEN and entry is not None:
+                _drop_withdrawn_orders(entry.client)
             if entry is None and fd == self.other_tasks.fd:
                 self.other_tasks.have_io = True
-            elif mode == _SENTINELS:
-                if entry is not None and _is_idle_sentinel(entry.client) and not entry.unsent:
-                    self._answer_sentinel(entry)
             elif entry is None:
                 self._accept(fd)
-            elif mode == _EVERYONE or (entry.client is not busy and entry.client.flags & PRIMARY == 0):
+            elif busy is None or (entry.client is not busy and entry.client.flags & PRIMARY == 0):
                 if mask & _READ_EVENTS and entry.client.flags & UNFINISHED == 0:
                     self._read(entry)
                 touched.append(entry)
-        if mode != _SENTINELS:
-            if unfinished != 0:
-                touched += self._continue_turns()
-            self._end_burst(touched, begin_ms, busy)
-        if mode == _EVERYONE:
+        if unfinished != 0:
+            touched += self._continue_turns()
+        self._end_burst(touched, begin_ms, busy)
+        if busy is None:
             self.engine.server.stats.burst_us += max(0, clock.lap_us() - begin_us)
         return len(events) + unfinished
 
@@ -282,8 +291,11 @@ class Reactor(SocketControl):
         for client in self.engine.unfinished:
             entry = self._sockets.get(client.fd)
             if entry is not None:
-                # Only a burst gives it the next turn. A writable socket wakes the task that runs bursts.
-                self._watch(entry, entry.events | WRITABLE)
+                self._wake_for(entry)
+
+    def _wake_for(self, entry: ClientSocket) -> None:
+        """Only a burst gives an unfinished client its next turn. A writable socket wakes the task that runs bursts."""
+        self._watch(entry, entry.events | WRITABLE)
 
     def _flush_pending(self, busy: Client | None) -> None:
         """Flush the clients in Server.pending, except `busy`, whose reply is incomplete."""
@@ -336,7 +348,8 @@ class Reactor(SocketControl):
     def _withhold_replies(self, entries: list[ClientSocket]) -> None:
         """Keep replies because a replica may have replaced this node, unless the burst has changed nothing."""
         if self.engine.server.keyspace.dirty != self._dirty:
-            output.withhold(self.engine.server, [entry.client for entry in entries])
+            clients = [entry.client for entry in entries if not is_ping_link(entry.client.name)]
+            output.withhold(self.engine.server, clients)
 
     def enable_nagle(self, client: Client) -> None:
         entry = self._sockets.get(client.fd)
@@ -359,36 +372,32 @@ class Reactor(SocketControl):
         for entry in entries:
             self._flush(entry)
 
-    def _answer_sentinel(self, entry: ClientSocket) -> None:
-        """Answer _SENTINEL_REQUESTS. Other requests wait for the end of the running command."""
+    def _answer_sentinel(self, entry: ClientSocket, may_have_input: bool) -> None:
+        """Send the replies that a sentinel can get during long work, with those from earlier in this burst."""
+        server = self.engine.server
         client = entry.client
-        try:
-            data = entry.sock.recv(entry.read_bytes)
-        except OSError:
-            return
-        self.engine.server.memory.clients.activate(client)
-        client.parser.feed(data)
-        begin: i64 = len(client.reply)
-        try:
-            arguments = client.parser.next()
-            while arguments is not None and arguments[0].lower() in _SENTINEL_REQUESTS:
-                if len(arguments) == 1 and arguments[0].lower() == b"ping":
-                    client.reply.simple(b"PONG")
-                else:
-                    client.reply.error(_BUSY)
-                arguments = client.parser.next()
-        except ProtocolError:
-            self._close(entry)
-            return
-        if arguments is not None:
-            client.parser.unread()
-            self.engine.server.blocking.released.append(client)
-        let_pass(client, begin)
-        if self.engine.server.held_replies.is_on and client.dataless_bytes != len(client.reply):
+        if self.engine.answer_while_busy(client) and may_have_input:
+            try:
+                data = entry.sock.recv(_READ_BYTES)
+            except HandshakeError as error:
+                self._refuse_handshake(client, error)
+            except OSError:
+                # The next burst finds out whether the connection has ended.
+                pass
+            else:
+                server.stats.input_bytes += len(data)
+                server.memory.clients.activate(client)
+                client.parser.feed(data)
+                self.engine.answer_while_busy(client)
+        if server.config.timeout != 0 and (may_have_input or client.flags & UNFINISHED != 0):
+            client.last_active_ms = server.stopwatch.clock.now_ms()
+        if server.held_replies.is_on and client.flags & SENTINEL == 0 and client.dataless_bytes != len(client.reply):
             # The output commit has not seen the writes of this burst yet.
-            self.engine.server.mark_pending(client)
+            server.mark_pending(client)
         else:
             self._flush(entry)
+        if client.flags & (UNFINISHED | CLOSE_NOW) == UNFINISHED:
+            self._wake_for(entry)
 
     def unsent_bytes(self, client: Client) -> int:
         """Return the size of the replies that were not sent to a client yet."""
@@ -400,9 +409,13 @@ class Reactor(SocketControl):
             return
         config = self.engine.server.config
         is_tls = isinstance(acceptor.listener, TlsListener)
-        for _ in range(config.max_new_tls_connections_per_cycle if is_tls else config.max_new_connections_per_cycle):
+        count = config.max_new_tls_connections_per_cycle if is_tls else config.max_new_connections_per_cycle
+        self._accept_up_to(acceptor, count)
+
+    def _accept_up_to(self, acceptor: Acceptor, count: int) -> None:
+        for _ in range(count):
             try:
-                accepted = acceptor.accept(config.tcp_keepalive)
+                accepted = acceptor.accept(self.engine.server.config.tcp_keepalive)
             except OSError as error:
                 self.engine.server.log.warning(f"Accepting client connection: {error.strerror}")
                 return
@@ -421,7 +434,14 @@ class Reactor(SocketControl):
         local_address = _address_text(sock.getsockname())
         # Clients on a unix socket have no address. Like Redis, show the path of the socket.
         client = server.add_client(_address_text(address) if address else local_address, local_address)
+        if self._answers_sentinels and server.config.timeout != 0:
+            # The time of the keyspace stands still.
+            client.last_active_ms = server.stopwatch.clock.now_ms()
         self.add(sock, client)
+
+    def _refuse_handshake(self, client: Client, error: HandshakeError) -> None:
+        self.engine.server.log.warning(f"Error accepting a client connection: {error} (addr={client.address})")
+        client.flags |= CLOSE_NOW
 
     def _read(self, entry: ClientSocket) -> None:
         client = entry.client
@@ -430,8 +450,8 @@ class Reactor(SocketControl):
         except BlockingIOError:
             return
         except HandshakeError as error:
-            self.engine.server.log.warning(f"Error accepting a client connection: {error} (addr={client.address})")
-            data = b""
+            self._refuse_handshake(client, error)
+            return
         except OSError:
             data = b""
         if not data:
@@ -550,15 +570,10 @@ class Reactor(SocketControl):
         self.engine.server.remove_client(client)
 
 
-def _is_idle_sentinel(client: Client) -> bool:
-    """Return whether a client is a sentinel that does not run a command now."""
-    last = client.last_command
-    return (
-        client.is_sentinel()
-        and client.flags & (SPECIAL | UNFINISHED) == 0
-        and last is not None
-        and last.name.encode() in _SENTINEL_REQUESTS
-    )
+def _drop_withdrawn_orders(client: Client) -> None:
+    """Call this if a connection was reset. A sentinel withdraws its orders so (trivet_sentinel/machine/orders.py)."""
+    if client.is_sentinel():
+        client.flags |= CLOSE_NOW
 
 
 def _address_text(address: object) -> str:

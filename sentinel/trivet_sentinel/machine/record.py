@@ -199,7 +199,9 @@ def _works_as_primary(node: Node | None) -> bool:
 def is_primary_replaced(sentinel: Sentinel, group: Group) -> bool:
     """Return whether the group's primary is not the record's, and that one is not about to take over."""
     primary = group.primary
-    if may_be_primary(sentinel, group, primary) or (primary.info_received_ms or 0) < group.record_changed_ms:
+    # After a restart of this sentinel, only the node's first INFO tells who it is. A busy node refuses that.
+    is_known = primary.info_received_ms is not None and primary.info_received_ms >= group.record_changed_ms
+    if not is_known or may_be_primary(sentinel, group, primary):
         return False
     return not any(is_primary(sentinel, group, node) and node.down_since_ms is None for node in group.nodes())
 

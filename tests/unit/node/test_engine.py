@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from tests.support.fake_host import FakeSockets
 from tests.support.node import START_MS, TestNode, parse_replies
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, Client
 from trivet_node.server.scripting.running import gateway_of
@@ -202,7 +203,7 @@ def test_a_script_ends_if_its_reply_cannot_be_encoded(monkeypatch: pytest.Monkey
 def test_an_exception_of_another_client_keeps_the_effects_of_a_busy_script(monkeypatch: pytest.MonkeyPatch) -> None:
     node = TestNode()
     node.host.expects_exceptions = True
-    node.server.stopwatch.clock.time_us = (START_MS + 60_000) * 1000
+    let_scripts_take_a_minute(node)
     node.record_stream()
     other = node.connect()
     node.host.while_busy = lambda: None if other.client.is_closing() else node.engine.feed(other.client, b"MULTI\r\n")
@@ -214,10 +215,21 @@ def test_an_exception_of_another_client_keeps_the_effects_of_a_busy_script(monke
     assert [words[0] for words in node.take_stream()] == [b"SELECT", b"MULTI", b"SET", b"INCR", b"EXEC"]
 
 
+def let_scripts_take_a_minute(node: TestNode) -> None:
+    clock = node.server.stopwatch.clock
+    clock.time_us = START_MS * 1000
+
+    class Sockets(FakeSockets):
+        def answer_sentinels(self) -> None:
+            clock.time_us += 60_000_000
+
+    node.host.sockets = Sockets(node.host)
+
+
 def test_a_busy_script_also_gets_its_turn() -> None:
     node = TestNode()
     clock = node.server.stopwatch.clock
-    clock.time_us = (START_MS + 60_000) * 1000
+    let_scripts_take_a_minute(node)
     turns: list[int] = []
 
     def serve() -> None:

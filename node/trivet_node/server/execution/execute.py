@@ -13,18 +13,21 @@ from typing import Final
 from mypy_extensions import i64
 
 from trivet_node.clients.client import NO_TOUCH, PRIMARY, TRACKING, Client
-from trivet_node.command import READONLY, SKIP_MONITOR, Command, CommandError
+from trivet_node.command import FAST, READONLY, SKIP_MONITOR, Command, CommandError
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.execution import tracking
 from trivet_node.server.monitoring import monitor
 from trivet_node.server.monitoring.latency import record_duration
 from trivet_node.server.monitoring.metrics import count_key_command, count_slot_command
 from trivet_node.server.state import CHECK_METRICS, CHECK_MONITORED, Server
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.replies import encode_command, encoded_size
 from trivet_wire.slots import key_slot
 
 # The bytes of MULTI. It arrives before the slot of its transaction is known.
 _MULTI_BYTES: Final = 15
+# A command that has taken this long reports progress, because many more may follow without a pause.
+_REPORTED_US: Final = 1000
 
 
 def call(server: Server, client: Client, command: Command, arguments: list[bytes]) -> None:
@@ -48,11 +51,24 @@ def call(server: Server, client: Client, command: Command, arguments: list[bytes
     command.calls += 1
     server.stats.commands_processed += 1
     if stopwatch.is_enabled:
-        record_duration(server, client, command, arguments, stopwatch.finish(begin_us))
+        duration_us = stopwatch.finish(begin_us)
+        record_duration(server, client, command, arguments, duration_us)
+        if duration_us >= _REPORTED_US:
+            PROGRESS.report()
+    else:
+        report_untimed(command)
     # A failed command inside EXEC has counted its own error; EXEC itself has not failed.
     if client.reply.errors != errors and server.stats.error_replies == errors_counted:
         command.failed_calls += 1
         server.stats.count_error(client.reply.last_error)
+
+
+def report_untimed(command: Command) -> None:
+    """Report the end of a command as progress, without knowing how long it has taken."""
+    if command.flags & FAST != 0 or command.name == "set":
+        PROGRESS.step()
+    else:
+        PROGRESS.report()
 
 
 def call_observed(server: Server, client: Client, command: Command, arguments: list[bytes]) -> None:

@@ -20,6 +20,7 @@ from trivet_node.persistence.rdb_format import MAGIC, MAGIC_VALKEY, RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.receipts.records import MARK
 from trivet_node.server.execution import receipts
+from trivet_node.server.execution.execute import report_untimed
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server
 from trivet_wire import errors
@@ -189,6 +190,7 @@ class AofLoader:
         if error and self._delete_expired(command.keys(arguments)):
             error = self._call(command, arguments)
         self._server.keyspace.pack_collections()
+        report_untimed(command)
         if error and not self.has_omissions():
             raise self._failure(command, error)
         if error:

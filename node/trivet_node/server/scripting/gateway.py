@@ -42,6 +42,7 @@ from trivet_node.server.state import (
 from trivet_wire import errors
 from trivet_wire.replies import RESP2
 from trivet_wire.slots import key_slot
+from trivet_wire.units import US_PER_MS
 
 _UNKNOWN: Final = b"ERR Unknown Redis command called from script"
 _WRONG_ARITY: Final = b"ERR Wrong number of args calling Redis command from script"
@@ -102,6 +103,7 @@ class ScriptGateway(Gateway):
         self._is_plain: bool = True
         # When a library must have been loaded, in Unix microseconds. 0: there is no limit.
         self._loading_until_us: int = 0
+        self._began_us: i64 = 0
         # Server.call_depth when the script began.
         self._depth: i64 = 0
         # Stats.error_replies when the script began.
@@ -120,6 +122,8 @@ class ScriptGateway(Gateway):
         self.is_killed = False
         self.has_written = False
         self.is_read_only = False
+        stopwatch = self._server.stopwatch
+        self._began_us = stopwatch.started_us if stopwatch.is_enabled else stopwatch.clock.now_us()
         self._depth = self._server.call_depth
         self._errors_before = self._server.stats.error_replies
         self._may_exceed_memory = flags & ALLOW_OOM != 0
@@ -258,8 +262,7 @@ class ScriptGateway(Gateway):
 
     def running_ms(self) -> int:
         """Return for how long the script has been running."""
-        # `keyspace.now_ms` does not change while a script runs.
-        return self._server.stopwatch.clock.now_ms() - int(self._server.keyspace.now_ms)
+        return self._server.stopwatch.clock.now_ms() - self._began_us // US_PER_MS
 
     def log_exception(self) -> None:
         """Log the exception that a function called by the script has raised. The script continues."""

@@ -52,6 +52,15 @@ class ReactorNode:
         sock.setblocking(False)
         return sock
 
+    def work_until_received(self, sock: socket.socket, lines: int) -> bytes:
+        """Do what a long command does, until so many lines have arrived."""
+        received = b""
+        self.server.stopwatch.clock.time_us += 100_000
+        while received.count(b"\n") < lines:
+            self.reactor.answer_sentinels()
+            received += _receive(sock)
+        return received
+
     def serve_until_received(self, sock: socket.socket, size: int) -> bytes:
         """Run bursts until `size` bytes have arrived. The time limit of the test ends an endless wait."""
         received = b""
@@ -117,15 +126,47 @@ def test_sentinels_are_answered_while_a_command_runs(node: ReactorNode) -> None:
         assert node.serve_until_received(sentinel, 12) == b"+OK\r\n+PONG\r\n"
         other.sendall(b"PING\r\n")
         sentinel.sendall(b"PING\r\nPUBLISH __sentinel__:hello text\r\nCLIENT GETNAME\r\nPING\r\n")
-        received = b""
-        while received.count(b"\n") < 2:
-            node.reactor.answer_sentinels()
-            received += _receive(sentinel)
-        assert received == b"+PONG\r\n-BUSY a command has been running for long\r\n"
+        assert node.work_until_received(sentinel, 2) == b"+PONG\r\n-BUSY a command has been running for long\r\n"
         # The other requests run when the command has ended.
         assert node.serve_until_received(other, 7) == b"+PONG\r\n"
         name = b"$21\r\nsentinel-01234567-cmd\r\n+PONG\r\n"
         assert node.serve_until_received(sentinel, len(name)) == name
+
+
+HANDSHAKE = b"CLIENT SETNAME sentinel-01234567-cmd\r\nPING\r\n"
+
+
+def test_a_new_sentinel_needs_the_password_while_a_command_runs(node: ReactorNode) -> None:
+    node.server.users.set_password(b"secret")
+    with closing(node.connect()) as stranger, closing(node.connect()) as sentinel:
+        stranger.sendall(b"AUTH wrong\r\n" + HANDSHAKE)
+        sentinel.sendall(b"AUTH secret\r\n" + HANDSHAKE)
+        assert node.work_until_received(sentinel, 3) == b"+OK\r\n+OK\r\n+PONG\r\n"
+        errors = node.work_until_received(stranger, 2).splitlines()
+        assert [line.split()[0] for line in errors] == [b"-WRONGPASS", b"-NOAUTH"]
+
+
+def test_a_new_client_is_served_after_the_running_command(node: ReactorNode) -> None:
+    with closing(node.connect()) as client, closing(node.connect()) as sentinel:
+        client.sendall(b"INCR a\r\nINCR a\r\n")
+        sentinel.sendall(HANDSHAKE)
+        node.work_until_received(sentinel, 2)
+        assert node.server.keyspace.dirty == 0
+        assert node.serve_until_received(client, 8) == b":1\r\n:2\r\n"
+
+
+def test_a_promotion_does_not_lose_its_conditions_while_a_command_runs(node: ReactorNode) -> None:
+    with closing(node.connect()) as sentinel:
+        sentinel.sendall(HANDSHAKE + b"REPLCONF ORDER malformed\r\n")
+        assert node.work_until_received(sentinel, 2) == b"+OK\r\n+PONG\r\n"
+        assert node.serve_until_received(sentinel, 12).startswith(b"-ERR Invalid")
+
+
+def test_bad_bytes_get_their_error_while_a_command_runs(node: ReactorNode) -> None:
+    with closing(node.connect()) as sock:
+        sock.sendall(b"*1\r\n:3\r\n")
+        assert node.work_until_received(sock, 1).startswith(b"-ERR Protocol error")
+        assert _is_closed(node, sock)
 
 
 @pytest.mark.skipif(linux.IS_PORTABLE, reason="only epoll reports a reset before the data are read")
@@ -135,7 +176,8 @@ def test_the_waiting_requests_of_a_sentinel_do_not_run_after_its_reset(node: Rea
         sentinel.sendall(b"CLIENT SETNAME sentinel-01234567-cmd\r\nPING\r\n")
         assert node.serve_until_received(sentinel, 12) == b"+OK\r\n+PONG\r\n"
         sentinel.sendall(b"SET late 1\r\n")
-        while is_busy and not node.server.blocking.released:
+        node.server.stopwatch.clock.time_us += 100_000
+        while is_busy and not node.reactor.engine.unfinished:
             node.reactor.answer_sentinels()
         set_reset_on_close(sentinel, True)
     while not any(events & BROKEN for _, events in node.reactor.poller.poll(0.01)):
