@@ -235,6 +235,7 @@ class System:
             server.start()
         for node in self.nodes:
             node.script_ms, node.job_s = 0, JOB_S
+            node.slow_down(0)
 
     def wait_until_whole(self, *, without: frozenset[Machine] = frozenset()) -> None:
         """Run until there is no defect(). Raises BrokenRule."""

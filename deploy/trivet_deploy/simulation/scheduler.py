@@ -13,6 +13,7 @@ from typing import Final
 from greenlet import getcurrent, greenlet
 
 _CALLS_AT_ONE_MOMENT_MAX: Final = 200_000
+_SUSPENDED: Final = object()
 
 
 class Timer:
@@ -63,7 +64,9 @@ class Scheduler:
         self._is_stopped = self._failure is not None
         self._caller = getcurrent()
         try:
-            greenlet(self._work).switch()
+            # All greenlets start here, because each inherits the recursion depth of the one that starts it.
+            while greenlet(self._work).switch() is _SUSPENDED:
+                pass
         finally:
             self._caller = None
         failure, self._failure = self._failure, None
@@ -90,7 +93,7 @@ class Scheduler:
         """Stop the current call until resume() gets the stack that is passed to `keep`."""
         assert self._caller is not None, "only code inside the simulation can block"
         keep(getcurrent())
-        greenlet(self._work, self._caller).switch()
+        self._caller.switch(_SUSPENDED)
 
     def resume(self, stack: greenlet) -> None:
         def hand_over() -> None:

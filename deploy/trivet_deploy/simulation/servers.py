@@ -81,6 +81,9 @@ class SimulatedNode(SimulatedServer):
         super().__init__(world, name, address)
         self.settings = dict(settings)
         self.script_ms = 0.0
+        self._change_ms = 0.0
+        # The number of changes whose time has passed.
+        self._paid_changes = 0
         # Of the running process, or of the last one.
         self._node: Node | None = None
 
@@ -94,6 +97,7 @@ class SimulatedNode(SimulatedServer):
         host.disk.enter(config.dir)
         self._node = node = Node(NodeProcess(host), config)
         node.server.scripts.uses_bridge = False
+        self._paid_changes = 0
         return await node.run() if node.listen() else 1
 
     @property
@@ -147,8 +151,23 @@ class SimulatedNode(SimulatedServer):
         # The node that has run last must not take the progress of the job for its own.
         PROGRESS.attach(None)
 
+    def slow_down(self, change_ms: float) -> None:
+        """From now on, each change of data takes this time: for a client, for the primary, and from a file.
+
+        The time passes when the node next looks at its clock. A node that does not look for long is silent for long.
+        """
+        self._change_ms = change_ms
+        self._paid_changes = self._changes() if self.has_run else 0
+
+    def _changes(self) -> int:
+        return int(self.server.keyspace.dirty) + self.server.snapshots.keys_loaded
+
     def working_ms(self) -> float:
-        return self.script_ms if self.script_ms and self._node and self._node.server.scripts.is_running() else 0
+        time_ms = self.script_ms if self.script_ms and self._node and self._node.server.scripts.is_running() else 0
+        if self._change_ms and self._node is not None and self._node.process.host is self.host:
+            paid, self._paid_changes = self._paid_changes, self._changes()
+            time_ms += max(0, self._paid_changes - paid) * self._change_ms
+        return time_ms
 
 
 async def _shut_down(node: Node) -> None:

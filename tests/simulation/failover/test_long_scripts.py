@@ -1,8 +1,11 @@
-"""A node answers its peers while it runs a long script."""
+"""A node answers its peers while it runs a long script, or does other long work."""
+
+from random import Random
 
 import pytest
 
-from tests.simulation.operating import KEY, logged_at, promoted_at, send
+from tests.simulation.operating import KEY, between, logged_at, pipeline, promoted_at, send
+from trivet_deploy.selftest.seeds.heavy_work import WORKS, check_heavy_work
 from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
 
 # Shorter than `busy-reply-threshold`, after which sentinels kill a script.
@@ -11,25 +14,101 @@ local start = redis.call('TIME')[1]
 while redis.call('TIME')[1] - start < 5 do end
 return redis.call('SET', KEYS[1], 'done')
 """
+FOREVER = "redis.call('INCR', 'b') while true do end"
 UNTIL_DOWN = """
 redis.call('INCR', KEYS[1])
 repeat until redis.call('CLUSTER', 'INFO'):find('cluster_state:fail')
 return redis.call('INCR', KEYS[1])
 """
+SHAPES = [
+    Deployment(shards=2, mode="async"),
+    Deployment(shards=2),
+    Deployment(mode="async"),
+    Deployment(),
+    Deployment(shards=3, sentinels=0, mode="async"),
+]
+WITHOUT_STOPWATCH = Deployment(shards=1, settings={"latency-tracking": "no", "slowlog-log-slower-than": -1})
 
 
-@pytest.mark.parametrize("shape", [Deployment(mode="async"), Deployment(shards=3, sentinels=0, mode="async")], ids=str)
+def suspicions(system):
+    return [str(line) for line in system.world.timeline if "+sdown" in line.text or "as failing" in line.text]
+
+
+@pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_busy_primary_is_not_suspected(simulate, shape):
     system = simulate(shape)
     primary, replica, *_ = system.nodes
-    primary.script_ms = 0.5
+    primary.script_ms = 2
     began_ms = system.world.now_ms
     assert system.call(primary, "EVAL", FOUR_SECONDS, 1, KEY, limit_ms=10_000) == b"OK"
     assert system.world.now_ms - began_ms > 4 * DOWN_AFTER_MS
     system.world.run(DOWN_AFTER_MS)
-    assert not any(logged_at(server, text) for server in system.servers for text in ("+sdown", "as failing"))
+    assert suspicions(system) == []
     assert promoted_at(replica) == []
     assert system.call(replica, "DBSIZE") == 1
+
+
+@pytest.mark.sweep(5)
+@pytest.mark.parametrize("work", WORKS)
+@pytest.mark.parametrize("shape", [*SHAPES, WITHOUT_STOPWATCH], ids=str)
+def test_heavy_work_makes_no_node_suspect(simulate, shape, work):
+    system = simulate(shape)
+    began_ms = system.world.now_ms
+    check_heavy_work(system, work, Random(f"{shape} {work}"))
+    assert system.world.now_ms - began_ms > 2 * DOWN_AFTER_MS
+
+
+@pytest.mark.parametrize("mode", ["async", "sync"])
+def test_sentinels_log_in_to_a_busy_node(simulate, mode):
+    system = simulate(Deployment(mode=mode))
+    primary = system.nodes[0]
+    rights = ["-@all", "+ping", "+info", "+client", "+publish", "+subscribe", "+replconf", "allchannels"]
+    for node in system.nodes:
+        assert system.call(node, "ACL", "SETUSER", "watcher", "on", ">secret", *rights) == b"OK"
+    for each in system.sentinels:
+        assert system.call(each, "SENTINEL", "SET", "group", "auth-user", "watcher", "auth-pass", "secret") == b"OK"
+    primary.script_ms = 2
+    replies = send(system, primary, ("CONFIG", "SET", "requirepass", "other"), ("EVAL", FOUR_SECONDS, 1, KEY))
+    system.world.run(500)
+    for each in system.sentinels:
+        each.kill()
+        each.start()
+    system.expect(lambda: len(replies) == 2, "the end of the script")
+    assert replies[1][0] == b"OK"
+    assert suspicions(system) == []
+
+
+def test_each_script_of_a_transaction_has_its_own_time(simulate):
+    system = simulate(Deployment(mode="async"))
+    system.nodes[0].script_ms = 5
+    script = ("EVAL", FOUR_SECONDS, 1, KEY)
+    assert pipeline(system, system.nodes[0], ("MULTI",), script, script, ("EXEC",))[-1] == [b"OK", b"OK"]
+    assert suspicions(system) == []
+
+
+def test_a_node_that_loads_slow_commands_is_not_suspected(simulate):
+    system = simulate(Deployment(replicas=0, mode="async"))
+    (node,) = system.nodes
+    pipeline(system, node, *[("SETRANGE", KEY, 0, "x")] * 50)
+    node.kill()
+    node.slow_down(100)
+    node.start()
+    system.world.run(3 * DOWN_AFTER_MS)
+    replies = pipeline(system, node, ("CLIENT", "SETNAME", "sentinel-01234567-cmd"), ("PING",))
+    assert str(replies[1]).startswith("LOADING")
+    system.wait_until_whole()
+    assert suspicions(system) == []
+
+
+@pytest.mark.parametrize(("command", "grace_ms"), [(("DEBUG", "SLEEP", 20), 0), (("EVAL", FOREVER, 0), 5000)])
+def test_a_node_that_hangs_is_replaced(simulate, command, grace_ms):
+    system = simulate(Deployment(shards=1, mode="async"))
+    primary, replica = system.nodes
+    primary.script_ms = 5
+    due_ms = system.world.now_ms + grace_ms + DOWN_AFTER_MS
+    system.ask(primary, *command, limit_ms=30_000)
+    system.expect(lambda: replica.is_primary, "a failover")
+    assert logged_at(system.sentinels[0], "+sdown master") == [between(due_ms - 100, due_ms + DOWN_AFTER_MS / 2)]
 
 
 def test_a_script_ends_whole_if_another_shard_fails(simulate):

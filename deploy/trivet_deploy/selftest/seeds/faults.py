@@ -49,6 +49,15 @@ def slow_scripts(strike: Strike) -> bool:
     return True
 
 
+def slow_work(strike: Strike) -> bool:
+    """Writes, the replication stream and loading take time, so that other faults strike in the middle of them."""
+    for node in strike.system.nodes:
+        change_ms = strike.random.choice((2, 10, 30))
+        node.slow_down(change_ms)
+        strike.tell(f"needs {change_ms} ms for each change of its data", node)
+    return True
+
+
 def stop_sentinels(strike: Strike) -> bool:
     random, sentinels = strike.random, strike.system.sentinels
     for each in random.sample(sentinels, random.randint(min(2, len(sentinels)), len(sentinels))):

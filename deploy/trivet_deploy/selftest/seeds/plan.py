@@ -7,6 +7,7 @@ Every third seed is an operator's day instead: a few chores and mishaps that fol
 faults around them. It lasts until the servers that it has stopped are back.
 
 Two in three plans with synchronous replication also get sessions, and further faults at the steps of their receipts.
+In some plans, work takes time during the faults, and some end with heavy work for the healed system.
 """
 
 from collections.abc import Callable, Sequence
@@ -17,6 +18,7 @@ import attrs
 
 from trivet_deploy.selftest.load.driver import choose_workloads
 from trivet_deploy.selftest.seeds import actions, day, faults
+from trivet_deploy.selftest.seeds.heavy_work import WORKS
 from trivet_deploy.selftest.seeds.strike import Strike
 from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.host.steps import declared_steps
@@ -190,16 +192,26 @@ class Plan:
     duration_ms: int = FAULTS_MS
     # Whether most requests use sessions. That needs synchronous replication.
     has_sessions: bool = False
+    # A name in WORKS, or None.
+    heavy_work: str | None = None
 
 
 def plan_of(seed: int) -> Plan:
     plan, random = plan_without_sessions(seed), Random(f"{seed} sessions")
-    return _add_sessions(plan, random) if plan.shape.mode == "sync" and random.random() < 2 / 3 else plan
+    if plan.shape.mode == "sync" and random.random() < 2 / 3:
+        plan = _add_sessions(plan, random)
+    return _add_work(plan, Random(f"{seed} work"))
 
 
 def plan_without_sessions(seed: int) -> Plan:
     random = Random(f"{seed} plan")
     return _plan_protocol(seed, random) if seed % 3 else _plan_day(seed, random)
+
+
+def _add_work(plan: Plan, random: Random) -> Plan:
+    if random.random() < 0.15:
+        plan = attrs.evolve(plan, faults=(Fault(faults.slow_work, random.getrandbits(32)), *plan.faults))
+    return attrs.evolve(plan, heavy_work=random.choice(list(WORKS))) if random.random() < 0.2 else plan
 
 
 def _add_sessions(plan: Plan, random: Random) -> Plan:

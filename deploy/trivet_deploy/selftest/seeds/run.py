@@ -15,6 +15,7 @@ from trivet_deploy.selftest.excuses import Reason
 from trivet_deploy.selftest.load import Load
 from trivet_deploy.selftest.operator import Operator
 from trivet_deploy.selftest.rules import watch_rules
+from trivet_deploy.selftest.seeds.heavy_work import check_heavy_work
 from trivet_deploy.selftest.seeds.plan import Fault, Plan
 from trivet_deploy.selftest.seeds.promise import Promise
 from trivet_deploy.selftest.seeds.strike import Imposition, Scene, Strike
@@ -113,6 +114,8 @@ class _Run:
             self._heal_and_check(frozenset(scene.promise.gone))
             scene.load.start()
         self._heal_and_check(frozenset())
+        if plan.heavy_work is not None:
+            check_heavy_work(self._system, plan.heavy_work, world.random_for("heavy work"))
 
     def _let_machines_stay_away(self) -> None:
         world, scene = self._world, self._scene
