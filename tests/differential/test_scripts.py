@@ -34,7 +34,9 @@ def assert_same(sides: tuple[Peer, Peer], requests: list[Words]) -> None:
         assert without_sentences(ours.call(*request)) == without_sentences(real.call(*request)), request
 
 
-@pytest.mark.parametrize("name", ["ERRORS", "VALUES", "SANDBOX", "JSON", "MESSAGE_PACK", "STRUCT", "BIT"])
+@pytest.mark.parametrize(
+    "name", ["ERRORS", "VALUES", "SANDBOX", "JSON", "MESSAGE_PACK", "STRUCT", "BIT", "LARGE_NUMBERS"]
+)
 def test_scripts(sides: tuple[EnginePeer, SocketPeer], name: str) -> None:
     lines = getattr(script_cases, name).strip("\n").split("\n")
     assert_same(sides, [("EVAL", line, 0) for line in lines])

@@ -87,7 +87,7 @@ def value(rng: random.Random) -> str:
             *[lua_inputs.literal(rng, 2)] * 6,
             lua_inputs.number(rng),
             f"{{{text(rng)}, {text(rng)}, [{text(rng)}] = -tonumber('0')}}",
-            f"{{[{rng.choice(('true', '2^31', '1/0', '0', '1e15'))}] = 1}}",
+            f"{{[{rng.choice(('true', '2^31 - 1', '2^31', '1700000000123', '1/0', '0', '1e15'))}] = 1}}",
             f"(function() local t = {{}} for i = 1, {count} do {growth} end return t end)()",
             f"(function() local t = {{}} for i = 1, {rng.randrange(20)} do t = {{t}} end return t end)()",
             rng.choice((*_ODD_VALUES, "{os}", "setmetatable({1, nil, 3}, {__index = function() return 2 end})")),

@@ -132,7 +132,7 @@ static double array_length(Encoder *encoder)
     for (lua_pushnil(L); lua_next(L, -2); count++) {
         lua_settop(L, -2);
         double key = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
-        if (key < 1 || floor(key) != key) {
+        if (key < 1 || key > INT_MAX || floor(key) != key) {
             lua_settop(L, -2);
             return 0;
         }
@@ -558,10 +558,11 @@ static Settings *settings_for(lua_State *L, int count)
 /* These two change a setting unless the argument at `index` is nil, and push the setting. */
 static int set_integer(lua_State *L, int index, int *setting, int smallest, int largest)
 {
-    int64_t value = optional_integer(L, index, *setting);
+    int value = (int)optional_integer(L, index, *setting);
+    /* Redis names the first argument, whichever is wrong. */
     if (value < smallest || value > largest)
-        luaL_argerror(L, index, lua_pushfstring(L, "expected integer between %d and %d", smallest, largest));
-    *setting = (int)value;
+        luaL_argerror(L, 1, lua_pushfstring(L, "expected integer between %d and %d", smallest, largest));
+    *setting = value;
     lua_pushnumber(L, *setting);
     return 1;
 }

@@ -46,7 +46,7 @@ end
 local function array_length(value)
   local largest, count = 0, 0
   for key in next, value do
-    if type(key) ~= 'number' or key < 1 or floor(key) ~= key then return -1 end
+    if type(key) ~= 'number' or key < 1 or key > 2147483647 or floor(key) ~= key then return -1 end
     if key > largest then largest = key end
     count = count + 1
   end

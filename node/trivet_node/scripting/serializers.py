@@ -211,9 +211,10 @@ def _bounded(arguments: tuple[object, ...], index: int, default: int, smallest: 
     """Return an integer argument, or `default` if it is missing or nil. Raises ScriptError."""
     if index >= len(arguments) or arguments[index] is None:
         return default
-    value = integer(arguments, index)
+    value = low_bits(integer(arguments, index))
     if not smallest <= value <= largest:
-        raise argument_error(index + 1, b"expected integer between %d and %d" % (smallest, largest))
+        # Redis names the first argument, whichever is wrong.
+        raise argument_error(1, b"expected integer between %d and %d" % (smallest, largest))
     return value
 
 

@@ -450,6 +450,40 @@ return bit.rol('x','y')
 return bit.tohex('x','y')
 """
 
+# Times in milliseconds and IDs do not fit the `int` of C.
+_WITH_LARGE_NUMBER: Final = r"""
+return cjson.encode({[N]=1})
+return cjson.encode({'a', 'b', [N]='c'})
+return cjson.encode({[N]='a', [N * 2]='b'})
+return cjson.encode({events={[N]={N}}})
+return cjson.encode({N, N + 0.5})
+return cjson.decode(cjson.encode({at=N})).at
+return cjson.decode(string.format('%.0f', N))
+local json = cjson.new() json.encode_sparse_array(true) return json.encode({[N]=1})
+return cjson.new().encode_max_depth(N)
+return {cjson.new().encode_sparse_array(false, N, N)}
+return cmsgpack.pack({[N]=1}, {1, [N]=N}, N)
+return cmsgpack.unpack(cmsgpack.pack({[N]=N}))[N]
+return struct.pack('>i8I8i4I4hd', N, N, N, N, N, N)
+return {struct.unpack('>i8', struct.pack('>i8', N))}
+return {struct.unpack('b', 'abc', N)}
+return {bit.tobit(N), bit.band(N, 255), bit.rshift(N, 4), bit.lshift(1, N), bit.tohex(N), bit.bswap(N)}
+return {tostring(N), N .. '', string.format('%d %x %5.1f %s', N, N, N, N), tonumber(tostring(N))}
+return {string.sub('abc', N), string.sub('abc', 1, N), string.byte('abc', 1, N)}
+return {string.find('abc', 'b*', N)}
+return {string.gsub('abc', '.', 'x', N)}
+return {table.maxn({[N]=1}), table.remove({1, 2}, N)}
+return {select(N, 'a', 'b')}
+math.randomseed(N) return math.random(1000)
+math.randomseed(1) return math.random(N)
+return {N, redis.sha1hex(N)}
+"""
+LARGE_NUMBERS: Final = "\n".join(
+    line.replace("N", f"({number})")
+    for number in ("2^31 - 1", "2^31", "2^32 + 1", "1700000000123", "-1700000000123", "2^53")
+    for line in _WITH_LARGE_NUMBER.strip().splitlines()
+)
+
 _ONE: Final = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
 
 # Complete requests, in order.
