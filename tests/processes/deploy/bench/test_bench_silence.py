@@ -1,0 +1,38 @@
+"""`trivet bench --silence`: its cases work, and it notices a node that does not answer."""
+
+import io
+import sys
+
+import attrs
+import pytest
+from rich.console import Console
+
+from trivet_deploy.bench.errors import BenchError
+from trivet_deploy.bench.growth.case import Case
+from trivet_deploy.bench.growth.silence import LIMIT_MS, bench_silence, large_parts, measure_silences
+from trivet_deploy.bench.servers import node_command
+
+NODE = node_command(sys.executable)
+
+
+@pytest.mark.long
+@pytest.mark.variants
+@pytest.mark.parametrize("only", ["geo index", ""])
+def test_each_case_gets_a_figure(only):
+    console = Console(file=io.StringIO())
+    results = bench_silence(NODE, 1000, only, console)["silences"]
+    assert {each["scene"] for each in results} == {part.name for part in large_parts(only)}
+    assert all(each["elapsed_ms"] > 0 for each in results)
+    assert f"of {len(results)} cases exceed" in console.file.getvalue()
+
+
+@pytest.mark.long
+def test_a_node_that_hangs_exceeds_the_limit():
+    part = attrs.evolve(large_parts("large string")[0], cases=[Case("DEBUG SLEEP 3")])
+    (silence,) = measure_silences(part, NODE, 10)
+    assert silence.elapsed_ms > LIMIT_MS > silence.cpu_ms
+
+
+def test_an_unknown_name_is_an_error():
+    with pytest.raises(BenchError, match="no case has 'nonsense'"):
+        bench_silence(NODE, 10, "nonsense", Console())
