@@ -22,6 +22,7 @@ class ShardNode:
     external_endpoint  the address for clients outside the cluster's network; None if there is none
     host_id, zone      the settings `host-id` and `availability-zone`; empty if they are not set
     health             `online`, `loading`, `fail` or `failed`
+    offset             the replication offset that the asked node has last heard from it
     """
 
     id: str
@@ -33,6 +34,7 @@ class ShardNode:
     external_endpoint: Address | None = None
     host_id: str = ""
     zone: str = ""
+    offset: int = attrs.field(default=0, eq=False)
 
     @property
     def is_online(self) -> bool:
@@ -100,6 +102,7 @@ def _parse_node(fields: dict[bytes, Any], asked: Address, port_names: tuple[byte
         external_endpoint=parse_address(external.decode()) if external else None,
         host_id=fields.get(HOST_ID.encode(), b"").decode(errors="replace"),
         zone=fields.get(ZONE.encode(), b"").decode(errors="replace"),
+        offset=fields.get(b"replication-offset", 0),
     )
 
 

@@ -40,3 +40,14 @@ def contains(whole: Lineage, part: Lineage) -> bool:
         history_id in reached and part[0].offset - min(offset, reached[history_id]) in (0, PING_BYTES)
         for history_id, offset in part
     )
+
+
+def format_lineage(lineage: Lineage) -> str:
+    """Return `ID:OFFSET,ID:OFFSET`."""
+    return ",".join(f"{history_id}:{offset}" for history_id, offset in lineage)
+
+
+def parse_lineage(text: str) -> Lineage:
+    """Return the lineage in a text of format_lineage(). Raises ValueError, also if it is empty."""
+    pairs = (word.split(":") for word in text.split(","))
+    return tuple(Position(history_id, int(offset)) for history_id, offset in pairs)

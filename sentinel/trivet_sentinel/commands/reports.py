@@ -1,12 +1,13 @@
 """The fields of SENTINEL MASTERS, REPLICAS and SENTINELS.
 
 The fields are those of Redis, in the same order, because programs read them. Times are milliseconds ago. While a group
-waits for its primary, three fields of Trivet follow.
+waits for its primary, three fields of Trivet follow. A replica that has missed writes has one more.
 """
 
 from collections.abc import Iterable
 from typing import Final
 
+from trivet_sentinel.machine.sightings import MISSED_FIELD
 from trivet_sentinel.machine.state import (
     Failover,
     FailoverState,
@@ -18,6 +19,7 @@ from trivet_sentinel.machine.state import (
     Sentinel,
 )
 from trivet_wire.addresses import Address
+from trivet_wire.lineage import format_lineage
 
 Fields = dict[str, str | int]
 
@@ -65,6 +67,8 @@ def replica_fields(sentinel: Sentinel, group: Group, node: Node, address: Addres
     fields["slave-priority"] = node.priority
     fields["slave-repl-offset"] = node.offset
     fields["replica-announced"] = int(node.is_announced)
+    if node.missed:
+        fields[MISSED_FIELD] = format_lineage(node.missed)
     return fields
 
 

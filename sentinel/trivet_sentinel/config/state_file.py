@@ -10,6 +10,7 @@ Redis. Some directives are Trivet's own:
     sentinel monitor-cluster NAME HOST PORT QUORUM
     sentinel cluster-shard CLUSTER ID HOST PORT      the latest known primary of a shard
     sentinel confirmed-replica NAME HOST PORT        a node that can expire
+    sentinel missed-position NAME HOST PORT IDS      what a replica must reach before it is promoted
     sentinel vote NAME TOKEN JSON                    the vote on a record; it stays when the group is removed
 """
 
@@ -35,6 +36,7 @@ from trivet_wire.addresses import Address
 from trivet_wire.config_text import GENERATED_MARK, config_line, to_bytes, words_of
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.file_lock import FileLock
+from trivet_wire.lineage import format_lineage, parse_lineage
 from trivet_wire.newer_options import OLDER_NAMES
 from trivet_wire.record.messages import encode, parse_vote
 
@@ -159,13 +161,26 @@ def _restore_confirmation(sentinel: Sentinel, arguments: list[str]) -> None:
         node.is_known_replica = True
 
 
+def _restore_missed(sentinel: Sentinel, arguments: list[str]) -> None:
+    name, host, port, text = arguments
+    try:
+        missed = parse_lineage(text)
+    except ValueError as error:
+        raise BadOption("a position has the form REPLICATION-ID:OFFSET") from error
+    _restore_replica(sentinel, [name, host, port])
+    node = sentinel.find_node(_group_named(sentinel, name), Address(host, port_number(port)))
+    if node is not None:
+        node.missed = missed
+
+
 def _restore_peer(sentinel: Sentinel, arguments: list[str]) -> None:
     name, host, port, run_id = arguments
     groups.add_peer(sentinel, _group_named(sentinel, name), run_id, Address(host, port_number(port)))
 
 
 def _restore_config_epoch(sentinel: Sentinel, arguments: list[str]) -> None:
-    _group_named(sentinel, arguments[0]).config_epoch = _epoch(sentinel, arguments[1])
+    group = _group_named(sentinel, arguments[0])
+    group.config_epoch, group.is_from_template = _epoch(sentinel, arguments[1]), False
 
 
 def _restore_leader_epoch(sentinel: Sentinel, arguments: list[str]) -> None:
@@ -204,6 +219,7 @@ _STATE: Final[dict[str, tuple[int, int, Restorer]]] = {
     "known-replica": (3, 3, _restore_replica),
     "known-slave": (3, 3, _restore_replica),
     "confirmed-replica": (3, 3, _restore_confirmation),
+    "missed-position": (4, 4, _restore_missed),
     "known-sentinel": (4, 4, _restore_peer),
     "config-epoch": (2, 2, _restore_config_epoch),
     "leader-epoch": (2, 2, _restore_leader_epoch),
@@ -241,6 +257,7 @@ def _key(words: list[str]) -> tuple[str, ...]:
     key_lengths = {
         "known-replica": 4,
         "confirmed-replica": 4,
+        "missed-position": 4,
         "known-sentinel": 4,
         "rename-command": 3,
         "cluster-shard": 3,
@@ -302,6 +319,8 @@ def _group_words(sentinel: Sentinel, group: Group) -> list[list[str]]:
             lines.append(["known-replica", group.name, node.address.host, str(node.address.port)])
             if group.settings.forget_replicas_after_ms and node.is_known_replica:
                 lines.append(["confirmed-replica", *lines[-1][1:]])
+            if node.missed:
+                lines.append(["missed-position", *lines[-1][1:], format_lineage(node.missed)])
     for peer in group.peers.values():
         lines.append(["known-sentinel", group.name, peer.address.host, str(peer.address.port), peer.run_id])
     return lines

@@ -12,6 +12,8 @@ detection.py   decides whether a node is subjectively or objectively down
 isolation.py   finds a cluster primary that is cut off from the cluster bus
 successors.py  finds a replica that has taken over without the sentinels
 election.py    asks for votes, gives them and counts them
+discovery.py   finds the primary if the configured address is from before a failover
+sightings.py   collects the evidence that a replica lacks writes
 copies.py      judges what each node has of the primary's data
 shards.py      finds the nodes at a group's addresses that belong to another shard
 selection.py   chooses the replica to promote, or says what the group waits for

@@ -157,8 +157,13 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
             isolation.check(sentinel, _update_group(sentinel, cluster, shard, shard.primary), shard, link)
     if sum(last + 1 - first for shard in shards for first, last in shard.slots) == SLOT_COUNT:
         _remove_missing_shards(sentinel, cluster, {_shard_id(sentinel, cluster, shard) for shard in shards})
-    if cluster.is_cut_off:
+    if cluster.is_cut_off or any(_is_only_witness(group, link) for group in groups_of(sentinel, cluster)):
         _ask_another_later(sentinel, cluster, link)
+
+
+def _is_only_witness(group: Group, link: Link) -> bool:
+    """Return whether we know the primary's last offset only from its replica at `link`, which may have missed it."""
+    return group.primary.link.last_ready_ms < 0 and any(node.link is link for node in group.replicas.values())
 
 
 def _link_to_member(sentinel: Sentinel, cluster: Cluster, link: Link, shards: list[Shard]) -> Link | None:
@@ -227,6 +232,7 @@ def _update_group(sentinel: Sentinel, cluster: Cluster, shard: Shard, listed: Sh
             node = groups.add_replica(sentinel, group, listed_node.address)
         node.node_id = listed_node.id
         node.other_port = listed_node.other_port
+        node.gossiped_offset = max(node.gossiped_offset, listed_node.offset)
         node.missing_polls = 0
     _remove_missing_replicas(sentinel, group, shard)
     _update_primary(sentinel, group, listed)

@@ -1,29 +1,21 @@
 """Judges what each node has of the primary's data, for the rule in trivet_wire/promotion.py.
 
-A replica's INFO tells whether it has been connected since its start, and when it lost its link. The replication IDs
-tell whose data it has: a replica takes the ID of its primary, and a promoted node keeps it as its second one. Trivet's
-nodes add their own judgement, which needs no INFO of the primary.
-
-Files do not tell how much was written after them. So a node that has restarted is stale until it has synchronized,
-unless it has loaded all that a better replica has, or all that it had itself after the primary fell silent.
-
-A primary that restarts from older files starts a new history there, and a replica with equally old files follows it at
-once. That replica is current, but until the primary writes, a replica with more of the earlier history has newer data.
+1. A replica that has followed the primary is current, unless someone has seen writes that it lacks (sightings.py).
+2. Files do not tell how much was written after them, so a node that has restarted is stale.
+3. What a replica has after the primary has fallen silent is final. Each node whose data contain that is as good as
+   that replica, also the same node after a restart.
 
 With synchronous replication, the members of the record are current, and no other node has a copy.
 """
 
 from typing import Final
 
-from trivet_sentinel.machine import record, shards, successors
+from trivet_sentinel.machine import record, shards, sightings, successors
 from trivet_sentinel.machine.state import FinalPoint, Group, Node, Sentinel
+from trivet_wire.lineage import contains
 from trivet_wire.promotion import Copy
 
-# A replica is stale if it has lost its link so many times down-after-milliseconds before the failure, as in Redis.
-_LINK_DOWN_FACTOR: Final = 10
 _DISK_ERROR_VALID_MS: Final = 5000
-# A replica's files may lack the last PING of the stream. Every write is longer.
-_PING_BYTES: Final = 14
 
 
 def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
@@ -33,43 +25,34 @@ def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
     copy = _judge_alone(sentinel, group, node)
     if copy in (Copy.CURRENT, Copy.NONE) or has_only_lost_its_disk(sentinel, group.primary):
         return copy
-    covered = (
-        other
-        for other in group.replicas.values()
-        if _is_witness(group, other)
-        and (_has_newer_data(sentinel, group, node, other) or (copy is Copy.STALE and _has_all_of(node, other)))
-    )
-    return min([copy, *(_judge_alone(sentinel, group, other) for other in covered)])
+    for other in group.replicas.values():
+        point = other.final_point
+        if point is None or point.silent_since_ms != _silent_since_ms(group):
+            continue
+        if contains(node.lineage, point.lineage) and not sightings.lacks_writes(group, other, point.lineage):
+            copy = min(copy, point.copy)
+    return max(copy, Copy.BEHIND) if node.was_demoted else copy
 
 
-def has_older_data(sentinel: Sentinel, group: Group, node: Node) -> bool:
+def note_final_point(sentinel: Sentinel, group: Group, node: Node) -> None:
+    """Remember how far a replica has come, if the primary is silent. Call this after its INFO."""
+    since_ms = _silent_since_ms(group)
+    if since_ms is not None and node.has_had_stream:
+        node.final_point = FinalPoint(since_ms, node.lineage, _judge_alone(sentinel, group, node))
+
+
+def _silent_since_ms(group: Group) -> int | None:
+    times_ms = (group.primary.link.waiting_since_ms, group.primary.down_since_ms)
+    return min((each for each in times_ms if each is not None), default=None)
+
+
+def has_older_data(group: Group, node: Node) -> bool:
     """Return whether `node` follows a primary that had less data than another replica, and has not written since."""
-    return any(_has_newer_data(sentinel, group, other, node) for other in group.replicas.values())
-
-
-def _has_newer_data(sentinel: Sentinel, group: Group, node: Node, other: Node) -> bool:
-    """Return whether the latest history of `other` has no writes, and `node` has writes from after its beginning."""
-    if other.role != "slave" or len(other.history_ids) < 2 or other.offset > other.promotion_offset + _PING_BYTES:
-        return False
-    latest_id, earlier_id = other.history_ids
-    if latest_id in node.history_ids or earlier_id not in node.history_ids:
-        return False
-    common_offset = node.offset if earlier_id == node.history_ids[0] else node.promotion_offset
-    has_more = common_offset >= other.promotion_offset and node.offset > other.promotion_offset + _PING_BYTES
-    return has_more and node.role == "slave" and sentinel.follows(node, group.primary)
-
-
-def _is_witness(group: Group, node: Node) -> bool:
-    """Return whether a replica's INFO is from after the primary's last write. An older one says nothing of the rest."""
-    since_ms = group.primary.link.waiting_since_ms or group.primary.down_since_ms
-    return node.role == "slave" and since_ms is not None and (node.info_received_ms or 0) > since_ms
-
-
-def _has_all_of(node: Node, other: Node) -> bool:
-    if node is other or not other.history_ids or other.history_ids[0] not in node.history_ids:
-        return False
-    offset = node.offset if other.history_ids[0] == node.history_ids[0] else node.promotion_offset
-    return offset + _PING_BYTES >= other.offset
+    return any(
+        contains(other.lineage, node.lineage) and not contains(node.lineage, other.lineage)
+        for other in group.replicas.values()
+        if other.role == "slave" and set(node.history_ids[:1]).isdisjoint(other.history_ids)
+    )
 
 
 def _judge_alone(sentinel: Sentinel, group: Group, node: Node) -> Copy:
@@ -77,7 +60,7 @@ def _judge_alone(sentinel: Sentinel, group: Group, node: Node) -> Copy:
         return Copy.CURRENT
     if lacks_first_copy(node) or shards.belongs_elsewhere(sentinel, group, node):
         return Copy.NONE
-    if is_stale(sentinel, group, node):
+    if _is_stale(sentinel, group, node):
         return Copy.STALE
     latest = _latest_history_ids(group)
     return Copy.BEHIND if latest and latest.isdisjoint(node.history_ids) else Copy.CURRENT
@@ -92,17 +75,17 @@ def lacks_first_copy(node: Node) -> bool:
     return not node.has_had_stream and node.offset <= 1
 
 
-def is_stale(sentinel: Sentinel, group: Group, node: Node) -> bool:
+def _is_stale(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """Return whether `node` may lack the writes of any length of time."""
     if node is group.primary or node.was_promoted or (node.role == "master" and _is_heir(group, node)):
         return False
     if has_only_lost_its_disk(sentinel, group.primary):
         return node.role == "master" or not node.primary_link_up
-    if node.role == "master" or not node.has_had_stream:
-        return not _has_final_point(group, node)
-    if node.own_copy is Copy.STALE or not _is_related(sentinel, group, node):
+    if node.role == "master" or not node.has_had_stream or node.own_copy is Copy.STALE:
         return True
-    return node.primary_link_down_ms > _unserved_ms(sentinel, group) + _LINK_DOWN_FACTOR * group.settings.down_after_ms
+    if not _is_related(sentinel, group, node) or sightings.lacks_writes(group, node, node.lineage):
+        return True
+    return sightings.has_left_early(sentinel, group, node)
 
 
 def _is_heir(group: Group, node: Node) -> bool:
@@ -121,31 +104,6 @@ def _is_related(sentinel: Sentinel, group: Group, node: Node) -> bool:
     # The name of a failed primary may have no address any more, so only a link that is up counts against the node.
     has_other_primary = node.primary_link_up and not any(sentinel.follows(node, each) for each in group.nodes())
     return node.own_copy is not Copy.BEHIND and not has_other_primary
-
-
-def _unserved_ms(sentinel: Sentinel, group: Group) -> int:
-    """Return for how long the primary has run no writes. It may have crashed again and again while it was loading."""
-    since_ms = primary_missing_since_ms(group.primary)
-    if since_ms is None:
-        return 0
-    ready_ms = group.primary.link.last_ready_ms
-    return sentinel.now_ms - (min(since_ms, ready_ms + group.settings.down_after_ms) if ready_ms >= 0 else since_ms)
-
-
-def note_final_point(sentinel: Sentinel, group: Group, node: Node) -> None:
-    """Remember how far a current replica has come, if the primary has not answered since. Call this after its INFO."""
-    since_ms = group.primary.link.waiting_since_ms
-    if since_ms is None or node.role != "slave" or not node.has_had_stream or not node.history_ids:
-        return
-    if judge(sentinel, group, node) is Copy.CURRENT:
-        node.final_point = FinalPoint(since_ms, node.history_ids[0], node.offset)
-
-
-def _has_final_point(group: Group, node: Node) -> bool:
-    point = node.final_point
-    if point is None or point.silent_since_ms != group.primary.link.waiting_since_ms or node.was_demoted:
-        return False
-    return point.history_id in node.history_ids and node.offset + _PING_BYTES >= point.offset
 
 
 def primary_has_files(group: Group) -> bool:
@@ -170,11 +128,3 @@ def _latest_history_ids(group: Group) -> set[str]:
     if group.history_id:
         return {group.history_id}
     return {node.history_ids[0] for node in group.replicas.values() if node.role == "slave" and node.history_ids}
-
-
-def primary_missing_since_ms(primary: Node) -> int | None:
-    """Return since when the replicas have had no primary: it is silent, or was a replica or loaded its data before."""
-    if primary.down_since_ms is None:
-        return None
-    role_since = primary.role_since_ms if primary.role == "slave" else primary.down_since_ms
-    return min(primary.down_since_ms, role_since, primary.rebooted_ms or primary.down_since_ms)

@@ -21,7 +21,7 @@ from collections import Counter
 from functools import partial
 from typing import Final
 
-from trivet_sentinel.machine import expiry, links
+from trivet_sentinel.machine import expiry, links, sightings
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Failover, FailoverState, Group, Peer, Sentinel
 from trivet_wire.host.steps import declare_step
@@ -103,6 +103,7 @@ def ask_peer(sentinel: Sentinel, group: Group, peer: Peer) -> None:
     epoch, candidate = sentinel.current_epoch, "*"
     if is_candidate(group) and group.failover is not None:
         epoch, candidate = group.failover.epoch, sentinel.my_id
+        sightings.ask_peer(sentinel, group, peer)
     address = sentinel.announced_address(group.primary.address)
     request = ("SENTINEL", "is-master-down-by-addr", address.host, str(address.port), str(epoch), candidate)
     # A candidate counts its own vote, so that one must be on disk, too.

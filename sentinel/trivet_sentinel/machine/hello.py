@@ -9,7 +9,7 @@ message.
 
 import attrs
 
-from trivet_sentinel.machine import election, groups, handover, links, record
+from trivet_sentinel.machine import discovery, election, groups, handover, links, record
 from trivet_sentinel.machine.state import Group, Instance, Peer, Sentinel
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
@@ -113,7 +113,11 @@ def receive(sentinel: Sentinel, payload: bytes) -> None:
     is_other_primary = not sentinel.same_address(group.current_primary().address, message.primary)
     if is_other_primary and record.knows_better(sentinel, group, message.primary, message.config_epoch):
         record.overrule(sentinel, group, message.config_epoch)
-    elif message.config_epoch > group.config_epoch:
+    elif message.config_epoch > group.config_epoch or (
+        is_other_primary
+        and message.config_epoch == group.config_epoch
+        and discovery.is_better_guess(sentinel, group, message.primary)
+    ):
         _adopt_configuration(sentinel, group, peer, message)
 
 

@@ -14,7 +14,19 @@ needs only that confirmation.
 
 from typing import Final
 
-from trivet_sentinel.machine import copies, failover, groups, links, orders, record, selection, shards, successors
+from trivet_sentinel.machine import (
+    copies,
+    discovery,
+    failover,
+    groups,
+    links,
+    orders,
+    record,
+    selection,
+    shards,
+    sightings,
+    successors,
+)
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import FailoverState, Group, Node, Reconfiguration, Sentinel
 from trivet_wire.addresses import Address
@@ -93,9 +105,11 @@ def _is_former_primary(sentinel: Sentinel, node: Node) -> bool:
 
 
 def _is_primary_in_trouble(sentinel: Sentinel, group: Group) -> bool:
-    """Return whether a failover runs, replicas may be missing, or the primary or a replica has the wrong role."""
+    """Return whether a failover runs, replicas may be missing or miss writes, or a node has the wrong role."""
     is_new = sentinel.now_ms - group.primary.role_since_ms < sentinel.timing.info_period_ms
     if group.failover is not None or (not group.cluster and (is_new or not group.replicas)):
+        return True
+    if any(node.down_since_ms is not None or node.missed for node in group.replicas.values()):
         return True
     return group.primary.role != "master" or any(_has_wrong_role(group, node) for node in group.replicas.values())
 
@@ -111,7 +125,7 @@ def _is_replica_in_trouble(sentinel: Sentinel, group: Group, node: Node) -> bool
     is_slow = waiting_since is not None and sentinel.now_ms - waiting_since > SLOW_PING_MS
     down = not primary.link.is_open or is_slow or group.objectively_down_since_ms is not None
     may_take_over = down or group.failover is not None or primary.role == "slave"
-    return may_take_over or not node.primary_link_up or _has_wrong_role(group, node)
+    return may_take_over or not node.primary_link_up or bool(node.missed) or _has_wrong_role(group, node)
 
 
 def refresh_replicas(sentinel: Sentinel, group: Group) -> None:
@@ -145,9 +159,7 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
     _update_shard(sentinel, group, node, fields)
     if not shards.belongs_elsewhere(sentinel, group, node):
         _update_files(node, fields)
-        if _knows_latest_history(sentinel, group, node, fields):
-            group.history_id = node.history_ids[0]
-        copies.note_final_point(sentinel, group, node)
+        _note_position(sentinel, group, node, fields)
     if has_restarted and node is group.primary and node.has_started_empty:
         _announce_replicas(sentinel, group)
     if node is group.primary and node.role == "master" and not group.cluster:
@@ -208,6 +220,8 @@ def _update_history(node: Node, fields: dict[str, str]) -> None:
     node.history_ids = tuple(one for one in ids if one.strip("0"))
     node.offset = _number(fields.get("master_repl_offset"))
     node.promotion_offset = _number(fields.get("second_repl_offset")) - 1
+    arrived = fields.get("master_sync_arrived_offset")
+    node.arrived_offset = None if arrived is None else _number(arrived)
 
 
 def _announce_replicas(sentinel: Sentinel, group: Group) -> None:
@@ -232,6 +246,17 @@ def _update_files(node: Node, fields: dict[str, str]) -> None:
         # A promoted node has loaded the snapshot of its former primary.
         has_loaded = _number(fields.get("rdb_last_load_keys_loaded")) > 0 and not node.was_promoted
         node.keeps_files = has_loaded or fields.get("aof_enabled") == "1" or _number(fields.get("rdb_saves")) > 0
+
+
+def _note_position(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> None:
+    group.has_seen_primary |= node is group.primary and node.role == "master" and not node.is_loading
+    if _knows_latest_history(sentinel, group, node, fields):
+        group.history_id = node.history_ids[0]
+        if node is group.primary:
+            sightings.note_primary(sentinel, group)
+    if node.role == "slave":
+        sightings.note_replica(sentinel, group, node)
+        copies.note_final_point(sentinel, group, node)
 
 
 def _knows_latest_history(sentinel: Sentinel, group: Group, node: Node, fields: dict[str, str]) -> bool:
@@ -288,6 +313,7 @@ def _act_on_role(sentinel: Sentinel, group: Group, node: Node) -> None:
             failover.repeat_promotion(sentinel, group, node)
         return
     if node is group.primary:
+        discovery.follow_replica(sentinel, group)
         return
     if node.role == "slave":
         failover.track_reconfiguration(sentinel, group, node)

@@ -34,9 +34,31 @@ def select_replica(sentinel: Sentinel, group: Group, *, is_forced: bool = False)
     """
     suitable = [node for node in candidates(sentinel, group) if _is_suitable(sentinel, group, node)]
     permitted = [node for node in suitable if _may_promote(sentinel, group, node, is_forced)]
+    if _loading_replica(sentinel, group, permitted) is not None:
+        return None
     if not permitted and group.primary.down_since_ms is not None:
         permitted = [node for node in suitable if record.may_have_joined(sentinel, group, node)]
-    return min(permitted, key=lambda node: _rank(sentinel, group, node), default=None)
+    ready = [node for node in permitted if node.arrived_offset is None]
+    return min(ready, key=lambda node: _rank(sentinel, group, node), default=None)
+
+
+def _loading_replica(sentinel: Sentinel, group: Group, rivals: list[Node]) -> Node | None:
+    """Return a replica that loads a snapshot of the failed primary with more data than all `rivals` have."""
+    if (
+        group.primary.down_since_ms is None
+        or record.active(sentinel, group)
+        or any(each.was_promoted for each in rivals)
+    ):
+        return None
+    best_offset = max((node.offset for node in rivals if node.arrived_offset is None), default=-1)
+    for node in candidates(sentinel, group):
+        if (
+            node.arrived_offset is not None
+            and node.arrived_offset > best_offset
+            and _is_suitable(sentinel, group, node)
+        ):
+            return node
+    return None
 
 
 def candidates(sentinel: Sentinel, group: Group) -> list[Node]:
@@ -60,7 +82,7 @@ def _may_promote(sentinel: Sentinel, group: Group, node: Node, is_forced: bool) 
 
 def promotion_due_ms(sentinel: Sentinel, group: Group, node: Node) -> int | None:
     """Return from when on `node` may be promoted, or None if the primary works or is awaited without a limit."""
-    missing_since_ms = copies.primary_missing_since_ms(group.primary)
+    missing_since_ms = group.primary.missing_since_ms()
     if missing_since_ms is None or copies.has_only_lost_its_disk(sentinel, group.primary):
         return None
     settings = group.settings
@@ -81,6 +103,9 @@ def explain_wait(sentinel: Sentinel, group: Group) -> Wait:
         members = " or ".join(member.address for member in present.members)
         reason = f"No member of '{group.name}' can be promoted until one returns with its files"
         return Wait(members, reason, "FAILOVER ACCEPT-LOSS")
+    if (loading := _loading_replica(sentinel, group, [])) is not None:
+        reason = f"the primary of '{group.name}' has failed, and this replica still loads its snapshot"
+        return Wait(str(sentinel.announced_address(loading.address)), reason, "")
     best = select_replica(sentinel, group, is_forced=True)
     if best is None:
         return Wait(address, f"'{group.name}' has no replica that answers and may be promoted", "")
@@ -111,7 +136,7 @@ def _rank(sentinel: Sentinel, group: Group, node: Node) -> tuple[Copy, bool, boo
         copies.judge(sentinel, group, node),
         node is group.primary and not _follows_older_replica(group, node),
         not node.was_promoted,
-        copies.has_older_data(sentinel, group, node),
+        copies.has_older_data(group, node),
         node.has_failed_on_bus,
         node.priority,
         -node.offset,

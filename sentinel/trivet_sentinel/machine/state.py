@@ -23,6 +23,7 @@ from trivet_sentinel.machine.events import Announce, Crash, Effect, LogLine, Rea
 from trivet_sentinel.machine.timeline import Timeline
 from trivet_sentinel.machine.timing import Timing
 from trivet_wire.addresses import Address
+from trivet_wire.lineage import Lineage, Position
 from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy, Wait
 from trivet_wire.record.messages import Member, Report, Vote
 
@@ -113,11 +114,19 @@ class Reconfiguration(enum.Enum):
 
 @attrs.frozen
 class FinalPoint:
-    """A replica's replication ID and offset during the silence of its primary that has begun at `silent_since_ms`."""
+    """A replica's data, and their judgement, during the silence of its primary that has begun at `silent_since_ms`."""
 
     silent_since_ms: int
-    history_id: str
-    offset: int
+    lineage: Lineage
+    copy: Copy
+
+
+@attrs.frozen
+class Sighting:
+    """What the primary had at `time_ms`."""
+
+    time_ms: int
+    lineage: Lineage
 
 
 @attrs.define(eq=False)
@@ -141,8 +150,14 @@ class Node(Instance):
     has_had_stream: bool = False
     # How it judges its own data as a replica; None for Redis and for older nodes.
     own_copy: Copy | None = None
-    # What it had after the primary's last answer, if its copy was current then: see copies.py.
+    # What it had after the primary's last answer: see copies.py.
     final_point: FinalPoint | None = None
+    # What the primary had, and this replica should have had by now; empty if it keeps up. See sightings.py.
+    missed: Lineage = ()
+    # The greatest offset that the nodes of its cluster have listed for it.
+    gossiped_offset: int = 0
+    # The offset of a snapshot that has fully arrived, while the replica loads it.
+    arrived_offset: int | None = None
     # None until its first INFO.
     keeps_files: bool | None = None
     has_started_empty: bool = False
@@ -204,6 +219,17 @@ class Node(Instance):
     def is_connected(self) -> bool:
         """Return whether both links work. A node that refuses our credentials counts as not connected."""
         return self.link.is_open and self.subscription is not None and self.subscription.is_subscribed
+
+    @property
+    def lineage(self) -> Lineage:
+        return tuple(map(Position, self.history_ids, (self.offset, self.promotion_offset)))
+
+    def missing_since_ms(self) -> int | None:
+        """Return since when this primary has not served: it is down, and may have been a replica or loading before."""
+        if self.down_since_ms is None:
+            return None
+        role_since = self.role_since_ms if self.role == "slave" else self.down_since_ms
+        return min(self.down_since_ms, role_since, self.rebooted_ms or self.down_since_ms)
 
     def has_just_restarted(self, now_ms: int) -> bool:
         return self.restarted_ms is not None and now_ms - self.restarted_ms < RECENT_RESTART_MS
@@ -319,6 +345,12 @@ class Group:
     leader_epoch: int = 0
     # The replication ID of the primary's data; empty if the primary has not told it since it became the primary.
     history_id: str = ""
+    # The oldest comes first.
+    sightings: deque[Sighting] = attrs.field(factory=deque)
+    # For discovery.py: a node that this process has named as the primary has reported that role.
+    has_seen_primary: bool = False
+    # The group comes from a command, or from a file without saved state.
+    is_from_template: bool = True
     replicas: dict[Address, Node] = attrs.field(factory=dict)
     peers: dict[str, Peer] = attrs.field(factory=dict)
     objectively_down_since_ms: int | None = None

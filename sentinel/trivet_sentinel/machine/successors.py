@@ -1,13 +1,15 @@
 """A replica has taken over from the primary without the sentinels, usually by an operator's FAILOVER.
 
 FAILOVER changes no configuration file, so the old primary restarts as a primary. Until the sentinels name the
-successor, they would then demote it, and its writes would be lost. So the primary counts as down in two cases:
+successor, they would then demote it, and its writes would be lost. So the primary counts as down in three cases:
 
 - The primary replicates the successor's data. The sentinel first waits a second, because the leader of a
   SENTINEL FAILOVER announces its own handover in that time.
 - The primary has just restarted, and the successor has all that it has loaded. While the primary waits for its
   replicas, it runs no writes. Once it has written more than it had lost, it stays the primary. Here the successor's
   INFO must say that FAILOVER has promoted it: a replica that someone has detached may have any data.
+- The sentinels have lost their state, and with it a failover. A listed replica has been a primary since their start,
+  and the configured primary has restarted with less of the same history.
 
 The usual election follows, or SENTINEL FAILOVER. The leader selects no other node and sends no promotion. It gives up
 if the successor loses its role, for example by a second FAILOVER. Otherwise it lets both nodes save their roles.
@@ -66,12 +68,21 @@ def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
     primary = group.primary
     if node.role != "master" or node.was_demoted or not is_permitted(node) or node.down_since_ms is not None:
         return False
+    if group.is_from_template and not group.config_epoch and not node.is_known_replica and _has_led(group, node):
+        return True
     if not node.history_ids or not primary.history_ids:
         return False
     if primary.role == "slave":
         return (node.was_promoted or node.has_role_by_failover) and primary.history_ids[0] == node.history_ids[0]
     is_from_files = primary.has_just_restarted(sentinel.now_ms) and not primary.has_role_by_failover
     return node.has_role_by_failover and is_from_files and _has_all_data(group, node)
+
+
+def _has_led(group: Group, node: Node) -> bool:
+    """Return whether `node` seems to have replaced the configured primary before this sentinel started."""
+    primary = group.primary
+    is_related = not set(node.history_ids[1:]).isdisjoint(primary.history_ids[1:])
+    return is_related and node.offset > primary.offset
 
 
 def _has_all_data(group: Group, node: Node) -> bool:

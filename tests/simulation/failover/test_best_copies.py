@@ -1,0 +1,199 @@
+"""The best copy leads, whoever has slept through the failure: a replica, some sentinels, or all of them."""
+
+import attrs
+import pytest
+
+from tests.simulation.failover.test_only_copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
+from tests.simulation.operating import KEY, demand, promoted_at
+from trivet_deploy.selftest.system import GROUP
+
+pytestmark = [pytest.mark.long, pytest.mark.sweep(6), pytest.mark.variants]
+
+# Longer than a replica may lag, and than the delay of any promotion.
+AWAY_MS = 25_000
+WAIT_MS = 8000
+
+
+def with_defaults(shape, **changes):
+    return attrs.evolve(shape, settings={"repl-timeout": 60, "repl-ping-replica-period": 10}, **changes)
+
+
+def kill(*servers):
+    for server in servers:
+        server.kill()
+
+
+def start(*servers):
+    for server in servers:
+        server.start()
+
+
+def write_without(system, primary, replica, duration_ms=AWAY_MS):
+    """One write still reaches the replica's socket. Then the primary fails."""
+    demand(system, primary, "SET", f"{{{KEY}}}first0", "again")
+    system.world.run(100)
+    heal = system.world.cut([primary], [replica])
+    fill(system, primary, "second")
+    system.world.run(duration_ms)
+    primary.lose_power()
+    heal()
+
+
+def expect_wait(system, primary, replica):
+    system.world.run(WAIT_MS)
+    assert promoted_at(replica) == []
+    assert reported_wait(system, replica)[1] == f"{primary.address}:{primary.port}"
+    primary.start()
+    assert sizes(system, [primary, replica]) == [2 * KEYS] * 2
+
+
+@pytest.mark.parametrize(
+    ("shape", "pause_ms"), [(ALONE, 40_000), (WATCHED, 40_000), (VOTING, 40_000), (ALONE, 4000)], ids=str
+)
+def test_a_replica_that_was_paused_waits_for_the_primary(simulate, shape, pause_ms):
+    system = simulate(with_defaults(shape))
+    primary, replica = system.shards[0]
+    fill(system, primary)
+    replica.pause()
+    write_without(system, primary, replica, pause_ms)
+    replica.resume()
+    expect_wait(system, primary, replica)
+
+
+@each(ALONE, WATCHED)
+def test_a_paused_replica_that_finds_all_writes_in_its_socket_is_promoted(simulate, shape):
+    system = simulate(with_defaults(shape))
+    primary, replica = system.shards[0]
+    replica.pause()
+    fill(system, primary)
+    system.world.run(AWAY_MS)
+    primary.lose_power()
+    replica.resume()
+    system.wait_until_whole(without=frozenset([primary]))
+    assert system.call(replica, "DBSIZE") == KEYS
+
+
+@each(ALONE, WATCHED)
+@pytest.mark.parametrize("sentinels", ["run", "restart", "one is away"])
+def test_a_replica_whose_link_was_silent_waits_for_the_primary(simulate, shape, sentinels):
+    system = simulate(with_defaults(shape))
+    primary, replica = system.shards[0]
+    fill(system, primary)
+    system.world.run(3000)
+    if sentinels == "one is away":
+        system.sentinels[0].kill()
+    write_without(system, primary, replica, 35_000)
+    if sentinels == "restart":
+        kill(*system.sentinels)
+    start(*system.sentinels)
+    expect_wait(system, primary, replica)
+
+
+def test_a_cluster_tells_returning_sentinels_what_a_replica_lacks(simulate):
+    system = simulate(with_defaults(WATCHED))
+    primary, replica = system.shards[0]
+    fill(system, primary)
+    system.world.run(3000)
+    kill(*system.sentinels)
+    write_without(system, primary, replica)
+    start(*system.sentinels)
+    expect_wait(system, primary, replica)
+
+
+@each(ALONE, WATCHED)
+def test_a_replica_that_lags_for_a_moment_is_promoted_at_once(simulate, shape):
+    system = simulate(with_defaults(shape))
+    primary, replica = system.shards[0]
+    write_without(system, primary, replica, 2500)
+    system.expect(lambda: replica.is_primary, "the failover", 2200)
+
+
+@each(ALONE, WATCHED)
+@pytest.mark.parametrize("way", ["kill", "lose_power"])
+def test_sentinels_that_have_failed_with_the_primary_promote_its_replica(simulate, shape, way):
+    system = simulate(shape)
+    primary, replica = system.shards[0]
+    system.world.run(3000)
+    fill(system, primary)
+    for server in (primary, *system.sentinels):
+        getattr(server, way)()
+    system.world.run(28_000)
+    start(*system.sentinels)
+    system.wait_until_whole(without=frozenset([primary]))
+    assert system.call(replica, "DBSIZE") == KEYS
+
+
+def test_returning_sentinels_pass_over_a_preferred_replica_with_less_data(simulate):
+    system = simulate(attrs.evolve(ALONE, replicas=2, has_priorities=True))
+    primary, preferred, other = system.nodes
+    system.world.run(3000)
+    fill(system, primary)
+    kill(*system.sentinels)
+    write_without(system, primary, preferred)
+    system.world.run(AWAY_MS)
+    start(*system.sentinels)
+    system.wait_until_whole(without=frozenset([primary]))
+    assert system.call(other, "DBSIZE") == 2 * KEYS
+
+
+def fail_over(system):
+    first = system.nodes[0]
+    system.world.run(AWAY_MS)
+    fill(system, first)
+    first.kill()
+    system.wait_until_whole(without=frozenset([first]))
+    (successor,) = [node for node in system.nodes[1:] if node.is_primary]
+    fill(system, successor, "second")
+    return first, successor
+
+
+def restart_with_first_files(*sentinels):
+    kill(*sentinels)
+    for sentinel in sentinels:
+        sentinel.storage.wipe()
+    start(*sentinels)
+
+
+@each(ALONE, attrs.evolve(ALONE, replicas=2))
+@pytest.mark.parametrize("then", ["nothing", "the primary fails", "the first node fails"])
+def test_sentinels_with_their_first_files_find_the_primary(simulate, shape, then):
+    system = simulate(shape)
+    first, successor = fail_over(system)
+    first.start()
+    system.wait_until_whole()
+    restart_with_first_files(*system.sentinels)
+    system.world.run(WAIT_MS)
+    assert (system.defect(), successor.is_primary, promoted_at(first)) == ("", True, [])
+    if then == "the primary fails":
+        successor.kill()
+    elif then == "the first node fails":
+        first.kill()
+        restart_with_first_files(system.sentinels[0])
+    system.wait_until_whole(without=frozenset(node for node in system.nodes if not node.is_up))
+    start(*system.nodes)
+    assert set(sizes(system, system.nodes)) == {2 * KEYS}
+
+
+def test_sentinels_with_their_first_files_wait_for_a_primary_that_they_have_never_seen(simulate):
+    system = simulate(ALONE)
+    first, successor = fail_over(system)
+    first.start()
+    system.wait_until_whole()
+    demand(system, successor, "DEL", f"{{{KEY}}}first0")
+    system.world.run(100)
+    first.kill()
+    fill(system, successor)
+    successor.kill()
+    first.start()
+    restart_with_first_files(*system.sentinels)
+    expect_wait(system, successor, first)
+
+
+@pytest.mark.parametrize("gap_ms", [0, WAIT_MS])
+def test_first_files_that_list_all_nodes_need_no_help_from_the_first_node(simulate, gap_ms):
+    system = simulate(attrs.evolve(ALONE, sentinel_lines=(f"sentinel known-replica {GROUP} 127.1.0.2 6379",)))
+    first, successor = fail_over(system)
+    restart_with_first_files(*system.sentinels)
+    system.world.run(gap_ms)
+    first.start()
+    assert sizes(system, [first, successor]) == [2 * KEYS] * 2
