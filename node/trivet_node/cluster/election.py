@@ -101,10 +101,22 @@ def judge_copy(state: ClusterState) -> Copy:
     copy = state.standing.copy
     if state.has_foreign_data() or copy is Copy.NONE:
         return Copy.NONE
-    factor = state.options.replica_validity_factor
+    primary, woken_ms = state.primary_of(state.myself), state.standing.woken_ms
+    if primary is not None and woken_ms != NEVER and primary.answered_ping_ms < woken_ms:
+        return Copy.STALE
+    return copy if max(state.primary_link_down_ms, state.primary_silent_ms) <= _age_max_ms(state) else Copy.STALE
+
+
+def note_absence(state: ClusterState, absence_ms: int) -> None:
+    """After a long pause, old bytes in the socket look like a working stream. Only a new PONG proves one."""
+    if absence_ms > _age_max_ms(state):
+        state.standing.woken_ms = state.now_ms
+
+
+def _age_max_ms(state: ClusterState) -> int:
+    options = state.options
     # One more node timeout: it takes that long to mark the primary as failed.
-    oldest_ms = state.options.replica_ping_period_ms + state.options.node_timeout_ms * (factor + 1)
-    return copy if max(state.primary_link_down_ms, state.primary_silent_ms) <= oldest_ms else Copy.STALE
+    return options.replica_ping_period_ms + options.node_timeout_ms * (options.replica_validity_factor + 1)
 
 
 def _schedule_request(state: ClusterState) -> None:

@@ -136,6 +136,7 @@ class ClusterMachine:
 
     def _end_absence(self, absence_ms: int) -> None:
         state = self.state
+        election.note_absence(state, absence_ms)
         if state.myself.is_voter():
             state.log("notice", f"This node did nothing for {absence_ms} ms. Checking that it still owns its slots")
             confirmation.require_confirmation(state)

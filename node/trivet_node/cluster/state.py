@@ -105,6 +105,8 @@ class Standing:
         self.copy: Copy = Copy.CURRENT
         # The server loads its data, or has not carried out a change of its primary yet.
         self.is_unsettled: bool = False
+        # When its process has last continued after a pause that was too long for a valid copy.
+        self.woken_ms: int = NEVER
         # Why it does not stand, although its primary has failed.
         self.wait: Wait | None = None
 

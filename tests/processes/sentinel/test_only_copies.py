@@ -1,11 +1,12 @@
 """Faults that have cost a whole shard, with real processes and asynchronous replication.
 
-tests/simulation/failover/test_only_copies.py has their variants.
+tests/simulation/failover/test_only_copies.py and test_best_copies.py have their variants.
 """
 
 import contextlib
 import select
 import shutil
+import signal
 import socket
 import sys
 import threading
@@ -16,6 +17,7 @@ from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.connection import ErrorReply
+from trivet_wire.lineage import parse_lineage
 from trivet_wire.reply_parsing import as_dict, info_fields
 
 pytestmark = pytest.mark.long
@@ -47,16 +49,16 @@ class Store:
             self.add_node(*CLUSTER, "--cluster-allow-replica-migration", "no", *options_of(index, port), port=port)
         form_cluster("trivet", self.nodes)
         self.primary, self.replica = self.nodes[0], self.nodes[3]
-        return self._watch("monitor-cluster", 3, 1)
+        return self.watch("monitor-cluster", 3, 1)
 
     def as_group(self, replicas=1):
         self.primary = self.add_node()
         for _ in range(replicas):
             self.replica = self.add_node("--replicaof", HOST, str(self.primary.port))
             wait_until(lambda: is_following(self.replica), PATIENCE_S, "the replica follows")
-        return self._watch("monitor", 1, replicas)
+        return self.watch("monitor", 1, replicas)
 
-    def _watch(self, directive, groups, replicas):
+    def watch(self, directive, groups, replicas):
         lines = [f"sentinel {line}" for line in (f"{directive} g {HOST} {self.primary.port} 2", *SENTINEL_OPTIONS)]
         self.sentinels = [self.stack.enter_context(start_sentinel(self.directory, *lines)) for _ in range(3)]
 
@@ -132,6 +134,59 @@ def test_a_replica_that_copies_another_shard_does_not_take_it_over(store):
     store.primary.kill()
     store.wait_for_the_wait()
     assert (info(other)["role"], other.call("DBSIZE")) == ("master", KEYS)
+
+
+@pytest.mark.release
+def test_a_replica_that_was_paused_waits_for_its_primary(store):
+    store.as_cluster()
+    fill(store.primary, A)
+    store.wait_for_keys(KEYS)
+    store.replica.send_signal(signal.SIGSTOP)
+    # More than the sockets hold.
+    for number in range(KEYS):
+        assert store.primary.call("SET", f"{A}large{number}", bytes(300_000)) == b"OK"
+    offset = int(info(store.primary)["master_repl_offset"])
+
+    def has_seen_all(sentinel):
+        names = [as_dict(group)[b"name"] for group in sentinel.call("SENTINEL", "MASTERS")]
+        replicas = [as_dict(each) for name in names for each in sentinel.call("SENTINEL", "REPLICAS", name)]
+        return any(parse_lineage(each.get(b"missed-position", b":0").decode())[0].offset >= offset for each in replicas)
+
+    wait_until(lambda: all(map(has_seen_all, store.sentinels)), PATIENCE_S, "the sentinels see the later offset")
+    store.primary.kill()
+    store.replica.send_signal(signal.SIGCONT)
+    store.wait_for_the_wait()
+    store.primary.start()
+    store.wait_for_keys(2 * KEYS)
+
+
+@pytest.mark.release
+def test_sentinels_that_have_died_with_the_primary_promote_its_replica(store):
+    store.as_cluster()
+    fill(store.primary, A)
+    store.wait_for_keys(KEYS)
+    for server in (*store.sentinels, store.primary):
+        server.kill()
+    wait_until(lambda: int(info(store.replica).get("master_link_down_since_seconds", 0)) >= 28, PATIENCE_S, "28 s pass")
+    for sentinel in store.sentinels:
+        sentinel.start()
+    fill(store.replica, f"{A}later")
+    assert store.replica.call("DBSIZE") == 2 * KEYS
+
+
+@pytest.mark.release
+def test_sentinels_with_their_first_files_find_the_primary(store):
+    store.as_group()
+    store.primary.kill()
+    fill(store.replica, A)
+    store.primary.start()
+    store.wait_for_keys(KEYS)
+    for sentinel in store.sentinels:
+        sentinel.kill()
+    store.watch("monitor", 1, 1)
+    assert [int(each[b"port"]) for each in store.groups()] == [store.replica.port] * 3
+    fill(store.replica, B)
+    store.wait_for_keys(2 * KEYS)
 
 
 def test_a_primary_that_dies_during_the_first_copy_returns_with_all_keys(store):

@@ -179,7 +179,7 @@ def test_sentinels_with_their_first_files_wait_for_a_primary_that_they_have_neve
     first, successor = fail_over(system)
     first.start()
     system.wait_until_whole()
-    demand(system, successor, "DEL", f"{{{KEY}}}first0")
+    assert system.call(successor, "DEL", f"{{{KEY}}}first0") == 1
     system.world.run(100)
     first.kill()
     fill(system, successor)

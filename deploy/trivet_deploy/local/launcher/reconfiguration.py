@@ -28,6 +28,7 @@ _HOST_INDEX = {
     "sentinel cluster-shard": 4,
     "sentinel known-replica": 3,
     "sentinel confirmed-replica": 3,
+    "sentinel missed-position": 3,
     "sentinel known-sentinel": 3,
 }
 # Servers save these options of their command line. The saved ones must not outlast a change.
