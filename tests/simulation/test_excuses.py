@@ -11,6 +11,7 @@ from trivet_deploy.selftest.operator import Operator
 from trivet_deploy.selftest.rules import watch_rules
 from trivet_deploy.selftest.system import Deployment
 from trivet_deploy.simulation.machine import BrokenRule
+from trivet_sentinel.machine import sightings
 
 # Only an operator promotes a replica there.
 MANUAL = Deployment(sentinels=0, mode="async")
@@ -59,6 +60,20 @@ def test_a_lagging_replica_is_excused_and_counted(simulate):
     used = [each for each in system.excuses.granted if each.reason is Reason.LAG]
     assert {(each.nodes, each.slots) for each in used} == {(frozenset({"a1", "a2"}), 1 << load.slots[0])}
     assert sum(each.end_ms - each.start_ms for each in used) < 700
+
+
+@pytest.mark.long
+def test_what_sentinels_have_seen_a_paused_replica_miss_is_no_lag(simulate, monkeypatch):
+    monkeypatch.setattr(sightings, "lacks_writes", lambda *_: False)
+    system = simulate(Deployment(mode="async"))
+    load, (primary, replica) = loaded(system), system.nodes
+    replica.pause()
+    system.world.run(50)
+    system.call(primary, "CLIENT", "KILL", "TYPE", "replica")
+    system.world.run(6000)
+    primary.kill()
+    with needless_loss():
+        check(load, primary)
 
 
 @pytest.mark.parametrize("shard", [0, 1])

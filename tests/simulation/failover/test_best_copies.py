@@ -136,6 +136,28 @@ def test_returning_sentinels_pass_over_a_preferred_replica_with_less_data(simula
     assert system.call(other, "DBSIZE") == 2 * KEYS
 
 
+@each(ALONE, WATCHED)
+def test_a_replica_that_loads_a_whole_snapshot_is_awaited_and_promoted(simulate, shape):
+    system = simulate(attrs.evolve(shape, settings={"repl-backlog-size": 16384}))
+    primary, replica = system.shards[0]
+    fill(system, primary)
+    replica.kill()
+    for number in range(9):
+        fill(system, primary, f"later{number}-")
+    system.world.run(4000)
+    heal = system.world.cut([primary], [replica])
+    replica.start()
+    system.expect(lambda: replica.is_ready, "the start")
+    demand(system, replica, "CONFIG", "SET", "key-load-delay", 4000)
+    heal()
+    system.expect(lambda: "master_sync_arrived_offset" in system.info(replica), "the snapshot")
+    primary.kill()
+    system.world.run(2000)
+    assert reported_wait(system, replica)[1:] == (f"{replica.address}:{replica.port}", "")
+    system.wait_until_whole(without=frozenset([primary]))
+    assert system.call(replica, "DBSIZE") == 10 * KEYS
+
+
 def fail_over(system):
     first = system.nodes[0]
     system.world.run(AWAY_MS)

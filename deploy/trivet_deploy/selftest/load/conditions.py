@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterable
 from typing import Final
 
-from trivet_deploy.selftest.system import System
+from trivet_deploy.selftest.system import DOWN_AFTER_MS, System
 from trivet_deploy.simulation.machine import Machine
 from trivet_deploy.simulation.servers import SimulatedNode, SimulatedServer
 from trivet_node.replication.role import Cause
@@ -20,6 +20,8 @@ SETTLED_MS: Final = 2000
 _SAMPLE_MS: Final = 50
 # With the timeouts of the simulation, `cluster-replica-validity-factor` refuses data that is some seconds older.
 _VALID_MS: Final = 8000
+# Sentinels ask a primary for its offset each second while a replica is down.
+_SIGHTING_MS: Final = 1500
 _NEVER: Final = -math.inf
 
 
@@ -38,6 +40,12 @@ class Conditions:
         # For a replica: the process that has had the stream of its shard, and when it had that last.
         self._followers: dict[SimulatedNode, tuple[Server, float]] = {}
         self._in_step_ms: dict[SimulatedNode, float] = {}
+        # When each node last had no fault, and when it last ran.
+        self._sound_ms: dict[SimulatedNode, float] = {}
+        self._running_ms: dict[SimulatedNode, float] = {}
+        # The replication ID and offset of a replica's primary, when sentinels could last regard the replica as down.
+        self._missed: dict[SimulatedNode, tuple[bytes, int]] = {}
+        self._witnessed_ms: dict[SimulatedNode, float] = {}
         self._led_ms: dict[SimulatedNode, float] = {}
         # Of each shard, the node that was promoted last.
         self._leaders = {node for node in system.nodes if node.is_primary}
@@ -56,6 +64,17 @@ class Conditions:
     def has_followed(self, node: SimulatedNode) -> bool:
         """Return whether a node has had the stream of its shard since it has started, or has last been a primary."""
         return node in self._followers and node.is_up and self._followers[node][0] is node.server
+
+    def has_kept_up(self, node: SimulatedNode) -> bool:
+        """Return whether a node has followed its shard, and has what was written while sentinels saw it down."""
+        if not self.has_followed(node):
+            return False
+        history, (history_id, offset) = node.server.replication.history, self._missed.get(node, (b"", 0))
+        return history.id != history_id or history.offset >= offset
+
+    def witnessed_ms(self, node: SimulatedNode) -> float:
+        """Return the time up to which the sentinels must have seen the writes that a stopped replica has missed."""
+        return self._witnessed_ms.get(node, _NEVER)
 
     def last_follower(self, node: SimulatedNode) -> Server | None:
         """Return the last process of a replica that has had the stream of its shard. It may have ended."""
@@ -89,7 +108,7 @@ class Conditions:
             # A cache heals by itself, with any replica that its shard has had.
             return node.has_run and node.server.role.is_replica and node in self._copies
         led_ms = max(self._led_ms.get(each, _NEVER) for each in self._system.shard_of(node))
-        return self.has_followed(node) and self._followers[node][1] > led_ms - _VALID_MS
+        return self.has_kept_up(node) and self._followers[node][1] > led_ms - _VALID_MS
 
     def note_lost_files(self, node: SimulatedNode) -> None:
         self._copies.discard(node)
@@ -118,6 +137,30 @@ class Conditions:
             if is_primary and node.is_running:
                 self._led_ms[node] = now_ms
             self._look_at_link(node)
+            self._note_absence(node)
+
+    def _note_absence(self, node: SimulatedNode) -> None:
+        system, now_ms = self._system, self._world.now_ms
+        if self._fault_ms.get(node) != now_ms:
+            self._sound_ms[node] = now_ms
+        if node.is_running:
+            self._running_ms[node] = now_ms
+        if (
+            now_ms - self._sound_ms.get(node, now_ms) < DOWN_AFTER_MS
+            or not system.sentinels
+            or not self.has_followed(node)
+        ):
+            return
+        is_down = now_ms - self._running_ms.get(node, now_ms) > 2 * DOWN_AFTER_MS + _SIGHTING_MS
+        for primary in filter(self.is_leader, system.shard_of(node)):
+            if primary.is_running and primary.is_primary:
+                self._missed[node] = node.server.replication.history.id, primary.server.replication.history.offset
+                if (
+                    is_down
+                    and self.is_settled(primary)
+                    and not self.has_had_fault(system.sentinels, now_ms - _VALID_MS)
+                ):
+                    self._witnessed_ms[node] = now_ms - _SIGHTING_MS
 
     def _look_at_link(self, node: SimulatedNode) -> None:
         link = node.server.role.link if node.is_ready else None
@@ -126,6 +169,7 @@ class Conditions:
         if self._system.regroup(node):
             self._followers.pop(node, None)
             self._in_step_ms.pop(node, None)
+            self._witnessed_ms.pop(node, None)
             self._copies.discard(node)
         if link.client is not None:
             primary = next((each for each in self._system.shard_of(node) if each.address == link.host), None)

@@ -19,7 +19,8 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     restart of a primary, in a move by keys
 
 So nothing excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
-nothing excuses what a handover loses. conditions.py says what a fault is, and when a node is settled.
+nothing excuses what a handover loses. A paused replica is down once the sentinels must have noticed that.
+conditions.py says what a fault is, and when a node is settled.
 """
 
 import itertools
@@ -282,6 +283,8 @@ class Losses:
             return self._select(lambda write: write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS)
 
         in_step_ms = self._conditions.in_step_ms(node)
+        if self._system.shape.has_files:
+            in_step_ms = max(in_step_ms, self._conditions.witnessed_ms(node))
         lacking = self._lacking(node) - (acknowledged_before(in_step_ms) - self._imported_after(node, in_step_ms))
         # A cache does not wait for its primary.
         if self._system.shape.has_files:

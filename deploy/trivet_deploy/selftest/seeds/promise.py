@@ -83,7 +83,7 @@ class Promise:
             return False
         others = [node for node in system.shard_of(machine) if node is not machine]
         are_replicas = all(node.has_run and node.server.role.is_replica for node in others)
-        are_outdated = are_replicas and not any(map(conditions.has_followed, others))
+        are_outdated = are_replicas and not any(map(conditions.has_kept_up, others))
         return system.shape.has_files and bool(others) and are_outdated and self.gone.isdisjoint(system.nodes)
 
     def _possible_members(self, node: SimulatedNode) -> list[set[str]]:
