@@ -68,7 +68,7 @@ def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
     primary = group.primary
     if node.role != "master" or node.was_demoted or not is_permitted(node) or node.down_since_ms is not None:
         return False
-    if group.is_from_template and not group.config_epoch and not node.is_known_replica and _has_led(group, node):
+    if _has_led(group, node):
         return True
     if not node.history_ids or not primary.history_ids:
         return False
@@ -80,6 +80,8 @@ def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
 
 def _has_led(group: Group, node: Node) -> bool:
     """Return whether `node` seems to have replaced the configured primary before this sentinel started."""
+    if not group.is_from_template or group.config_epoch or node.is_known_replica or node.listed_ms is not None:
+        return False
     primary = group.primary
     is_related = not set(node.history_ids[1:]).isdisjoint(primary.history_ids[1:])
     return is_related and node.offset > primary.offset
