@@ -28,7 +28,7 @@ ip link set lo up
 "$redis/redis-server" --bind 127.0.0.1 -::1 --save '' --unixsocket ../redis.sock >/dev/null &
 trap "kill $!" EXIT
 until [ -S ../redis.sock ]; do kill -0 $!; sleep 0.1; done
-"$@"
+"$@" && echo "The commands have passed."
 "$redis/redis-cli" -s ../redis.sock INFO stats
 """
 
@@ -73,10 +73,11 @@ class Machine:
         [commands] = examples("README.md", "sh", "Run and test it")
         redis = tools.newer_server("redis-8").parent
         output = self.run(commands, before=["unshare", "--net", "sh", "-ec", BESIDE_REDIS, "sh", redis])
-        assert "HEALED: all 16384 slots serve again" in output
-        assert "total_connections_received:1\n" in output, "a test has connected to the user's Redis"
-        files = [path for path in self.home.rglob("*") if path.is_file()]
-        assert [path for path in files if not path.is_relative_to(self.home / ".cache/pip")] == []
+        has_passed = "HEALED: all 16384 slots serve again" in output and "The commands have passed." in output
+        # One connection has asked for this number.
+        connections = int(re.findall(r"total_connections_received:(\d+)", output)[-1]) - 1
+        files = [path for path in self.home.rglob("*") if path.is_file() and "/.cache/pip/" not in str(path)]
+        assert (has_passed, connections, files) == (True, 0, []), f"{output}\n{connections=}, {files=}"
         return output
 
 

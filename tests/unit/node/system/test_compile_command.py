@@ -35,6 +35,7 @@ def test_the_metadata_of_a_build_in_the_current_directory_is_ignored(tmp_path, m
     monkeypatch.setattr(installation, "IS_COMPILED", False)
     files = {
         "site/trivet-1.dist-info/INSTALLER": "pip",
+        "site/trivet-1.dist-info/METADATA": "Name: trivet",
         "site/trivet-1.dist-info/direct_url.json": '{"url": "file:///clone", "dir_info": {"editable": true}}',
         "clone/trivet.egg-info/PKG-INFO": "Name: trivet",
     }
