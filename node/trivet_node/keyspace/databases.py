@@ -34,6 +34,9 @@ def swap_databases(keyspace: Keyspace, one: int, other: int) -> None:
 def replace_databases(keyspace: Keyspace, loaded: Keyspace) -> None:
     """Replace all keys by those of `loaded`, which must not be used afterwards."""
     used = {database.index for database in [*keyspace.used_databases(), *loaded.used_databases()]}
+    for database in loaded.used_databases():
+        # If the new keys were counted after the deletion, the old ones would have to make room at once.
+        database.table.count_in(keyspace.memory)
     for index in sorted(used):
         database = keyspace.database(index)
         _empty(database)
@@ -59,7 +62,6 @@ def start_snapshot(keyspace: Keyspace, slots: bytes = b"") -> KeyspaceSnapshot:
     used = keyspace.used_databases()
     databases = [DatabaseSnapshot(database.index, database.table, slots) for database in used if database.size != 0]
     keyspace.snapshots += databases
-    keyspace.lazyfree.snapshots += 1
     return KeyspaceSnapshot(databases, keyspace.has_field_expiry_times())
 
 
@@ -68,7 +70,7 @@ def end_snapshot(keyspace: Keyspace, snapshot: KeyspaceSnapshot) -> None:
     for ended in snapshot.databases:
         keyspace.snapshots.remove(ended)
         ended.close(keyspace.lazyfree)
-    keyspace.lazyfree.snapshots -= 1
+    keyspace.lazyfree.snapshot_ended()
 
 
 def _empty(database: Database) -> int:
@@ -79,10 +81,11 @@ def _empty(database: Database) -> int:
             database.watches.changed(key, True)
     database.mark_existing_ready()
     keyspace = database.keyspace
-    keyspace.lazyfree.discard(database.table.segments)
-    if len(database.field_expiry_times) != 0:
-        keyspace.lazyfree.discard_parts(database.field_expiry_times.part_lists())
     database.table.count_in(MemoryUse())
+    keyspace.lazyfree.discard_table(database.table)
+    if len(database.field_expiry_times) != 0:
+        # Its memory is counted with the hashes.
+        keyspace.lazyfree.discard_parts(database.field_expiry_times.part_lists(), 0)
     database.table = KeyTable(keyspace.by_slot, keyspace.memory)
     database.field_expiry_times = ExpiryTimes()
     keyspace.dirty += count

@@ -33,6 +33,8 @@ _TIMES_PER_KEY: Final = 32
 # keys of the table, up to a limit.
 _KEYS_PER_REST_MS: Final = 1000
 _REST_MAX_MS: Final = 1000
+# A replica continues at once if more than this part of the keys that it has checked had expired.
+_STALE_PART: Final = 10
 
 
 def cycle_keys(effort: int) -> int:
@@ -49,8 +51,9 @@ def expire_cycle(keyspace: Keyspace, budget: int = CYCLE_KEYS) -> bool:
     if not keyspace.active_expiry:
         return False
     if keyspace.expire_mode != EXPIRE_DELETES:
+        before = keyspace.expired_total
         _expire_replica_keys(keyspace, budget)
-        return False
+        return (keyspace.expired_total - before) * _STALE_PART > budget
     keyspace.replica_expiries.clear()
     more = _expire_keys(keyspace, budget)
     return _expire_fields(keyspace) or more

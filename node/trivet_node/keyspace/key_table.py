@@ -45,6 +45,10 @@ def rows_in_slots(segment: Segment, slots: bytes, flag: int = 1) -> list[int]:
     return [int(row) for row in range(segment.size) if slots[segment.code(row) >> SLOT_SHIFT] == flag]
 
 
+def _have_one_value(one: object, other: object) -> bool:
+    return isinstance(one, LargeEntry) and isinstance(other, LargeEntry) and one.value is other.value
+
+
 @final
 class TableView:
     """The segments that a table had at one moment. The reader no longer needs codes below `position`."""
@@ -56,16 +60,33 @@ class TableView:
         self.position: i64 = 0
         # 1 for each slot that the reader needs. If it is empty, the reader needs all.
         self.slots: bytes = slots
-        # The approximate memory of what was copied for the reader.
+        # The approximate memory of what was copied for the reader: of all, and of what it has not read yet.
         self.kept_bytes: i64 = 0
+        self.held_bytes: i64 = 0
+        self._held_by_place: vec[i64] = vec[i64]([0] * len(segments))
+
+    def place_of(self, code: i64) -> int:
+        """Return the index of the segment that has `code`."""
+        return bisect_right(self.starts, code) - 1
+
+    def hold(self, place: i64, size_bytes: i64) -> None:
+        """Count memory that the view needs until release() is called for the segment at `place`."""
+        self.kept_bytes += size_bytes
+        self.held_bytes += size_bytes
+        self._held_by_place[place] = self._held_by_place[place] + size_bytes
+
+    def release(self, place: i64) -> None:
+        self.held_bytes -= self._held_by_place[place]
+        self._held_by_place[place] = 0
 
     def keep(self, code: i64, entry: object) -> None:
-        """Count an entry that the table is about to lose, if it is a packed one of this view."""
-        if isinstance(entry, bytes) and self.needs(code, code + 1):
-            segment = self.segments[bisect_right(self.starts, code) - 1]
+        """Count an entry that the table is about to lose, if it is one of this view."""
+        if self.needs(code, code + 1):
+            place = self.place_of(code)
+            segment = self.segments[place]
             row = segment.find(code, key_of(entry))
             if row != NO_ROW and segment.entries[row] is entry:
-                self.kept_bytes += entry_bytes(entry)
+                self.hold(place, entry_bytes(entry))
 
     def needs(self, start: i64, end: i64) -> bool:
         """Return whether the reader still needs any code from `start` to before `end`."""
@@ -185,7 +206,7 @@ class KeyTable:
         segment = self._writable() if self.views else self.segment
         old = segment.entries[row]
         if entry is not old:
-            if self.views:
+            if self.views and not _have_one_value(old, entry):
                 for view in self.views:
                     view.keep(self.code, old)
             if not (isinstance(entry, bytes) and isinstance(old, bytes) and len(entry) == len(old)):
@@ -323,7 +344,7 @@ class KeyTable:
         """Return the segment of the selected key. If a view needs it, replace it by a copy first."""
         for view in self.views:
             if self.segment.generation <= view.generation and view.needs(self.segment.start, self.segment.end):
-                view.kept_bytes += self.segment.overhead_bytes
+                view.hold(view.place_of(self.code), self.segment.overhead_bytes)
                 key, segment = self._key, self.segment.copy()
                 self.replace([segment])
                 self._key, self.segment = key, segment

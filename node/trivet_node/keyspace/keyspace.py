@@ -89,7 +89,8 @@ class Keyspace:
         self.ready: list[tuple[Database, bytes]] = []
         # The keys whose collections wait for pack_collections().
         self.unpacked: list[tuple[Database, bytes]] = []
-        self.lazyfree: LazyFree = LazyFree()
+        self._left_unpacked: i64 = 0
+        self.lazyfree: LazyFree = LazyFree(self.memory)
         # The unfinished snapshots of all databases, also of those that were flushed since.
         self.snapshots: list[DatabaseSnapshot] = []
         self._databases: list[Database | None] = [None] * database_count
@@ -125,10 +126,14 @@ class Keyspace:
         """Pack the small collections that were stored or changed. Nobody may still be about to change one."""
         unpacked = self.unpacked
         left: i64 = _PACKED_AT_ONCE
+        if self._left_unpacked != 0:
+            # The last call did not finish. Also pack as many as were added since, so that the list shrinks.
+            left += len(unpacked) - self._left_unpacked
         while unpacked and left > 0:
             database, key = unpacked.pop()
             database.pack(key)
             left -= 1
+        self._left_unpacked = len(unpacked)
 
     def set_change_listener(self, listener: KeyspaceListener | None) -> None:
         """Report all changes of keys to `listener` from now on; None: report them no longer."""
@@ -350,8 +355,10 @@ class Database:
         if self.table.seek(key):
             entry = self.table.entry()
             if isinstance(entry, LargeEntry):
-                self._release(key, entry.value, keeps_value)
+                self._release(key, entry.value)
             self.table.remove()
+            if isinstance(entry, LargeEntry) and not keeps_value:
+                self.keyspace.lazyfree.discard_value(entry.value, entry.value_bytes)
 
     def usage_of(self, key: bytes) -> i64:
         """Return the record of usage.py for `key`."""
@@ -517,8 +524,12 @@ class Database:
         if table.seek(key):
             old = table.segment.entries[table.row]
             if isinstance(old, LargeEntry):
-                self._release(key, old.value, old.value is value)
-            table.update(entry, expires_at_ms)
+                self._release(key, old.value)
+                table.update(entry, expires_at_ms)
+                if old.value is not value:
+                    keyspace.lazyfree.discard_value(old.value, old.value_bytes)
+            else:
+                table.update(entry, expires_at_ms)
             if key is not self._touched_key or keyspace.now_ms != self._touched_ms:
                 self._touch(key)
         else:
@@ -541,13 +552,11 @@ class Database:
         self.keyspace.unpacked.append((self, key))
         return value
 
-    def _release(self, key: bytes, value: object, keeps_value: bool) -> None:
-        """Prepare that `key` loses its value. Unless `keeps_value`, free a large one in small steps."""
+    def _release(self, key: bytes, value: object) -> None:
+        """Prepare that `key` loses its value."""
         if isinstance(value, ExpiringHash):
             self.field_expiry_times.drop(key)
         self.preserve(key)
-        if not keeps_value:
-            self.keyspace.lazyfree.discard_value(value)
 
     def _track_replica_expiry(self, key: bytes) -> None:
         if self.keyspace.expire_mode == EXPIRE_HIDES:

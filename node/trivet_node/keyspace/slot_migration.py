@@ -107,6 +107,7 @@ def _count(database: Database, slots: bytes) -> int:
 
 def _drop(database: Database, slots: bytes) -> None:
     table = database.table
+    dropped: list[Segment] = []
     segments: list[Segment] = []
     for segment in table.segments:
         flags = slots_between(slots, segment.start, segment.end)
@@ -124,9 +125,10 @@ def _drop(database: Database, slots: bytes) -> None:
         if len(database.field_expiry_times) != 0:
             for entry in gone.entries:
                 database.field_expiry_times.drop(key_of(entry))
-        database.keyspace.lazyfree.discard([gone])
+        dropped.append(gone)
     for segment in segments:
         table.replace([segment])
+    database.keyspace.lazyfree.discard(dropped)
     for slot in compress(range(SLOT_COUNT), slots):
         table.slot_sizes[slot] = 0
 

@@ -8,7 +8,6 @@ Large collections share their parts with their copy until one of the two changes
 stores only what a command overwrites. So a change never copies a whole large value.
 """
 
-from bisect import bisect_right
 from typing import Final, final
 
 from mypy_extensions import i64
@@ -47,35 +46,35 @@ class DatabaseSnapshot:
         self._rows: list[int] = []
         # The copied values, by the place of their segment and their row.
         self._preserved: dict[int, dict[int, object]] = {}
-        # The long strings in `_preserved`, by the id() of the bytearray that commands change. RENAME and MOVE can give
-        # this bytearray to another key.
-        self._long_strings: dict[int, PreservedString] = {}
+        # The long strings in `_preserved` with their places, by the id() of the bytearray that commands change. RENAME
+        # and MOVE can give this bytearray to another key.
+        self._long_strings: dict[int, tuple[int, PreservedString]] = {}
 
     def preserve(self, code: i64, key: bytes) -> None:
         """Copy the value of `key` before it changes in place."""
         view = self.view
         if not view.needs(code, code + 1):
             return
-        place = bisect_right(view.starts, code) - 1
+        place = view.place_of(code)
         row = int(view.segments[place].find(code, key))
         preserved = self._preserved.setdefault(place, {})
         if row == NO_ROW or row in preserved:
             return
         value = value_of(view.segments[place].entries[row])
-        view.kept_bytes += _ENTRY_BYTES
+        view.hold(place, _ENTRY_BYTES)
         if isinstance(value, bytearray) and len(value) > PIECE_BYTES:
             long_string = PreservedString(value)
-            self._long_strings[id(value)] = long_string
+            self._long_strings[id(value)] = (place, long_string)
             preserved[row] = long_string
         else:
             preserved[row] = copy_value(value)
-            view.kept_bytes += len(value) if isinstance(value, (bytes, bytearray)) else 0
+            view.hold(place, len(value) if isinstance(value, bytearray) else 0)
 
     def preserve_part(self, text: bytearray, start: int, stop: int) -> None:
         """Store the bytes of a long string from `start` to before `stop`, before a command overwrites them."""
-        long_string = self._long_strings.get(id(text))
-        if long_string is not None:
-            self.view.kept_bytes += long_string.preserve(start, stop)
+        if id(text) in self._long_strings:
+            place, long_string = self._long_strings[id(text)]
+            self.view.hold(place, long_string.preserve(start, stop))
 
     def next_segment(self) -> bool:
         """Open the next segment with keys. Return False after the last one."""
@@ -117,8 +116,9 @@ class DatabaseSnapshot:
         """End the snapshot. What it has not read is freed in small steps."""
         table = self.table
         table.views.remove(self.view)
-        lazyfree.discard_copies([old for old in self.view.segments if table.segment_at(old.start) is not old])
-        lazyfree.discard_parts([[values] for values in self._preserved.values() if values])
+        replaced = [old for old in self.view.segments if table.segment_at(old.start) is not old]
+        lazyfree.discard_parts([[values] for values in self._preserved.values() if values], 0)
+        lazyfree.discard_copies(replaced, self.view.held_bytes)
         self.view.segments, self._preserved, self._long_strings = [], {}, {}
         # A table that was flushed meanwhile must not outlive its segments in `lazyfree`.
         self.table, self._segment = KeyTable(False, table.memory), _READ
@@ -130,6 +130,7 @@ class DatabaseSnapshot:
         for value in self._preserved.pop(self._place, {}).values():
             if isinstance(value, PreservedString):
                 del self._long_strings[id(value.text)]
+        self.view.release(self._place)
         self.view.position = self._segment.end
         self.view.segments[self._place] = self._segment = _READ
         self.keys = []

@@ -8,6 +8,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from trivet_node.keyspace.expiry import cycle_keys, expire_cycle
+from trivet_node.keyspace.memory import NO_LIMIT, SLACK_BYTES
 from trivet_node.metrics import latency
 from trivet_node.server import shutdown
 from trivet_node.server.cluster import continue_slot_migrations
@@ -75,12 +76,35 @@ def _expire_keys(server: Server) -> bool:
     """Delete some expired keys. Return whether the cycle reached its limit: then more may be left."""
     clock = server.stopwatch.clock
     begin_us = clock.now_us()
-    more = expire_cycle(server.keyspace, cycle_keys(server.config.active_expire_effort))
+    more = _run_expiry_cycles(server)
     duration_us: i64 = max(0, int(clock.now_us()) - int(begin_us))
     server.stats.expire_cycle_us += duration_us
     if more:
         server.stats.expire_cycles_timed_out += 1
     server.stopwatch.record_event(latency.EXPIRE_CYCLE, duration_us)
+    return more
+
+
+def _run_expiry_cycles(server: Server) -> bool:
+    """Run one cycle. If the data have grown while expiry was behind, also expire as much as the writes have added."""
+    keyspace, memory = server.keyspace, server.memory
+    budget = cycle_keys(server.config.active_expire_effort)
+    # One large write must not cause millions of deletions at once.
+    enough = keyspace.expired_total + keyspace.expired_fields_total + 2 * (keyspace.dirty - memory.expiry_dirty)
+    more = expire_cycle(keyspace, budget)
+    while (
+        more
+        and keyspace.memory.data_bytes > memory.expiry_ceiling_bytes
+        and keyspace.expired_total + keyspace.expired_fields_total < enough
+    ):
+        propagate_expired(server)
+        server.stay_alive()
+        more = expire_cycle(keyspace, budget)
+    memory.expiry_dirty = keyspace.dirty
+    if more:
+        memory.expiry_ceiling_bytes = min(memory.expiry_ceiling_bytes, keyspace.memory.data_bytes + SLACK_BYTES)
+    else:
+        memory.expiry_ceiling_bytes = NO_LIMIT
     return more
 
 

@@ -5,6 +5,7 @@ from typing import Final
 from trivet_node.engine import Engine
 from trivet_node.server.cluster import check_absence
 from trivet_node.server.connections.timeouts import close_idle_clients
+from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.process import NodeProcess
 from trivet_node.shell.reactor import Reactor
@@ -17,7 +18,15 @@ _LEASE_TICK_S: Final = 0.1
 class Cron:
     """Runs the engine's ticks, and closes idle clients and connections."""
 
-    def __init__(self, process: NodeProcess, engine: Engine, reactor: Reactor, migrate: MigrateConnections) -> None:
+    def __init__(
+        self,
+        process: NodeProcess,
+        engine: Engine,
+        reactor: Reactor,
+        migrate: MigrateConnections,
+        background: BackgroundWork,
+    ) -> None:
+        self._background = background
         self._process = process
         self._host = process.host
         self._engine = engine
@@ -41,7 +50,10 @@ class Cron:
             while self._engine.tick(self._server.stopwatch.clock.now_ms()):
                 self._reactor.lingers = False
                 self._reactor.flush_pending()
+                self._background.advanced()
                 await self._host.sleep(0)
+            if not self._reactor.lingers:
+                self._background.finished()
             self._reactor.lingers = True
             ticks_per_second = self._server.config.hz
             if ticks % ticks_per_second == 0 and not self._server.debug.cron_paused:

@@ -12,6 +12,7 @@ from trivet_node.server.drivers import Drivers
 from trivet_node.server.failover import roles
 from trivet_node.server.state import Server
 from trivet_node.shell.aof import AofFiles
+from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.cluster_bus import ClusterBus, join_cluster, open_bus_listeners
 from trivet_node.shell.config import NodeConfig
 from trivet_node.shell.cron import Cron
@@ -33,6 +34,7 @@ from trivet_wire.host.file_lock import FileInUse
 from trivet_wire.host.sockets import ListenError
 from trivet_wire.host.tasks import Nursery
 from trivet_wire.host.tls import TlsError
+from trivet_wire.units import US_PER_S
 
 
 class Node:
@@ -52,7 +54,8 @@ class Node:
         now_ms = clock.now_ms()
         self.server = server = Server(config, drivers, Random(host.random_bytes(8)), run_id, now_ms, clock=clock)
         engine = Engine(server)
-        saver = KeyspaceSaver(process, server)
+        self._background = background = BackgroundWork(host, server.stay_alive)
+        saver = KeyspaceSaver(process, server, background)
         drivers.sockets = self.reactor = reactor = Reactor(host, engine)
         drivers.config = NodeConfig(server, reactor, process, tls)
         drivers.snapshots = self._snapshots = Snapshots(host, server, reactor, saver)
@@ -60,8 +63,8 @@ class Node:
         drivers.primary_link = self._primary_link = PrimaryLink(host, engine, reactor, tls)
         drivers.in_sync = InSyncFile(host, config)
         drivers.migrate = self._migrate = MigrateConnections(host, tls)
-        drivers.slot_migration = self._slot_migration = SlotMigrations(host, server, reactor, tls)
-        self._cron = Cron(process, engine, reactor, self._migrate)
+        drivers.slot_migration = self._slot_migration = SlotMigrations(host, server, reactor, tls, background)
+        self._cron = Cron(process, engine, reactor, self._migrate, background)
         # None without cluster mode.
         self._cluster_bus: ClusterBus | None = None
 
@@ -144,8 +147,12 @@ class Node:
             else:
                 await self._host.wait_readable(self.reactor.poller)
             try:
+                stats = self.server.stats
+                bursts, burst_us = stats.bursts, stats.burst_us
                 self.reactor.run()
                 self._cron.wake_if_due()
+                mean_us = int(stats.burst_us - burst_us) / max(1, int(stats.bursts - bursts))
+                await self._background.take_turn(mean_us / US_PER_S)
             except Exception:
                 self._host.log_exception("A burst failed. Some clients may have lost replies")
 

@@ -97,6 +97,7 @@ class ReplicaSnapshots:
                 return
             file.seek(offset)
             transfer.send(file.read(_CHUNK_BYTES))
+            self._saver.background.advanced()
             await self._host.sleep(0)
         if transfer.is_open():
             sync.snapshot_sent(self._server, replica)
@@ -138,6 +139,7 @@ class ReplicaSnapshots:
             for transfer in still_open:
                 if await transfer.has_room(timeout_s):
                     transfer.send(data)
+            self._saver.background.advanced()
             if not any(transfer.is_open() for transfer in transfers):
                 self._server.log.notice("No replica receives the snapshot any more: ending it")
                 saving.child.kill()
@@ -168,10 +170,13 @@ class _Transfer:
     def send(self, data: bytes) -> None:
         """Send some bytes. Call has_room() first."""
         self.replica.client.reply.raw(data)
-        self._server.mark_pending(self.replica.client)
-        self._reactor.flush_pending()
+        self._flush()
         self._unsent_bytes = self._reactor.unsent_bytes(self.replica.client)
         self._last_progress_s = self._host.monotonic_s()
+
+    def _flush(self) -> None:
+        self._server.mark_pending(self.replica.client)
+        self._reactor.flush_pending()
 
     async def has_room(self, timeout_s: float) -> bool:
         """Wait until the replica can take more. Return False if it is gone.
@@ -189,4 +194,6 @@ class _Transfer:
                 self._server.close_client(self.replica.client, CLOSE_NOW)
                 self._reactor.flush_pending()
             await self._host.sleep(_POLL_S)
+            # The next burst, which would send more, may wait for this snapshot.
+            self._flush()
         return False

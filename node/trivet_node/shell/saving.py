@@ -16,6 +16,7 @@ from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.receipts.records import MARK
 from trivet_node.server.state import Server
 from trivet_node.shell import snapshot_process
+from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.process import NodeProcess
 from trivet_wire.host.jobs import Job, JobFailed
 from trivet_wire.units import US_PER_S
@@ -58,7 +59,8 @@ class Saving:
 class KeyspaceSaver:
     """Starts the writing of files and reports their progress. Log lines begin with `name`."""
 
-    def __init__(self, process: NodeProcess, server: Server) -> None:
+    def __init__(self, process: NodeProcess, server: Server, background: BackgroundWork) -> None:
+        self.background = background
         self._process = process
         self._host = process.host
         self._server = server
@@ -173,6 +175,7 @@ class KeyspaceSaver:
                 written = writer.keys_written
             for frame in frames:
                 await saving.child.send(frame)
+            self.background.advanced()
             if self._host.monotonic_s() >= step_ends_s:
                 self._report(saving)
                 await self._host.sleep(0)

@@ -14,6 +14,7 @@ from trivet_node.server import cluster
 from trivet_node.server.drivers import SlotMigrationControl
 from trivet_node.server.slot_migration import exports
 from trivet_node.server.state import Server
+from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.saving import delay_s
 from trivet_node.shell.tls import NodeTls
@@ -33,7 +34,8 @@ _STEP_S: Final = 0.003
 class SlotMigrations(SlotMigrationControl):
     """Runs the exports of this node, while run() runs."""
 
-    def __init__(self, host: Host, server: Server, reactor: Reactor, tls: NodeTls) -> None:
+    def __init__(self, host: Host, server: Server, reactor: Reactor, tls: NodeTls, background: BackgroundWork) -> None:
+        self._background = background
         self._host = host
         self._server = server
         self._reactor = reactor
@@ -151,6 +153,7 @@ class SlotMigrations(SlotMigrationControl):
             migration.acknowledged_ms = self._server.stopwatch.clock.now_ms()
             migration.copied_bytes = writer.preserved_bytes()
             migration.message = f"{written} of {count} keys sent"
+            self._background.advanced()
             if self._host.monotonic_s() >= step_ends_s:
                 await self._host.sleep(0)
                 step_ends_s = self._host.monotonic_s() + _STEP_S

@@ -27,7 +27,7 @@ from trivet_wire.tracking import NO_CLIENT, Tracking
 _INVALIDATE: Final = b">2\r\n$10\r\ninvalidate\r\n"
 _MESSAGE: Final = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"
 _BROKEN: Final = b">2\r\n$21\r\ntracking-redir-broken\r\n:%d\r\n"
-# How many keys one call of enforce_table_limit() removes at most.
+# How many keys one call of enforce_table_limit() removes at most, beyond as many as its caller has added.
 _REMOVED_MAX: Final = 100
 
 
@@ -81,9 +81,10 @@ def record_reads(server: Server, client: Client, command: Command, arguments: li
     """Record the keys of a read-only command that the client has run, if its options ask for that."""
     tracking = client.tracking
     if tracking is not None and tracking.records_reads():
-        for key in command.keys(arguments):
+        keys = command.keys(arguments)
+        for key in keys:
             server.tracking.add_reader(key, client.shared_id)
-        enforce_table_limit(server)
+        enforce_table_limit(server, len(keys))
         update_limit(server)
 
 
@@ -120,11 +121,11 @@ def send_broadcasts(server: Server) -> None:
                 _send(server, client, keys)
 
 
-def enforce_table_limit(server: Server) -> None:
+def enforce_table_limit(server: Server, added: i64 = 0) -> None:
     """Invalidate random keys while the table holds more than tracking-table-max-keys."""
     table = server.tracking
     largest = server.config.tracking_table_max_keys
-    left: i64 = _REMOVED_MAX
+    left: i64 = _REMOVED_MAX + added
     while largest != 0 and table.key_count() > largest and left > 0:
         # No client has changed the key, so NOLOOP does not apply.
         _invalidate_copies(server, table.random_key(server.random), None)

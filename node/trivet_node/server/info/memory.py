@@ -50,6 +50,8 @@ def memory_info(server: Server) -> Fields:
         ("used_memory_rss_peak", str(memory.resident_peak)),
         ("mem_tracking_table", str(memory.tracking)),
         ("mem_slot_imports", str(memory.imports)),
+        ("mem_lazyfree_pending", str(memory.unfreed)),
+        ("mem_snapshot_copies", str(memory.snapshot_copies)),
     ]
 
 

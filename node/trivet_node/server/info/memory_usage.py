@@ -1,8 +1,8 @@
 """The memory that a node uses, by purpose: for INFO memory, MEMORY STATS and MEMORY DOCTOR.
 
-`used` is the sum of what the node counts: data, clients, tracked keys, replication and scripts. It includes neither the
-interpreter, nor free memory that Python keeps for later. The shell measures the whole process: that is `resident`.
-(Redis: object.c getMemoryOverheadData.)
+`used` is the sum of what the node counts: data, clients, tracked keys, replication, scripts, and the old values that
+wait to be freed or saved. It includes neither the interpreter, nor free memory that Python keeps for later. The shell
+measures the whole process: that is `resident`. (Redis: object.c getMemoryOverheadData.)
 """
 
 from typing import Final, final
@@ -29,6 +29,8 @@ class MemoryOverview:
     """A node's memory at this moment, in bytes."""
 
     def __init__(self, server: Server) -> None:
+        # Programs expect used_memory to fall right after DEL, FLUSHALL or an eviction.
+        server.keyspace.lazyfree.free_small_rest()
         eviction.measure(server)
         process = server.drivers.process.memory_info()
         replication = server.replication
@@ -46,6 +48,8 @@ class MemoryOverview:
         self.tracking: int = server.tracking.memory_bytes()
         self.receipts: int = server.sessions.memory_bytes()
         self.imports: int = staged_bytes(server)
+        self.unfreed: int = server.keyspace.lazyfree.pending_bytes()
+        self.snapshot_copies: int = sum([int(snapshot.view.held_bytes) for snapshot in server.keyspace.snapshots])
         self.scripts: int = server.scripts.script_bytes()
         self.libraries: int = server.scripts.library_bytes()
         self.keys: int = server.keyspace.size()
@@ -63,11 +67,12 @@ class MemoryOverview:
         """Return the bytes used for anything but keys and values."""
         tables = sum(self.tables.values())
         buffers = self.backlog + self.held_for_replicas + self.replica_clients + self.clients
-        return buffers + tables + self.tracking + self.receipts + self.scripts + self.libraries
+        old_values = self.unfreed + self.snapshot_copies
+        return buffers + old_values + tables + self.tracking + self.receipts + self.scripts + self.libraries
 
     def exempt(self) -> int:
         """Return the part of `used` that causes no evictions."""
-        return self.held_for_replicas + self.replica_clients + self.imports
+        return self.held_for_replicas + self.replica_clients + self.imports + self.unfreed + self.snapshot_copies
 
     def fragmentation_bytes(self) -> int:
         """Return the resident memory that is neither used nor the interpreter's."""

@@ -20,13 +20,14 @@ from mypy_extensions import i64
 from trivet_node.clients.memory import CONNECTION_BYTES
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.listener import KeyspaceListener
-from trivet_node.keyspace.memory import NO_LIMIT
+from trivet_node.keyspace.memory import NO_LIMIT, SLACK_BYTES
 from trivet_node.metrics import latency
 from trivet_node.metrics.clock import is_wait_over
 from trivet_node.server.checks import set_check
 from trivet_node.server.connections.notifications import EVICTED, notify
 from trivet_node.server.memory import client_eviction
 from trivet_node.server.state import CHECK_LOADING, CHECK_MEMORY, CHECK_PAUSED, CHECK_SUSPENDED, Server
+from trivet_node.values.progress import PROGRESS
 
 # How often scripts are measured and the limit is updated, with a limit and without: then only the peak needs them.
 _MEASURE_MS: Final = 100
@@ -159,7 +160,7 @@ def _measure_scripts(server: Server) -> None:
 
 
 def _evict_keys(server: Server) -> bool:
-    """Evict keys for a limited time. Return whether the node is within the limit."""
+    """Evict keys for a limited time, or longer if writes outrun it. Return whether the node is within the limit."""
     clock = server.stopwatch.clock
     begin_us = clock.now_us()
     if server.stats.memory_exceeded_since_us == 0:
@@ -172,13 +173,25 @@ def _evict_keys(server: Server) -> bool:
         _evict(server, found[0], found[1])
         evicted += 1
         fits = free_bytes(server) >= 0
-        if fits or (evicted % _EVICTIONS_PER_CLOCK_READ == 0 and clock.now_us() > until_us):
+        if fits or (evicted % _EVICTIONS_PER_CLOCK_READ == 0 and _must_pause(server, until_us)):
             break
         found = server.memory.pool.take()
     server.memory.is_exhausted = found is None
+    ceiling_bytes = server.keyspace.memory.data_bytes + SLACK_BYTES
+    server.memory.eviction_ceiling_bytes = min(server.memory.eviction_ceiling_bytes, ceiling_bytes)
     if evicted != 0 and server.stopwatch.events.threshold_ms != 0:
         server.stopwatch.record_event_since(latency.EVICTION_CYCLE, begin_us)
     return fits
+
+
+def _must_pause(server: Server, until_us: i64) -> bool:
+    """Return whether eviction stops for now, although the node is still above its limit."""
+    is_outrun = server.keyspace.memory.data_bytes > server.memory.eviction_ceiling_bytes
+    if not is_outrun and server.stopwatch.clock.now_us() > until_us:
+        return True
+    PROGRESS.step()
+    # A message on the cluster bus may have paused the node meanwhile.
+    return not _may_evict(server)
 
 
 def _evict(server: Server, database: Database, key: bytes) -> None:
@@ -205,6 +218,7 @@ def _is_exempt(server: Server) -> bool:
 def _end_shortage(server: Server) -> None:
     set_check(server, CHECK_MEMORY, False)
     server.memory.is_exhausted = False
+    server.memory.eviction_ceiling_bytes = NO_LIMIT
     stats = server.stats
     if stats.memory_exceeded_since_us != 0:
         stats.memory_exceeded_us += max(0, int(server.stopwatch.clock.now_us()) - int(stats.memory_exceeded_since_us))

@@ -357,7 +357,7 @@ def _end(server: Server, importing: Import, reason: str) -> None:
     """Drop the staged keys."""
     keyspace = server.keyspace
     for database in importing.staged.used_databases():
-        keyspace.lazyfree.discard(database.table.segments)
+        keyspace.lazyfree.discard_copies(database.table.segments, database.table.used_bytes)
     _remove(server, importing, FAILED, reason)
     server.log.warning(f"Slot migration {importing.migration.name} failed: {reason}")
     if importing.client is not None:

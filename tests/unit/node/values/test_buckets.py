@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.amount import scaled
 from trivet_node.keyspace.lazyfree import LazyFree
+from trivet_node.keyspace.memory import MemoryUse
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.hashing import hash_of_part, stable_hash
 
@@ -103,8 +104,8 @@ def test_copies_share_their_pages_until_they_change() -> None:
 def test_pages_are_freed_in_steps_and_stay_valid_for_other_users() -> None:
     buckets, model = table_of_many_pages()
     assert sum(map(len, buckets.part_lists())) < buckets.bucket_count() / 50
-    lazyfree = LazyFree()
-    lazyfree.discard_parts(buckets.part_lists())
+    lazyfree = LazyFree(MemoryUse())
+    lazyfree.discard_parts(buckets.part_lists(), buckets.memory_bytes())
     steps = 0
     while lazyfree.free_some(1000):
         steps += 1
