@@ -81,12 +81,17 @@ def node_command(python: str) -> list[str]:
 
 
 @contextmanager
-def running(name: str, command: list[str], folder: Path, setup_name: str = "") -> Iterator[Server]:
-    """Run a server on a free port, until the `with` block ends. Its log is in `folder`. Raises BenchError."""
+def running(
+    name: str, command: list[str], folder: Path, setup_name: str = "", place: Path | None = None
+) -> Iterator[Server]:
+    """Run a server on a free port, until the `with` block ends. Its log is in `folder`. Raises BenchError.
+
+    `place` is the directory with the files of an earlier server. By default the server gets an empty one.
+    """
     port = free_port()
     setup = make_setup(setup_name, port, folder)
-    place = folder / f"{name}-{port}"
-    place.mkdir()
+    place = place or folder / f"{name}-{port}"
+    place.mkdir(exist_ok=True)
     log_path = folder / f"{name}-{port}.log"
     options = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(place), *setup.server]
     with ExitStack() as stack:

@@ -22,7 +22,9 @@ from trivet_deploy.bench.clients import bench_clients
 from trivet_deploy.bench.delays import WORKS, Work, measure_delays
 from trivet_deploy.bench.embedded import bench_embedded
 from trivet_deploy.bench.errors import BenchError
+from trivet_deploy.bench.growth.peaks import FULL, QUICK, bench_peaks
 from trivet_deploy.bench.growth.run import all_parts, measure_parts
+from trivet_deploy.bench.growth.silence import MEMBERS, QUICK_MEMBERS, bench_silence
 from trivet_deploy.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, measure_hit_rates
 from trivet_deploy.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
 from trivet_deploy.bench.libraries.run import bench_libraries
@@ -74,6 +76,8 @@ class _Program:
 @click.option("--memory", is_flag=True, help="Compare the memory of a key or member instead of the speed.")
 @click.option("--hit-rates", is_flag=True, help="Compare how many keys a cache with a memory limit still has.")
 @click.option("--growth", is_flag=True, help="List the commands that grow too fast with size, or cost far more.")
+@click.option("--silence", is_flag=True, help="Measure how long each command on a million members delays sentinels.")
+@click.option("--peaks", is_flag=True, help="Measure the peak memory when a write repeats, is replicated and loaded.")
 @click.option("--delays", is_flag=True, help="Compare how long large requests and snapshots delay other clients.")
 @click.option("--sync", is_flag=True, help="Compare synchronous replication with asynchronous, and with WAIT on peers.")
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
@@ -126,6 +130,8 @@ def bench(
     hit_rates: bool,
     libraries: bool = False,
     growth: bool = False,
+    silence: bool = False,
+    peaks: bool = False,
     delays: bool = False,
     receipts: bool = False,
     large: bool = False,
@@ -158,11 +164,13 @@ def bench(
         elif clients:
             figures = bench_clients(rounds, only, quick, console)
         else:
-            programs = _programs(python, peers, interpreted)
+            programs = _programs(python, () if silence or peaks else peers, interpreted)
             builds = {program.name: program.build for program in programs}
             wanted = {
                 _bench_libraries: libraries,
                 _bench_growth: growth,
+                _bench_silence: silence,
+                _bench_peaks: peaks,
                 _bench_delays: delays,
                 _bench_replication: sync,
                 _bench_receipts: receipts,
@@ -256,6 +264,14 @@ def _bench_growth(options: Options, programs: list[_Program], console: Console) 
     console.print(growth_table(rows, _title(programs)))
     verdicts = ("growth", "ratio", "grows_too_fast", "is_listed")
     return {"growth": [attrs.asdict(row) | {name: getattr(row, name) for name in verdicts} for row in rows]}
+
+
+def _bench_silence(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    return bench_silence(programs[0].command, QUICK_MEMBERS if options.quick else MEMBERS, options.only, console)
+
+
+def _bench_peaks(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    return bench_peaks(programs[0].command, QUICK if options.quick else FULL, options.only, console)
 
 
 def _bench_proxy(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

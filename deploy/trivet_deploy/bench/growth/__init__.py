@@ -7,4 +7,5 @@ all of them in turn. Its cost is the CPU time of the server's process for one op
     values     the cases for each type of value        others    the other cases, and what cannot be measured
     stage      servers that hold a scene               timing    the cost of a case on them
     verdict    which costs are listed                  run       all scenes with their cases
+    silence    how long sentinels wait for a case      peaks     the peak memory when a write repeats
 """

@@ -89,7 +89,7 @@ class Script:
     def _requests(self, text: str, count: int, replies: Sequence[Reply]) -> bytes:
         if "$reply" in text:
             pairs = zip(self._words, replies, strict=False)
-            return b"".join(encode(text, {**words, "reply": _as_words(reply)}) for words, reply in pairs)
+            return b"".join(encode(text, {**words, "reply": as_words(reply)}) for words, reply in pairs)
         encoded = self._encoded.setdefault(text, [])
         encoded += (encode(text, words) for words in self._words[len(encoded) : count])
         return b"".join(encoded[:count])
@@ -122,7 +122,7 @@ def _idle_second(player: Player) -> float:
     return (player.cpu_ns() - start_ns) / (time.monotonic() - start_s)
 
 
-def _as_words(reply: Reply) -> str | list[str]:
+def as_words(reply: Reply) -> str | list[str]:
     if isinstance(reply, list):
         return [each.decode("latin-1") for each in reply]
     return reply.decode("latin-1") if isinstance(reply, bytes) else str(reply)
