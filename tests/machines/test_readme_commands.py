@@ -104,5 +104,5 @@ def test_with_the_newest_python_and_redis_8_but_no_apt(machine):
 def test_with_the_oldest_python_and_apt_but_no_redis_or_compiler(machine):
     machine.link_programs(without=r"(^|-)(g?cc|[cg]\+\+|clang)\b")
     machine.install("python", "3.11", "python3")
-    machine.run("make .venv/test-installed; python3 -c 'from tests import run; run.find_redis(run.Run({}))'")
+    machine.run("make .venv/test-installed; python3 -c 'from tests.support import tools; tools.unpack_redis()'")
     assert "needs Redis" not in machine.check_readme()

@@ -80,6 +80,7 @@ def is_ready(port: int) -> bool:
 
 
 @pytest.mark.long
+@pytest.mark.needs("timeout")
 def test_the_nodes_form_a_cluster_that_stays_ready_without_one_shard(tmp_path: Path) -> None:
     """Here all names of nodes are `localhost`. Ports take their place."""
     require_redis_server()

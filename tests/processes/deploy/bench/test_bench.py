@@ -61,6 +61,7 @@ def test_sessions_are_compared_with_plain_connections_and_abandoned() -> None:
     assert measure_abandoned(sys.executable, 70).kept == 70
 
 
+@needs_redis
 def test_synchronous_replication_is_compared_with_asynchronous_and_with_wait() -> None:
     samples = measure_replication(replication_cases(0.004), sys.executable, {"redis": redis_server_command()}, 1)
     assert [row.peer for row in summarize(samples, SYNC, ASYNC, "redis")] == [ASYNC] * 4 + ["redis"]
