@@ -7,7 +7,7 @@ Only after a script has kept writes out of the file is such a command skipped, a
 """
 
 from collections.abc import Callable
-from typing import final
+from typing import Final, final
 
 from mypy_extensions import i64
 
@@ -24,6 +24,9 @@ from trivet_node.server.execution.execute import report_untimed
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server
 from trivet_wire import errors
+
+# Nobody reads the replies. They are dropped at this size.
+_REPLIES_MAX_BYTES: Final = 64 * 1024
 
 
 class AofError(Exception):
@@ -150,7 +153,6 @@ class AofLoader:
         except MalformedAof as error:
             raise AofError(bad_format(self.name, str(error))) from None
         finally:
-            self._client.reply.take_parts()
             keyspace.expire_mode = expire_mode
             server.call_depth = depth
             server.propagation.resume()
@@ -191,6 +193,8 @@ class AofLoader:
             error = self._call(command, arguments)
         self._server.keyspace.pack_collections()
         report_untimed(command)
+        if len(self._client.reply) > _REPLIES_MAX_BYTES:
+            self._client.reply.take_parts()
         if error and not self.has_omissions():
             raise self._failure(command, error)
         if error:
