@@ -9,6 +9,7 @@ from trivet_deploy.selftest.load.copies import check_copies
 from trivet_deploy.selftest.system import DOWN_AFTER_MS, System
 from trivet_deploy.simulation.machine import BrokenRule
 from trivet_deploy.simulation.servers import SimulatedNode
+from trivet_node.cluster.nodes import NEVER
 from trivet_wire.connection import Argument, ErrorReply, encode_request
 from trivet_wire.slots import key_slot
 
@@ -86,6 +87,7 @@ def _is_calm(system: System) -> bool:
     watched = [node for group in groups for node in group.nodes() if node.address.host in running]
     return (
         not system.defect()
+        and not (system.shape.shards and any(node.state.manual_failover.until_ms != NEVER for node in system.nodes))
         and all(group.failover is None for group in groups)
         and all(node.link.waiting_since_ms is None and node.down_since_ms is None for node in watched)
     )

@@ -1,0 +1,30 @@
+"""A real node accepts a sentinel in the middle of a command."""
+
+import socket
+import ssl
+
+import pytest
+
+from tests.support.certificates import Certificates
+from tests.support.processes import HOST, free_port, wait_until
+from tests.support.servers import STARTERS
+from trivet_wire.connection import encode_request
+
+
+@pytest.mark.long
+def test_a_sentinel_connects_with_tls_and_a_password(tmp_path, request):
+    files, tls_port = Certificates(tmp_path / "tls"), free_port()
+    node = STARTERS["trivet"](tmp_path, *files.options(tls_port), "--busy-reply-threshold", "0")
+    request.addfinalizer(node.kill)
+    context = ssl.create_default_context(cafile=files.authority)
+    context.load_cert_chain(files.certificate, files.key)
+    script = "redis.log(redis.LOG_WARNING, 'The script runs') while true do end"
+    with socket.create_connection((HOST, node.port)) as worker:
+        worker.sendall(b"CONFIG SET requirepass secret\r\n" + encode_request(["EVAL", script, 0]))
+        wait_until(lambda: "The script runs" in node.log(), 60, "the script")
+        with (
+            context.wrap_socket(socket.create_connection((HOST, tls_port), 60), server_hostname=HOST) as link,
+            link.makefile("rb") as replies,
+        ):
+            link.sendall(b"AUTH secret\r\nCLIENT SETNAME sentinel-01234567-cmd\r\nINFO\r\nPING\r\n")
+            assert [replies.readline().split()[0] for _ in range(4)] == [b"+OK", b"+OK", b"-BUSY", b"+PONG"]
