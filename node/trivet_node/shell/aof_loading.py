@@ -6,6 +6,7 @@ is an error, also a command that fails, and no file is changed.
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 from trivet_node.persistence.aof_manifest import Manifest
 from trivet_node.persistence.aof_tail import ends_with_commands, holds_commands
@@ -16,11 +17,16 @@ from trivet_node.server.state import Server
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.host import Host
 
+# After slow commands, other tasks get their turn at this time.
+_STEP_S: Final = 0.05
+# The most keys or commands between two looks at the clock.
+_BATCH_MAX: Final = 64
+
 
 def load_files(
     host: Host, server: Server, directory: Path, manifest: Manifest, count: int
 ) -> Iterator[HistoryPoint | None]:
-    """Load all files into the keyspace. Yield after `count` keys or commands. Raises AofError.
+    """Load all files into the keyspace. Yield after at most `count` keys or commands. Raises AofError.
 
     After the last file, yield the point of the replication history at its end. All other results are None.
     """
@@ -33,7 +39,7 @@ def load_files(
         started_s = host.monotonic_s()
         with host.disk.open(path, "rb") as file:
             loader = AofLoader(server, path.name, file.read, has_omissions)
-            while loader.step(count):
+            while _load_some(host, loader, count):
                 server.snapshots.loaded_bytes = loaded_bytes + loader.offset()
                 yield None
         has_omissions = loader.has_omissions()
@@ -49,6 +55,18 @@ def load_files(
         if path == paths[-1]:
             # Without the keys of an unfinished migration, the data is at no point of the history.
             yield None if imports.end_outside_cluster(server) else loader.history_point()
+
+
+def _load_some(host: Host, loader: AofLoader, count: int) -> bool:
+    """Load `count` keys or commands, or fewer if they are slow. Return False at the end of the file."""
+    end_s = host.monotonic_s() + _STEP_S
+    batch = 1
+    while loader.step(batch):
+        count -= batch
+        if count == 0 or host.monotonic_s() >= end_s:
+            return True
+        batch = min(2 * batch, _BATCH_MAX, count)
+    return False
 
 
 def _size_of(disk: Disk, path: Path) -> int:

@@ -56,3 +56,14 @@ def test_writers_do_not_wait_for_a_slow_disk(simulate):
     system.expect(lambda: all(len(replies) == WRITES for replies in writers), "all replies")
     assert node.server.keyspace.snapshots
     assert system.world.now_ms - began_ms < 1.1 * WRITERS * WRITES * WRITE_MS
+
+
+def test_a_node_answers_while_it_loads_slow_commands(simulate):
+    system, node = busy_node(simulate, 0)
+    node.kill()
+    node.slow_down(100)
+    node.start()
+    system.world.run(1000)
+    asked_ms = system.world.now_ms
+    assert str(system.call(node, "PING", limit_ms=10_000)).startswith("LOADING")
+    assert system.world.now_ms - asked_ms < 1000

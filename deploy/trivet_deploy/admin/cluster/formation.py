@@ -250,13 +250,17 @@ class _Steps:
     runtime: Runtime = TRIO
 
     async def run(self, step: str, checks: Sequence[tuple[ServerConnection, _Check]]) -> None:
-        """Repeat the checks until all have succeeded. Raises NotReady."""
+        """Repeat the checks until all have succeeded. While a load advances, the time begins anew. Raises NotReady."""
         problems = dict.fromkeys((server.name for server, _ in checks), "no answer")
 
         async def repeat(server: ServerConnection, check: _Check) -> None:
             started_s = self.runtime.now_s()
+            loaded_bytes = 0
             while reason := await _problem_of(server, check):
                 problems[server.name] = reason
+                is_late = self.runtime.now_s() - started_s > self.timeout_s / 3
+                if is_late and (now_bytes := await _loaded_bytes(server)) > loaded_bytes:
+                    loaded_bytes, deadline.relative_deadline = now_bytes, self.timeout_s
                 report()
                 # A server that has been missing for seconds is asked less often.
                 interval_s = min(max(_POLL_INTERVAL_S, (self.runtime.now_s() - started_s) / 50), _POLL_INTERVAL_MAX_S)
@@ -303,6 +307,14 @@ async def _problem_of(server: ServerConnection, check: _Check) -> str:
         return await check(server)
     except (ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
         return str(error) or "no answer (is it paused?)"
+
+
+async def _loaded_bytes(server: ServerConnection) -> int:
+    """Return how much of its files a server has loaded; 0 if it loads nothing or does not answer."""
+    try:
+        return int(info_fields(await server.call("INFO", "persistence")).get("loading_loaded_bytes", 0))
+    except (ErrorReply, ConnectionRejected, *UNREACHABLE):
+        return 0
 
 
 def _find_member(views: Sequence[Sequence[NodeView]]) -> NodeView | None:

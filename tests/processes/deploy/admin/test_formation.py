@@ -117,3 +117,18 @@ def test_progress_shows_only_news_and_nothing_of_a_quick_start():
     for done in (1, 2, 3, 4, 4):
         progress.report("nodes answer", done, 9)
     assert lines == ["after 3 s: 2 of 9 nodes answer", "after 5 s: 4 of 9 nodes answer"]
+
+
+@pytest.mark.parametrize(("advances_s", "ends_s"), [(200, 100), (40, 70)], ids=["advances", "hangs"])
+async def test_the_wait_lasts_while_a_load_advances(monkeypatch, autojump_clock, advances_s, ends_s):
+    async def loading(server, *arguments):
+        if arguments[0] == "INFO":
+            return b"loading_loaded_bytes:%d\r\n" % min(trio.current_time(), advances_s)
+        if trio.current_time() < 100:
+            raise formation.ErrorReply("LOADING Redis is loading the dataset in memory")
+        return b"PONG"
+
+    monkeypatch.setattr(ServerConnection, "call", loading)
+    with pytest.raises(NotReady, match="LOADING") if ends_s < 100 else ExitStack():
+        await formation.wait_until_answering(Layout((Member("node", Address("127.0.0.1", 0)),), ()), 30)
+    assert trio.current_time() == pytest.approx(ends_s, abs=1)

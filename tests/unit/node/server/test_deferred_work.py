@@ -61,6 +61,13 @@ def test_writes_free_what_was_deleted(deletion, is_saving):
     assert peak_bytes(lambda: [(node.first.send(PUSH), node.run(deletion)) for _ in range(20)]) < 7 * MIB
 
 
+def test_a_load_keeps_no_replies():
+    node = TestNode()
+    node.call("RPUSH", "list", b"x" * 8000)
+    commands = io.BytesIO(encode_request(["RPOPLPUSH", "list", "list"]) * 300)
+    assert peak_bytes(lambda: AofLoader(node.server, "test.aof", commands.read).step(1000)) < MIB
+
+
 @pytest.mark.parametrize("deletion", ["UNLINK", "FLUSHALL", "full synchronization"])
 def test_deletions_alone_free_nothing_and_count_until_cron_has_run(deletion):
     node, other = TestNode(), TestNode()
