@@ -74,7 +74,8 @@ def promote_member_early(sentinel: Sentinel, group: Group) -> None:
     if detection.count_agreeing(sentinel, group) < group.majority() or (group.failover and group.failover.promoted):
         return
     member = select_replica(sentinel, group)
-    if member is None or _may_return_soon(sentinel, group, member):
+    # PINGs would wait behind the order, so a busy member would seem down.
+    if member is None or member.is_busy or _may_return_soon(sentinel, group, member):
         return
     request = ("CLUSTER", "FAILOVER", "TAKEOVER") if group.cluster else ("SLAVEOF", "NO", "ONE")
     is_chosen = orders.while_chosen(group, member)

@@ -136,6 +136,7 @@ def refresh_replicas(sentinel: Sentinel, group: Group) -> None:
 
 
 def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> None:
+    node.is_busy = isinstance(reply, Exception) and str(reply).startswith("BUSY")
     if not isinstance(reply, bytes) or node not in group.nodes() or sentinel.groups.get(group.name) is not group:
         return
     text = reply.decode(errors="replace")

@@ -186,6 +186,8 @@ class Node(Instance):
     reattached_ms: int | None = None
     # While it loads its data, it refuses to change its role.
     is_loading: bool = False
+    # It has refused the latest INFO, because it runs a long command.
+    is_busy: bool = False
     # Our latest order to follow the primary was refused or lost, and the node has not followed since.
     has_missed_order: bool = False
     script_kill_sent: bool = False
