@@ -93,7 +93,7 @@ def wait_until_healthy(kubernetes: Kubernetes, *options: str) -> None:
     """Wait until `trivet cluster check` finds nothing."""
     deadline = time.monotonic() + TIMEOUT_S
     check = " ".join([CHECK.strip(), *options])
-    while (done := kubernetes.follow(check)).stdout != "no problems (nodes: 6, sentinels: 0)\n":
+    while not (done := kubernetes.follow(check)).stdout.startswith("no problems (nodes: 6, sentinels: 0)\n"):
         assert time.monotonic() < deadline, done.stdout + done.stderr
         time.sleep(2)
 

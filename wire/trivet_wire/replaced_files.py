@@ -10,7 +10,7 @@ class Replaced(Enum):
     MOVED = "-moved.rdb"
     # What a primary has loaded at its start, although it had written more before: a backup, or files after a crash.
     LOADED = "-loaded.rdb"
-    # The keys of slots that another shard has claimed without getting these keys.
+    # The keys of slots that another shard has claimed without getting these keys, or that a move overwrites.
     SLOTS = "-slots.rdb"
     # All data of a node that had writes which its new primary may lack.
     WRITES = ".rdb"

@@ -38,6 +38,8 @@ class KeyMoves:
     """The state of a node as a source and as a target. None of it is saved."""
 
     def __init__(self) -> None:
+        # For each slot that the target has set aside: the ID of the source's connection, and the target's config epoch.
+        self.set_aside: dict[int, tuple[int, int]] = {}
         # The number of the last FENCE that this node has sent.
         self.number: int = 0
         # For each slot with keys in doubt: their databases and names, with the value of `number` when the doubt began.

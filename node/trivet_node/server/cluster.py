@@ -43,14 +43,14 @@ from trivet_node.cluster.effects import (
 )
 from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT
 from trivet_node.cluster.machine import ClusterMachine
-from trivet_node.cluster.nodes import NEVER, new_id
+from trivet_node.cluster.nodes import NEVER, NO_FAILOVER, new_id
 from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
 from trivet_node.cluster.slot_export import GRANTED
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slot_ranges, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState, new_state
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import flush_all
-from trivet_node.keyspace.slot_migration import break_watches, count_keys, drop_slots
+from trivet_node.keyspace.slot_migration import break_watches, drop_slots
 from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.replication.role import Cause
@@ -356,7 +356,7 @@ def _report_replication(server: Server, state: ClusterState) -> None:
     """Tell the machine the replication offset, and for how long the link to the primary has been silent or down."""
     replication = server.replication
     primary_link = replication.primary_link
-    state.myself.offset = replication.applied_offset()
+    reported_offset, state.myself.offset = state.myself.offset, replication.applied_offset()
     state.data_shard_id = server.role.data_shard_id
     state.primary_silent_ms = 0 if primary_link is None else int(server.keyspace.now_ms) - primary_link.contact_ms()
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()
@@ -392,7 +392,23 @@ def _report_replication(server: Server, state: ClusterState) -> None:
             state.myself.earlier_ids = {name.decode(): end for name, end in earlier}
         if state.has_foreign_data():
             state.myself.offset = 0
-    is_loading = primary_link is not None and primary_link.is_loading
+    _report_snapshots(server, state, reported_offset)
+
+
+def _report_snapshots(server: Server, state: ClusterState, reported_offset: int) -> None:
+    """After its primary has failed, a replica announces the offset that it loads. Replicas with less wait for it."""
+    myself, link = state.myself, server.replication.primary_link
+    primary = state.primary_of(myself)
+    is_loading = server.replication.has_arrived_snapshot()
+    is_automatic = not state.follows_record and state.manual_failover.until_ms == NEVER
+    if link is not None and primary is not None and primary.is_failing() and is_automatic:
+        if is_loading:
+            myself.offset = link.arrived_offset
+            state.todo |= ANNOUNCE if myself.offset != reported_offset else 0
+        for other in state.replicas_of(primary):
+            may_take_over = not other.is_failing() and other.flags & NO_FAILOVER == 0
+            if may_take_over and other.is_loading and other.offset > myself.offset:
+                state.standing.is_unsettled = True
     if is_loading != state.myself.is_loading:
         state.myself.is_loading = is_loading
         state.todo |= ANNOUNCE
@@ -508,10 +524,7 @@ def _drop_slots(server: Server, slots: int, copied: int = 0) -> None:
     for export in server.slot_exports:
         if export.state == GRANTED:
             copied |= export.migration.slots
-    if slots & ~copied and replaced_data.is_guarded(server):
-        flags = slot_flags(slots & ~copied)
-        if count_keys(server.keyspace, flags) != 0:
-            server.drivers.replaced_data.keep_slots(flags)
+    replaced_data.keep_slots(server, slots & ~copied)
     if drop_slots(server.keyspace, slot_flags(slots)):
         ranges = [b"%d" % slot for each in slot_ranges(slots) for slot in each]
         _propagate_deletion(server, [b"CLUSTER", b"SYNCSLOTS", b"DROP", *ranges])

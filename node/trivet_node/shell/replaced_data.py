@@ -26,7 +26,7 @@ _RETRY_MAX_S: Final = 60.0
 _EVENTS: Final = {
     Replaced.MOVED: "This replica has moved to another shard",
     Replaced.LOADED: "This node has loaded a backup or outdated files, and takes the later data of its shard instead",
-    Replaced.SLOTS: "Another shard has claimed slots of which this node still had keys",
+    Replaced.SLOTS: "The keys of another shard take the place of this node's keys in some slots",
     Replaced.WRITES: "This replica may have newer data than its primary, which it must follow now",
 }
 

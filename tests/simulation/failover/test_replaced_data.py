@@ -58,7 +58,7 @@ def fall_behind(system, primary, replica):
 
 
 def begin_load(system, load_ms):
-    primary, replica = system.shards[0]
+    primary, replica, *_ = system.shards[0]
     demand(system, replica, "CONFIG", "SET", "key-load-delay", load_ms * 1000 // 400)
     fall_behind(system, primary, replica)
     system.expect(lambda: replica.server.role.link.is_loading, "the load")
@@ -89,6 +89,17 @@ def test_a_replica_takes_over_with_the_snapshot_that_has_arrived(simulate, shape
     getattr(primary, failure)()
     system.expect(lambda: replica.is_primary, "the failover", load_ms + 5000)
     assert system.call(replica, "DBSIZE") == 400
+
+
+@each(ALONE, WATCHED, VOTING)
+def test_a_replica_with_less_data_does_not_overtake_one_that_loads(simulate, shape):
+    system = simulate(attrs.evolve(shape, replicas=2))
+    primary, _, other = system.shards[0]
+    system.world.cut([primary], [other])
+    _, replica = begin_load(system, 6000)
+    primary.kill()
+    system.wait_until_whole(without=frozenset([primary]))
+    assert [system.call(node, "DBSIZE") for node in (replica, other)] == [400, 400]
 
 
 @pytest.mark.parametrize(
@@ -257,6 +268,25 @@ def test_a_primary_keeps_the_keys_of_a_slot_that_another_one_claims(simulate, mo
     monkeypatch.undo()
     system.world.run(1500)
     assert kept(system, primary) == [30]
+
+
+@pytest.mark.parametrize(("way", "files"), [("older values", [3]), ("equal values", []), ("discard", [3])])
+def test_a_target_keeps_the_keys_that_their_source_still_has(simulate, way, files):
+    system = simulate(VOTING)
+    (source, _), (target, _), _ = system.shards
+    fill(system, source, "old", 3)
+    keys, myself = [f"{{{KEY}}}old{n}" for n in range(3)], source.state.myself
+    migrate = ("MIGRATE", target.address, target.port, "", 0, 1000)
+    demand(system, target, "CLUSTER", "SETSLOT", key_slot(KEY.encode()), "IMPORTING", myself.id)
+    demand(system, source, *migrate, "COPY", "KEYS", *keys)
+    for key in keys if files else ():
+        pipeline(system, target, ("ASKING",), ("SET", key, "newer"))
+    if way == "discard":
+        demand(system, target, "CLUSTER", "SYNCSLOTS", "FENCE", myself.id, myself.config_epoch, 1, 0, keys[0])
+    else:
+        demand(system, source, *migrate, "REPLACE", "KEYS", *keys)
+    assert kept(system, target) == files
+    assert not files or target.storage.files()[system.info(target)["replaced_file"]].count(b"newer") == 3
 
 
 @each(VOTING, attrs.evolve(WATCHED, mode="sync"))

@@ -12,7 +12,7 @@ ADVICE: Final = (
 _CONTENTS: Final = {
     Replaced.MOVED: "the keys of its former shard",
     Replaced.LOADED: "the backup or outdated data that it had started with",
-    Replaced.SLOTS: "keys of slots that another shard has claimed",
+    Replaced.SLOTS: "keys of slots that another shard has claimed or sent again",
     Replaced.WRITES: "data with writes that its shard may lack",
 }
 

@@ -8,6 +8,7 @@ from trivet_node.commands.arguments import INTEGER_MAX, integer, option
 from trivet_node.persistence.dump import dump_value, is_intact, is_of_newer_server, restore_value
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.server.connections.notifications import GENERIC, notify
+from trivet_node.server.replication import replaced_data
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
@@ -92,6 +93,8 @@ def restore(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def restore_asking(server: Server, client: Client, arguments: list[bytes]) -> None:
     """RESTORE-ASKING: the form of RESTORE that MIGRATE sends in a cluster."""
+    if client.flags & PRIMARY == 0 and RestoreOptions(arguments).replace:
+        replaced_data.keep_imported(server, client, arguments[1], arguments[3])
     restore(server, client, arguments)
     if client.flags & PRIMARY == 0:
         server.reach(_RESTORED)

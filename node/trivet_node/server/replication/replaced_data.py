@@ -5,17 +5,24 @@ has chosen. Data may go without a file only if the new history provably contains
 
 A history contains a backup, too, together with the FLUSHALL that the backup should undo. A node cannot tell a backup
 from files that a crash has left behind. So a primary also keeps what it has loaded, if it had written more before.
+
+Two shards share no history. So a primary keeps the keys of a slot before those of another shard take their place.
 """
 
 from typing import Final
 
+from trivet_node.clients.client import Client
+from trivet_node.cluster.slots import slot_flags
+from trivet_node.keyspace.slot_migration import count_keys
+from trivet_node.persistence.dump import dump_value
 from trivet_node.replication.history import History
 from trivet_node.replication.state import Replication
 from trivet_node.server.failover.promotion import keeps_files
-from trivet_node.server.state import Server
+from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.lineage import PING_BYTES, Position, contains
 from trivet_wire.replaced_files import Replaced
 from trivet_wire.replies import encode_command
+from trivet_wire.slots import key_slot
 
 _PING: Final = encode_command([b"PING"])
 _GETACK: Final = encode_command([b"REPLCONF", b"GETACK", b"*"])
@@ -52,6 +59,32 @@ def before_stream(server: Server) -> Replaced | None:
     replication = server.replication
     gives_way = server.role.is_recovering() or replication.has_newer_replica
     return Replaced.LOADED if gives_way and replication.loaded_point is not None and is_guarded(server) else None
+
+
+def keep_slots(server: Server, slots: int) -> None:
+    """Set the keys aside that this primary has in a set of slots. A replica has only what its primary has kept."""
+    if slots == 0 or server.cluster is None or server.role.is_replica or server.checks & CHECK_LOADING != 0:
+        return
+    flags = slot_flags(slots)
+    if is_guarded(server) and count_keys(server.keyspace, flags) != 0:
+        server.drivers.replaced_data.keep_slots(flags)
+
+
+def keep_imported(server: Server, client: Client, key: bytes, payload: bytes) -> None:
+    """Set the slot of `key` aside if MIGRATE overwrites it. A successor of the source may send an older value again.
+
+    With synchronous replication, no client has written to a key here that the source still has.
+    """
+    value = client.database.find_raw(key)
+    if value is None or server.cluster is None:
+        return
+    state, slot = server.cluster.state, int(key_slot(key))
+    move = (int(client.id), state.myself.config_epoch)
+    if slot not in state.table.importing or state.table.ledger or state.key_moves.set_aside.get(slot) == move:
+        return
+    if dump_value(value, server.encoding_limits, server.config.rdbcompression) != payload:
+        state.key_moves.set_aside[slot] = move
+        keep_slots(server, 1 << slot)
 
 
 def _lineage(history: History, offset: int) -> list[Position]:

@@ -20,6 +20,7 @@ from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
 from trivet_node.keyspace.slot_migration import keys_in_slot
 from trivet_node.replication.handshake import auth_arguments
+from trivet_node.server.replication import replaced_data
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.replies import encode_command
 from trivet_wire.slots import key_slot
@@ -161,6 +162,10 @@ def discard(server: Server, state: ClusterState, keys: list[tuple[int, bytes]]) 
     """Delete keys, each with its database, if this primary imports their slots. Raises CommandError on a replica."""
     if keys and (not state.myself.is_primary() or server.role.is_replica):
         raise CommandError(b"TRYAGAIN The target is a replica")
+    if not state.table.ledger:
+        # The source may be a successor that has missed the move of these keys, and their later writes.
+        slots = {int(key_slot(key)) for index, key in keys if server.keyspace.database(index).find_raw(key) is not None}
+        replaced_data.keep_slots(server, sum([1 << slot for slot in slots if slot in state.table.importing]))
     server.propagation.rewrite_as([])
     for index, key in keys:
         is_deleted = key_slot(key) in state.table.importing and server.keyspace.database(index).delete_even_expired(key)
