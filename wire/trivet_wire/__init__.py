@@ -15,6 +15,7 @@ answers          the deprecated name of reply_parsing
 cluster_shards   parses CLUSTER SHARDS
 lineage          whether one data set contains all writes of another
 promotion        the rule that says which replica may replace a failed primary
+replaced_files   the files of data that a node has set aside
 tracking         the options of CLIENT TRACKING
 slots            maps keys to hash slots
 glob             matches the patterns of KEYS and PSUBSCRIBE
