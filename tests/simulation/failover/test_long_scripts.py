@@ -78,6 +78,21 @@ def test_sentinels_log_in_to_a_busy_node(simulate, mode):
     assert suspicions(system) == []
 
 
+@pytest.mark.sweep(5)
+@pytest.mark.parametrize("shape", SHAPES, ids=str)
+def test_a_replica_takes_over_after_the_long_work_of_its_dead_primary(simulate, shape):
+    system = simulate(shape)
+    primary, replica, *_ = system.nodes
+    replica.slow_down(100)
+    system.ask(primary, "EVAL", "for i = 1, 50 do redis.call('INCR', KEYS[1]) end", 1, KEY)
+    system.world.run(100)
+    primary.kill()
+    system.expect(lambda: replica.is_primary, "a failover", 5000 + 3 * DOWN_AFTER_MS)
+    system.wait_until_whole(without=frozenset([primary]))
+    assert system.call(replica, "GET", KEY) == b"50"
+    assert [line for line in suspicions(system) if f"+sdown slave {replica.address}" in line] == []
+
+
 def test_each_script_of_a_transaction_has_its_own_time(simulate):
     system = simulate(Deployment(mode="async"))
     system.nodes[0].script_ms = 5
