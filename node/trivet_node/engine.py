@@ -193,13 +193,17 @@ class Engine:
 
     def answer_while_busy(self, client: Client) -> bool:
         """Reply to what a sentinel has sent, in the middle of other work. Return whether no request is left."""
+        begin: i64 = len(client.reply)
+        is_done = False
         try:
-            if busy.answer(self.server, client):
-                return True
+            is_done = busy.answer(self.server, client)
         except ProtocolError as error:
             self._refuse_bytes(client, error)
-        self._await_turn(client)
-        return False
+        if self.server.held_replies.is_on and len(client.reply) != begin:
+            let_pass(client, begin)
+        if not is_done:
+            self._await_turn(client)
+        return is_done
 
     def _refuse_bytes(self, client: Client, error: ProtocolError) -> None:
         client.reply.error(errors.protocol(str(error)))

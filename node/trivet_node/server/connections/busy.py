@@ -15,7 +15,6 @@ from trivet_node.clients.client import RESTRICTED, SENTINEL, SPECIAL, UNAUTHENTI
 from trivet_node.command import BLOCKING, WRITE, Command, CommandError, look_up
 from trivet_node.server.connections.admission import refusal
 from trivet_node.server.state import Server
-from trivet_node.server.synchronous.output_commit import let_pass
 
 _ANSWERED: Final = frozenset(["ping", "cluster|info", "cluster|shards", "cluster|shard-ids"])
 _REFUSED: Final = frozenset(["info", "publish", "replconf", "failover", "script|kill"])
@@ -58,10 +57,7 @@ def answer(server: Server, client: Client) -> bool:
         if command is None or not command.accepts(arguments) or _must_wait(client, command, arguments):
             client.parser.unread()
             return False
-        begin = len(client.reply)
         _reply(server, client, command, arguments)
-        if server.held_replies.is_on:
-            let_pass(client, begin)
 
 
 def _must_wait(client: Client, command: Command, arguments: list[bytes]) -> bool:
