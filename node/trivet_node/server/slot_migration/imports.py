@@ -40,6 +40,7 @@ from trivet_node.persistence.slot_migration import load_file
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server.memory import eviction
 from trivet_node.server.persistence.aof import write_durably
+from trivet_node.server.replication import replaced_data
 from trivet_node.server.replication.wait import ReplicaWait, request_acknowledgements
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.replies import encode_command
@@ -345,6 +346,7 @@ def tick(server: Server, state: ClusterState | None) -> None:
 
 def _adopt(server: Server, importing: Import) -> None:
     """Add the staged keys to the data."""
+    replaced_data.keep_slots(server, importing.migration.slots)
     count = adopt_slots(server.keyspace, importing.staged, importing.flags)
     _remove(server, importing, SUCCESS, "")
     if count != 0 and server.config.save:
