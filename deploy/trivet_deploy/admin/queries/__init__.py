@@ -8,5 +8,6 @@ sentinel_groups asks a sentinel about each of its groups
 sentinel_view   parses the replies of sentinels
 proxy_view      parses PROXY INFO
 sync_view       reads the state of synchronous replication from INFO
+replaced_files  reads which data a node has set aside
 waits           reads for which node a shard waits, and the command that accepts the loss
 """

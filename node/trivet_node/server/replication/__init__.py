@@ -1,11 +1,12 @@
 """Replication in the running server.
 
-    sync.py        the primary synchronizes a replica: PSYNC, full and partial
-    replica.py     the replica's side: load the primary's data, follow its stream, acknowledge
-    cron.py        pings, acknowledgements, timeouts
-    divergence.py  a replica that cannot apply what its primary sends
-    wait.py        WAIT
-    sentinels.py   tells the sentinels of a new replica or role
+    sync.py           the primary synchronizes a replica: PSYNC, full and partial
+    replica.py        the replica's side: load the primary's data, follow its stream, acknowledge
+    cron.py           pings, acknowledgements, timeouts
+    divergence.py     a replica that cannot apply what its primary sends
+    replaced_data.py  which data a node sets aside before it replaces them
+    wait.py           WAIT
+    sentinels.py      tells the sentinels of a new replica or role
 
 (Redis: "How Redis replication works", PSYNC, replication.c.)
 """
