@@ -154,7 +154,8 @@ class Socket(_Base):
         # Called before each send(), in the middle of the sender's work.
         self.send_watcher: Callable[[], object] | None = None
         self._peer = peer
-        self._input = bytearray()
+        # What has arrived and has not been read.
+        self.input = bytearray()
         self._is_connected = False
         self._has_ended = False
         self._is_shut_down = False
@@ -174,7 +175,7 @@ class Socket(_Base):
     def events(self) -> int:
         if self._failure:
             return READABLE | WRITABLE | BROKEN
-        readable = READABLE if self._input or self._has_ended else 0
+        readable = READABLE if self.input or self._has_ended else 0
         return readable | (WRITABLE if self._is_connected and not self._is_full else 0)
 
     def check_connected(self) -> None:
@@ -191,9 +192,9 @@ class Socket(_Base):
     def recv(self, size: int) -> bytes:
         if self.fd < 0:
             raise os_error(errno.EBADF)
-        if self._input:
-            data = bytes(self._input[:size])
-            del self._input[:size]
+        if self.input:
+            data = bytes(self.input[:size])
+            del self.input[:size]
             if self.other._is_full:
                 self.other._is_full = False
                 self.other.changed()
@@ -208,7 +209,7 @@ class Socket(_Base):
             raise os_error(self._failure or errno.EBADF)
         if self.send_watcher is not None:
             self.send_watcher()
-        room = _WINDOW_BYTES - self.output.size_bytes - len(self.other._input)
+        room = _WINDOW_BYTES - self.output.size_bytes - len(self.other.input)
         self._is_full = len(data) >= room
         if room <= 0:
             raise BlockingIOError
@@ -233,7 +234,7 @@ class Socket(_Base):
             return
         if not self._is_connected:
             self.output.clear()
-        elif self._input or self._resets_on_close:
+        elif self.input or self._resets_on_close:
             # As Linux does, which also drops what it has not sent yet.
             if not self._interface.network.lets_pass(self.output):
                 self.output.clear()
@@ -255,7 +256,7 @@ class Socket(_Base):
                 self.output.send(Signal.RESET)
         elif isinstance(piece, bytes):
             # The sender may not know of a reset yet. Its later bytes would follow a gap.
-            self._input += b"" if self._failure else piece
+            self.input += b"" if self._failure else piece
         elif piece is Signal.RESET:
             self._failure = self._failure or (errno.ECONNRESET if self._is_connected else errno.ECONNREFUSED)
         else:

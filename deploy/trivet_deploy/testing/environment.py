@@ -106,6 +106,10 @@ class Environment:
         """
         return ask()
 
+    def scripts(self, folder: Path) -> frozenset[bytes] | None:
+        """Return the texts of a node's cached scripts. None for a process, because no command lists them."""
+        return None
+
     def monotonic_s(self) -> float:
         return time.monotonic()
 

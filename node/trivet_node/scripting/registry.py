@@ -24,11 +24,12 @@ _EVICTABLE_PART: Final = 32
 class Script:
     """A cached script. `flags` are those of shebang.py."""
 
-    def __init__(self, sha: bytes, body: Body, flags: int, size_bytes: int) -> None:
+    def __init__(self, sha: bytes, text: bytes, body: Body, flags: int) -> None:
         self.sha: bytes = sha
+        self.text: bytes = text
         self.body: Body = body
         self.flags: int = flags
-        self.size_bytes: int = size_bytes
+        self.size_bytes: int = len(text) + _SCRIPT_BYTES
         self.is_evictable: bool = False
 
 
@@ -91,7 +92,7 @@ class ScriptRegistry:
                 body = self.script_state(gateway).compile(without_first_line(text))
             except ScriptError as error:
                 raise ScriptError(b"ERR Error compiling script (new function): " + error.text) from None
-            script = Script(sha, body, flags, len(text) + _SCRIPT_BYTES)
+            script = Script(sha, text, body, flags)
             self.scripts[sha] = script
             self._script_bytes += script.size_bytes
             if is_evictable:

@@ -1,8 +1,9 @@
 """What the reactor knows about the other tasks of its process."""
 
-from mypy_extensions import i64
+from mypy_extensions import i64, mypyc_attr
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class OtherTasks:
     """Tells for how long the reactor may wait for requests without delaying another task.
 

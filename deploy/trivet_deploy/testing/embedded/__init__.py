@@ -8,7 +8,9 @@ store           `trivet_deploy.embedded()`: one node for a script or a notebook
 backend         the back end of a group: each method is a request to the helper
 helper          starts the helper and sends it requests; what happens at a fork() and at the exit
 time_of_day     reads the owner's clock for the helper, with freezegun and time-machine
+clock_mocks     notices when a test mocks that clock
 messages        what the two processes send each other
 originals       functions of the standard library as they were before any patch
+freezing/       the hooks with which an application from PyInstaller can be its own helper
 process/        what runs in the helper
 """

@@ -195,6 +195,9 @@ class EmbeddedBackend(Backend, Environment):
     def recall(self, folder: Path, aspect: Aspect, question: object, ask: Callable[[], T]) -> T:
         return self._answers.recall(question, partial(self.group.call, "fingerprint", str(folder), aspect), ask)
 
+    def scripts(self, folder: Path) -> frozenset[bytes]:
+        return frozenset(self.group.call("scripts", str(folder)))
+
     def monotonic_s(self) -> float:
         return originals.monotonic_us() / US_PER_S
 

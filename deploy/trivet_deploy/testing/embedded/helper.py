@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Final
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.testing.embedded import messages, originals, time_of_day
+from trivet_deploy.testing.embedded.clock_mocks import CLOCK_MOCKS
 
 _PROGRAM: Final = f"import sys; sys.path[:] = sys.argv[2:]; from {__package__}.process.main import main; main()"
 # A test may have changed these by the time when it starts servers.
@@ -47,10 +48,21 @@ class Helper:
         for helper in helpers:
             helper._close_sockets()
 
+    @classmethod
+    def _tell_of_mocks(cls) -> None:
+        """It takes no lock, because any code can assign to time.time. If two threads cross, the last state wins."""
+        told = None
+        while told != CLOCK_MOCKS.needs_questions:
+            told = CLOCK_MOCKS.needs_questions
+            for helper in cls._all:
+                with contextlib.suppress(LocalServerError, OSError):
+                    if helper._teller is not None:
+                        helper.call(0, "set_clock_mocked", told)
+
     def __init__(self) -> None:
         # What must be done before the helper ends, by group.
         self.at_exit: dict[int, Callable[[], None]] = {}
-        python = _python()
+        command = _command()
         self._owner, self._user = posix.getpid(), _user()
         self._numbers = itertools.count()
         self._groups: set[int] = set()
@@ -59,10 +71,10 @@ class Helper:
         self._idle: list[_socket.socket] = []
         self._control, far = _pair()
         try:
-            _spawn(python, far)
+            _spawn(command, far)
         except OSError as error:
             self._control.close()
-            raise LocalServerError(f"cannot start {python} for the embedded servers: {error}") from error
+            raise LocalServerError(f"cannot start {command[0]} for the embedded servers: {error}") from error
         finally:
             far.close()
         atexit.register(id, _AfterAllHandlers(self._end))
@@ -87,6 +99,8 @@ class Helper:
             if self._teller is None:
                 channel = self.dedicate(0, "clock", time_of_day.read())
                 self._teller = time_of_day.Teller(channel), channel
+                CLOCK_MOCKS.watch(self._tell_of_mocks)
+                self._tell_of_mocks()
             self._groups.add(number := next(self._numbers))
             return number
 
@@ -191,13 +205,16 @@ def _user() -> tuple[int, int]:
     return posix.geteuid(), posix.getegid()
 
 
-def _python() -> str:
+def _command() -> list[str]:
     """In a host such as uWSGI, or in a frozen application, sys.executable is not Python."""
+    if flag := getattr(sys, "trivet_helper_flag", None):
+        # freezing/rthooks/trivet_helper.py has set it.
+        return [_EXECUTABLE, flag, str(posix.getpid())]
     name = f"bin/python{sys.version_info.major}.{sys.version_info.minor}"
     known = [_EXECUTABLE] if "python" in _EXECUTABLE.rpartition("/")[2].lower() else []
     for path in [*known, f"{sys.exec_prefix}/{name}", f"{sys.base_exec_prefix}/{name}"]:
         if not getattr(sys, "frozen", False) and posix.access(path, posix.X_OK):
-            return path
+            return [path, "-c", _PROGRAM, str(posix.getpid()), *_PATHS]
     raise LocalServerError("embedded servers run in a second Python process, and this program has no Python to start")
 
 
@@ -209,13 +226,12 @@ def _pair() -> tuple[_socket.socket, _socket.socket]:
     return pair
 
 
-def _spawn(python: str, control: _socket.socket) -> None:
+def _spawn(command: list[str], control: _socket.socket) -> None:
     files: list[tuple[Any, ...]] = [
         (posix.POSIX_SPAWN_DUP2, control.fileno(), 0),
         (posix.POSIX_SPAWN_OPEN, 1, "/dev/null", posix.O_WRONLY, 0),
     ]
-    command = [python, "-c", _PROGRAM, str(posix.getpid()), *_PATHS]
-    pid = posix.posix_spawn(python, command, _VARIABLES, file_actions=files)
+    pid = posix.posix_spawn(command[0], command, _VARIABLES, file_actions=files)
     # It forks at once. An event loop of the owner may have reaped it already.
     with contextlib.suppress(ChildProcessError):
         posix.waitpid(pid, 0)

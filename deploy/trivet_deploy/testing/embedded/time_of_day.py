@@ -4,6 +4,7 @@ No other replacement of time.time() is called: it could fail, block, or have a l
 """
 
 import _socket
+import calendar
 import contextlib
 import time
 from typing import Any, Final
@@ -76,11 +77,29 @@ def _now_us() -> int:
     return originals.time.time_ns() // 1000
 
 
+def is_followed(function: object) -> bool:
+    """Return whether the servers take their time from this replacement of time.time()."""
+    return _is_mock(function) or _is_freezegun(function)
+
+
+def _is_mock(function: object) -> bool:
+    return type(function).__module__ in ("unittest.mock", "mock.mock")
+
+
+def _is_freezegun(function: object) -> bool:
+    return getattr(function, "__module__", None) == "freezegun.api"
+
+
 def _now_s() -> object:
     function: Any = time.time
-    if type(function).__module__ in ("unittest.mock", "mock.mock"):
+    if _is_mock(function):
         # Reading `return_value` would set it if the test has not done that yet.
         return None if function.side_effect else vars(function).get("_mock_return_value")
-    if getattr(function, "__module__", None) == "freezegun.api":
-        return function()
-    return originals.time.time()
+    if not _is_freezegun(function):
+        return originals.time.time()
+    factories = function.__globals__.get("freeze_factories", [])[-1:]
+    if factories and hasattr(factories[0], "step_width"):
+        # With `auto_tick_seconds`, each call would move the clock of the test.
+        moment = factories[0].time_to_freeze
+        return calendar.timegm(moment.timetuple()) + moment.microsecond / US_PER_S
+    return function()

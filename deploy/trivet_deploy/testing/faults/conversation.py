@@ -14,6 +14,9 @@ import re
 import secrets
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+import hiredis
 
 from trivet_deploy.testing.faults.numbering import MARKER_PREFIX, Numbering, is_acknowledgement
 from trivet_deploy.testing.faults.rules import Rule
@@ -37,6 +40,13 @@ _WITHOUT_PAIRS = frozenset(
     b"subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe monitor sync psync replconf".split()
 )
 _SCRIPTS = frozenset([b"eval", b"evalsha", b"eval_ro", b"evalsha_ro", b"fcall", b"fcall_ro"])
+# The commands that can change the state of a connection.
+_STATEFUL = _WITHOUT_PAIRS | {b"select", b"reset", b"multi", b"exec", b"discard"}
+# These can also change which bytes the server receives.
+_NOT_SKIMMED = frozenset([b"client", b"receipts"])
+# hiredis would allocate so many elements at once.
+_LARGE_COUNT = re.compile(rb"[*%~>|]\d{5}")
+_SKIM_MAX_BYTES = 32 * 1024
 
 
 class Requests:
@@ -113,6 +123,7 @@ class Conversation:
         self._has_pairs = True
         self._loses = loses
         self._requests = Requests()
+        self._reader = hiredis.Reader()
         self._numbering = Numbering()
         # The requests since MULTI, or None.
         self._queued: list[list[bytes]] | None = None
@@ -128,6 +139,48 @@ class Conversation:
     def is_at_rest(self) -> bool:
         """Whether a marker can be sent now, and each later request will have one reply."""
         return self._has_pairs and self._queued is None and self._requests.is_between_requests
+
+    @property
+    def passes_all(self) -> bool:
+        """Whether no fault or session is under way, so that replies pass as they are."""
+        is_parsing = self._markers or self._unparsed or self._bulk_left or self._held
+        return not (self.rules or self.is_lost or is_parsing or self._numbering.is_counting)
+
+    def skim(self, data: bytes) -> bool:
+        """Do quickly what from_client() does, while `passes_all` holds. The server then receives `data` itself.
+
+        Return False and do nothing unless the bytes are whole, ordinary requests.
+        """
+        if not self._requests.is_between_requests or len(data) > _SKIM_MAX_BYTES or _LARGE_COUNT.search(data):
+            return False
+        reader, requests, names = self._reader, [], []
+        try:
+            reader.feed(data)
+            while reader.has_data():
+                request: Any = reader.gets()
+                # These raise an error for an incomplete request, and for anything but a list of strings.
+                names.append(request[0].lower())
+                b"".join(request)
+                requests.append(request)
+        except (hiredis.HiredisError, TypeError, LookupError, AttributeError, ValueError):
+            self._reader = hiredis.Reader()
+            return False
+        if not requests or not _NOT_SKIMMED.isdisjoint(names):
+            return False
+        is_lone = self._has_server_sent_last and len(requests) == 1
+        if self._queued is not None or not _STATEFUL.isdisjoint(names):
+            for name, request in zip(names, requests, strict=True):
+                if name in _STATEFUL:
+                    self._forward(request, b"")
+                elif self._queued is not None:
+                    self._queued.append(request)
+        self.has_begun, self._has_server_sent_last = True, False
+        self.lone_request = requests[0] if is_lone else None
+        return True
+
+    def note_reply(self) -> None:
+        """Do what from_server() does, while `passes_all` holds."""
+        self.lone_request, self._has_server_sent_last, self._last_lines = None, True, (b"", b"")
 
     def from_client(self, data: bytes) -> bytes:
         """Return what the server receives."""

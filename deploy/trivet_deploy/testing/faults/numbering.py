@@ -40,7 +40,7 @@ class Numbering:
     """Stands between a `Conversation` and the server. Without a session, it passes all bytes on."""
 
     def __init__(self) -> None:
-        self._is_counting = self._awaits_start = self._has_session = False
+        self.is_counting = self._awaits_start = self._has_session = False
         self._replies = Replies()
         # In the order of the requests: what the server owes, or the error of a marker that it has not got.
         self._awaited: deque[_Awaited | bytes] = deque()
@@ -49,26 +49,26 @@ class Numbering:
         """Return what the server receives. `has_reply` is false for requests such as SUBSCRIBE."""
         if _subcommand(request) in (b"open", b"resume"):
             self._awaited.append(_Awaited.SESSION)
-            if not self._is_counting:
-                self._is_counting = self._awaits_start = True
+            if not self.is_counting:
+                self.is_counting = self._awaits_start = True
                 return encode_command([_START]) + raw
-        elif self._is_counting and request[0].startswith(MARKER_PREFIX):
+        elif self.is_counting and request[0].startswith(MARKER_PREFIX):
             self._awaited.append(b"-ERR unknown command '%b'\r\n" % request[0])
             return b""
-        elif self._is_counting and has_reply:
+        elif self.is_counting and has_reply:
             self._awaited.append(_Awaited.REPLY)
         return raw
 
     def refusal(self, marker: bytes, error: str) -> bytes:
         """Return what the server receives in the place of a refused request."""
-        if not self._is_counting:
+        if not self.is_counting:
             return encode_command([marker])
         self._awaited.append(_Awaited.REPLY)
         return encode_command([marker, error.encode()])
 
     def from_server(self, data: bytes) -> bytes:
         """Return the bytes as if the server had got all markers."""
-        if not self._is_counting:
+        if not self.is_counting:
             return data
         self._replies.buffer += data
         passed = bytearray()
@@ -86,7 +86,7 @@ class Numbering:
                 reply = _RECEIPT_OF_REFUSAL.sub(_as_refusal, reply)
             passed += reply
         if not (self._has_session or self._awaited):
-            self._is_counting = False
+            self.is_counting = False
             passed += self._replies.take_all()
         return bytes(passed)
 

@@ -73,6 +73,11 @@ class Tap:
         return self._is_closed or (self._conversation.is_lost and not self._to_client)
 
     @property
+    def passes_all(self) -> bool:
+        """Whether neither the tap nor its conversation would change or hold a reply."""
+        return not self._is_on and self.observer is None and self._conversation.passes_all
+
+    @property
     def holds_requests(self) -> bool:
         return bool(self._to_server)
 

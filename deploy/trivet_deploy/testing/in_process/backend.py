@@ -18,7 +18,7 @@ from trivet_deploy.testing.environment import Aspect, Environment
 from trivet_deploy.testing.in_process.answers import Answers
 from trivet_deploy.testing.in_process.fingerprints import fingerprint
 from trivet_deploy.testing.in_process.loopback import InProcessLinks, LoopbackInterface
-from trivet_deploy.testing.in_process.machines import GroupMachine, new_machine
+from trivet_deploy.testing.in_process.machines import GroupMachine, GroupNode, new_machine
 from trivet_deploy.testing.in_process.proxy_interface import ProxyInterface
 from trivet_deploy.testing.in_process.runner import Runner
 from trivet_wire.addresses import Address
@@ -176,6 +176,12 @@ class InProcessBackend(Backend, Environment):
 
     def fingerprint(self, folder: Path, aspect: Aspect) -> Hashable:
         return self.runner.peek(partial(fingerprint, self._machines[folder], aspect))
+
+    def scripts(self, folder: Path) -> frozenset[bytes]:
+        machine = self._machines[folder]
+        if not isinstance(machine, GroupNode) or not machine.is_ready:
+            return frozenset()
+        return frozenset(script.text for script in list(machine.server.scripts.scripts.values()))
 
     def monotonic_s(self) -> float:
         return self.runner.monotonic_s()

@@ -46,15 +46,14 @@ class ClientSockets:
 
     def ready(self, timeout_s: float | None) -> list[Callable[[], None]]:
         """Wait for sockets, and return the functions that serve them. Their order does not depend on the kernel."""
-        return [serve for _, serve in sorted(key.data for key, _ in self._selector.select(timeout_s))]
+        events = self._selector.select(timeout_s)
+        if len(events) == 1:
+            return [events[0][0].data[1]]
+        return [serve for _, serve in sorted(key.data for key, _ in events)]
 
-    def connect(
-        self, sock: socket.socket, port: int, source_port: int = 0, *, reads_at_once: bool = True
-    ) -> "ClientConnection":
+    def connect(self, sock: socket.socket, port: int, source_port: int = 0) -> "ClientConnection":
         """Join `sock`, whose peer is the application, to the server that listens on a port."""
-        return ClientConnection(
-            self.loopback, sock, partial(self.watch, sock), port, source_port, reads_at_once=reads_at_once
-        )
+        return ClientConnection(self.loopback, sock, partial(self.watch, sock), port, source_port, reads_at_once=True)
 
     def close(self) -> None:
         for sock in self._watched:

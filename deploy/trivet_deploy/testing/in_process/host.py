@@ -16,10 +16,11 @@ from trivet_deploy.simulation.process import Owner, SimulatedHost
 from trivet_deploy.simulation.tasks import Killed
 from trivet_node.server.memory import eviction
 from trivet_node.server.state import Server
+from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.shell.process import NodeProcess
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.jobs import Program
-from trivet_wire.host.sockets import ListenError
+from trivet_wire.host.sockets import ListenError, Poller
 from trivet_wire.units import US_PER_S
 
 # For so long a long command or job waits between two parts of its work. Then other threads get the interpreter, too.
@@ -52,6 +53,9 @@ class GroupHost(SimulatedHost):
     def _take_turn(self) -> None:
         self._steps = 0
         super()._take_turn()
+
+    def other_tasks(self, poller: Poller) -> OtherTasks:
+        return OtherTasks()
 
     def is_job_late(self) -> bool:
         """Return whether a job has to let the others run now."""
@@ -118,6 +122,9 @@ class GroupProcess(NodeProcess):
     def give_way(self) -> None:
         if self.server.call_depth:
             self._host.give_way()
+
+    def other_tasks(self, poller: Poller) -> OtherTasks:
+        return self._host.other_tasks(poller)
 
     def is_repeatable(self) -> bool:
         return True

@@ -351,6 +351,15 @@ def test_servers_go_on_after_an_interrupted_call():
         signal.signal(signal.SIGUSR1, previous)
 
 
+def test_a_client_that_reads_late_gets_all_replies_in_order():
+    values = [bytes([65 + number % 26]) * (3 if number % 2 else 300_000) for number in range(100)]
+    with embedded() as store, redis.Redis.from_url(store.url, socket_timeout=60) as client:
+        pipeline = client.pipeline(transaction=False)
+        for value in values:
+            pipeline.echo(value)
+        assert pipeline.execute() == values
+
+
 def test_secrets_differ_between_nodes():
     with opened() as first, opened() as second:
         assert first.acl_genpass() != second.acl_genpass()

@@ -4,12 +4,15 @@ import _socket
 import contextlib
 import importlib
 import itertools
+import pickle
+import socket
 import subprocess
 import sys
 import time
 from pathlib import Path
 from unittest import mock
 
+import freezegun
 import psutil
 import pytest
 import redis
@@ -17,7 +20,9 @@ from pyfakefs.fake_filesystem_unittest import Patcher
 
 from tests.support.processes import call, wait_until
 from trivet_deploy import LocalCluster, embedded
+from trivet_deploy.testing.embedded import time_of_day
 from trivet_wire.connection import encode_request
+from trivet_wire.process.open_files import raise_open_files_limit
 
 MODULES = "time os socket select selectors threading random secrets json heapq struct hashlib tempfile shutil pickle io"
 WORK = [
@@ -133,6 +138,59 @@ def test_keys_follow_the_fixed_value_of_a_mock(start):
         assert client.blpop("none", 0.01) is None
 
 
+def test_servers_follow_automatic_ticks_and_use_up_none():
+    requests = b"".join(map(encode_request, [("BLPOP", "none", "0.25"), ("TIME",), WORK[-1]]))
+    with embedded() as store, freezegun.freeze_time("2001-09-09 01:46:40", auto_tick_seconds=15) as clock:
+        assert b"1000000000" in work_on(store.port, requests)
+        assert clock().second == 40
+        assert b"1000000015" in work_on(store.port, requests)
+
+
+def test_the_owner_is_asked_for_the_time_only_while_it_is_mocked():
+    with embedded() as store, mock.patch.object(time_of_day, "read", wraps=time_of_day.read) as read:
+        assert call(store.port, "PING") == b"PONG"
+        assert read.call_count == 0
+        with mock.patch("time.time", return_value=1000):
+            assert call(store.port, "TIME")[0] == b"1000"
+        assert abs(int(call(store.port, "TIME")[0]) - time.time()) < 600
+        # cloudpickle does this for a function that uses the module.
+        assert pickle.loads(pickle.dumps(time)) is time
+
+
+def test_a_request_sees_a_mock_that_begins_between_quick_requests():
+    with embedded() as store, redis.Redis.from_url(store.url) as client:
+        clock = mock.Mock(return_value=1000)
+        for _ in range(50):
+            assert all(client.time()[0] > 1000 for _ in range(3))
+            with mock.patch.object(time, "time", clock):
+                assert client.time()[0] == 1000
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("hard_limit", [1024, 256])
+def test_no_client_hangs_at_a_limit_of_256_open_files(hard_limit):
+    script = f"""
+import resource, sys, trivet_deploy
+resource.setrlimit(resource.RLIMIT_NOFILE, (256, {hard_limit}))
+store = trivet_deploy.embedded()
+print(store.port, flush=True)
+sys.stdin.read()
+print(store.log())
+"""
+    raise_open_files_limit(1024)
+    with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
+        port, replies = int(owner.stdout.readline()), set()
+        with contextlib.ExitStack() as clients:
+            for _ in range(300):
+                client = clients.enter_context(socket.create_connection(("127.0.0.1", port), timeout=20))
+                client.sendall(b"PING\r\n")
+                replies.add(client.recv(100))
+            log, _ = owner.communicate()
+    refusals = {b"-ERR max number of clients reached\r\n"} if hard_limit == 256 else set()
+    assert replies == {b"+PONG\r\n", *refusals}
+    assert (b"ulimit -n" in log) == bool(refusals)
+
+
 def test_servers_start_and_work_under_pyfakefs(tmp_path):
     requests = b"".join(map(encode_request, WORK))
     with embedded(tmp_path) as store, Patcher(), LocalCluster(server="embedded", primaries=1) as cluster:
@@ -175,7 +233,8 @@ print(int(client.get("n")), server.clean())
 @pytest.mark.long
 def test_a_finalizer_can_use_a_server_from_any_thread():
     script = """
-import gc, threading, time, redis, trivet_deploy
+import gc, threading, time, redis, time_machine, trivet_deploy
+time_machine.travel(1e9).start()
 client = redis.Redis.from_url(trivet_deploy.embedded().url)
 threads = []
 class Garbage:
@@ -224,7 +283,8 @@ print(*seen)
 
 @pytest.mark.long
 def test_servers_serve_others_while_their_owner_is_stopped_and_end_with_it():
-    script = "import sys, trivet_deploy; print(trivet_deploy.embedded().port, flush=True); sys.stdin.read()"
+    script = "import sys, time_machine, trivet_deploy; time_machine.travel(1e9).start()\n"
+    script += "print(trivet_deploy.embedded().port, flush=True); sys.stdin.read()"
     with subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as owner:
         try:
             with redis.Redis(port=int(owner.stdout.readline()), socket_timeout=60) as client:

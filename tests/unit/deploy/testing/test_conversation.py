@@ -1,5 +1,7 @@
 """The relay changes only the bytes that a rule names, wherever the network splits them."""
 
+import random
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -103,3 +105,28 @@ def test_markers_reach_a_server_that_has_refused_a_session():
     conversation, reply = in_session(Rule("lose", [], commands=["get"]), reply=b"-NOSYNC no\r\n")
     assert reply == b"-NOSYNC no\r\n"
     assert conversation.from_client(GET) != GET
+
+
+def test_skimming_follows_a_connection_as_parsing_does():
+    def state(talk):
+        return talk.is_at_rest, talk.passes_all, talk.has_begun, talk.database, talk.lone_request, talk._queued
+
+    lines = [b"GET k", b"SET k \r\n*1\r\n", b"multi", b"EXEC", b"SELECT 3", b"RESET", b"BLPOP k 0", b"CLIENT ID"] * 5
+    lines += [b"SUBSCRIBE c", b"CLIENT REPLY OFF", b"RECEIPTS OPEN"]
+    requests = [encode_command(line.split(b" ")) for line in lines]
+    requests += [b"PING\r\n", b"*0\r\n", b"*2\r\n$6\r\nSELECT\r\n:1\r\n", b"*2147483647\r\n", b"%1\r\n*0\r\n_\r\n"]
+    rng, skimmed = random.Random(0), 0
+    for _ in range(300):
+        quick, exact = Conversation(lambda *_: False), Conversation(lambda *_: False)
+        for _ in range(6):
+            data = b"".join(rng.choices(requests, k=rng.randint(1, 3)))
+            cut = rng.choice([0, rng.randrange(len(data))])
+            for piece in filter(None, [data[:cut], data[cut:]]):
+                is_skimmed = quick.passes_all and quick.skim(piece)
+                skimmed += is_skimmed
+                assert (piece if is_skimmed else quick.from_client(piece)) == exact.from_client(piece)
+                assert state(quick) == state(exact)
+            if quick.passes_all and rng.random() < 0.7:
+                quick.note_reply()
+                exact.from_server(b"+OK\r\n")
+    assert skimmed > 300

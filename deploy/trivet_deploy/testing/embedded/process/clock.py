@@ -1,4 +1,4 @@
-"""The real clocks. The time of day is that of the owner, so it follows freezegun and time-machine there.
+"""The real clocks. While the owner mocks the time of day, as with freezegun, the servers take it from there.
 
 The owner can move or stop that clock at any moment. A node looks at it only when its turn begins, and learns then by
 how much it has jumped, or for how long it has stood still. So keys expire, and no link times out.
@@ -8,6 +8,7 @@ import contextlib
 import math
 import select
 import socket
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -37,9 +38,11 @@ class OwnerClock:
     """The owner's time of day at the last reading. Only the thread of the servers may ask and wait.
 
     `stopped_us` is the time while it stands still. Otherwise it is `lead_us` ahead of the monotonic time.
+    The owner sets `is_mocked`. `is_real` tells that the last reading is of this process's own clock.
     """
 
     def __init__(self) -> None:
+        self.is_mocked = self.is_real = False
         self.lead_us = 0
         self.stopped_us: int | None = None
         self._channel: socket.socket | None = None
@@ -50,14 +53,20 @@ class OwnerClock:
         """Call this while there are no servers."""
         if self._channel is not None:
             self._channel.close()
-        self._channel, self._is_silent = channel, False
+        self._channel, self._is_silent, self.is_real = channel, False, False
         self._take(reading)
 
     def is_old(self) -> bool:
         return monotonic_us() - self._asked_us >= _ASK_US
 
+    def read_real(self) -> None:
+        """Take the time from this process's own clock, which the system can set, too."""
+        if not self.is_real or self.is_old():
+            self.is_real, self._asked_us = True, monotonic_us()
+            self._take((self._asked_us, time.time_ns() // 1000, monotonic_us(), False))
+
     def ask(self) -> None:
-        self._asked_us = monotonic_us()
+        self.is_real, self._asked_us = False, monotonic_us()
         if self._is_silent and self._receive(0) is not None:
             self._is_silent = False
         if not self._is_silent:
@@ -138,6 +147,17 @@ class RealScheduler(Scheduler):
         self._wait = lambda _: self.stop()
         super().finish()
 
+    def idle_s(self) -> float:
+        """Return the time until the next call."""
+        if self._due or not self._timers:
+            return 0.0
+        left_us = self._timers[0][0] - monotonic_us() - _EARLY_US
+        return left_us / US_PER_S if left_us > 0 else 0.0
+
+    def has_late_timer(self) -> bool:
+        """Return whether a timer waits for its turn, such as one that delivers bytes from server to server."""
+        return bool(self._timers) and self._timers[0][0] <= self.now_us
+
     def catch_up(self) -> None:
         self.now_us = max(self.now_us, monotonic_us())
 
@@ -159,7 +179,7 @@ class RealClock(MachineClock):
         self._server: Server | None = None
 
     def unix_us(self) -> int:
-        now_us = monotonic_us()
+        now_us = time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
         if self._stopped_us is None:
             return now_us + self._lead_us + self.offset_ms * US_PER_MS
         worked_us = 0
@@ -170,6 +190,9 @@ class RealClock(MachineClock):
 
     def monotonic_us(self) -> int:
         return max(self._scheduler.now_us, monotonic_us())
+
+    def monotonic_ms(self) -> int:
+        return max(self._scheduler.now_us, time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000) // US_PER_MS
 
     def note_long_work(self) -> None:
         """The length of a turn does not show this: a garbage collection or a busy machine can stretch any turn."""

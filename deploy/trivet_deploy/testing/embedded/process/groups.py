@@ -36,6 +36,9 @@ class Groups:
     def call(self, number: int, method: str, arguments: Sequence[Any]) -> object:
         if method == "processor_time":
             return time.process_time()
+        if method == "set_clock_mocked":
+            (OWNER_CLOCK.is_mocked,) = arguments
+            return None
         if method == "open":
             self._groups[number] = Group(*arguments)
         elif method == "close":
@@ -119,6 +122,9 @@ class Group:
         if len(self._fingerprints) >= _FINGERPRINTS_MAX:
             self._fingerprints = {}
         return self._fingerprints.setdefault(found, next(self._numbers))
+
+    def scripts(self, folder: str) -> frozenset[bytes]:
+        return self.backend.scripts(Path(folder))
 
     def open_links(self) -> None:
         self.links = self.backend.open_links()

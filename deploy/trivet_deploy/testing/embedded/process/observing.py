@@ -48,6 +48,12 @@ def _next_line() -> Generator[None, bytes, bytes]:
     return (yield)
 
 
+def _set_observer(links: InProcessLinks, observer: RelaySide | None) -> None:
+    links.observe(observer)
+    for watcher in list(links.watchers):
+        watcher()
+
+
 def observe(channel: socket.socket, links: InProcessLinks, runner: Runner) -> None:
     """Return when the owner has closed the channel."""
 
@@ -58,7 +64,7 @@ def observe(channel: socket.socket, links: InProcessLinks, runner: Runner) -> No
 
     def end() -> None:
         if links.observer is side:
-            links.observe(None)
+            _set_observer(links, None)
         with contextlib.suppress(StopIteration):
             serving.send(b"")
 
@@ -68,7 +74,7 @@ def observe(channel: socket.socket, links: InProcessLinks, runner: Runner) -> No
     serving.send(None)
     writer = threading.Thread(target=write, daemon=True)
     try:
-        runner.call(partial(links.observe, side))
+        runner.call(partial(_set_observer, links, side))
         messages.send(channel, (None, None))
         writer.start()
         with channel.makefile("rb") as lines:

@@ -15,6 +15,7 @@ from trivet_deploy.network import LOOPBACK, free_ports, release_ports
 from trivet_deploy.simulation.machine import Machine, World
 from trivet_deploy.testing.embedded.originals import monotonic_us
 from trivet_deploy.testing.embedded.process.clock import OWNER_CLOCK, RealClock, RealScheduler
+from trivet_deploy.testing.embedded.process.direct import DirectConnection
 from trivet_deploy.testing.embedded.process.host import EmbeddedHost
 from trivet_deploy.testing.environment import Environment
 from trivet_deploy.testing.in_process.backend import InProcessBackend
@@ -22,11 +23,16 @@ from trivet_deploy.testing.in_process.loopback import LoopbackInterface
 from trivet_deploy.testing.in_process.machines import GroupMachine
 from trivet_deploy.testing.in_process.runner import RUNNING, Runner
 from trivet_wire.host.sockets import ListenError
+from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.units import US_PER_S
 
 T = TypeVar("T")
 
 _BACKLOG: Final = 511
+_OPEN_FILES: Final = 1 << 16
+# Clients leave so many descriptors to files, ports and the owner's channels.
+_RESERVED_FILES: Final = 32
+_TOO_MANY_CLIENTS: Final = b"-ERR max number of clients reached\r\n"
 # The owner usually tells the time sooner than this, and timers can wait for so long.
 _ANSWER_S: Final = 0.001
 
@@ -57,6 +63,7 @@ class EmbeddedRunner(Runner):
         self._waiting: set[threading.Event] = set()
         self._failure: BaseException | None = None
         self._has_ended = False
+        self._files_max = raise_open_files_limit(_OPEN_FILES)
         self._bell, self._ringer = socket.socketpair()
         self.clients.watch(self._bell, selectors.EVENT_READ, self._take_submitted)
         self._thread = threading.Thread(target=self._run, name="trivet-embedded", daemon=True)
@@ -77,8 +84,13 @@ class EmbeddedRunner(Runner):
 
     def peek(self, function: Callable[[], T]) -> T:
         self._require_thread()
-        with RUNNING:
+        if not RUNNING.acquire(blocking=False):
+            # A node may be waiting for requests. It stops for other work.
+            return self.call(function)
+        try:
             return function()
+        finally:
+            RUNNING.release()
 
     def _require_thread(self) -> None:
         if self._failure is not None:
@@ -114,7 +126,7 @@ class EmbeddedRunner(Runner):
     def adopt(self, machine: Machine) -> None:
         assert isinstance(machine, GroupMachine)
         machine.clock = RealClock(self._scheduler)
-        machine.host_type = EmbeddedHost
+        machine.host_type = partial(EmbeddedHost, self.clients)
 
     def port_changed(self, interface: LoopbackInterface, port: int, is_open: bool) -> None:
         if not is_open:
@@ -132,8 +144,20 @@ class EmbeddedRunner(Runner):
     def _accept(self, listener: socket.socket, port: int) -> None:
         with contextlib.suppress(OSError):
             sock, (_, source_port) = listener.accept()
+            # The system hands out the lowest free descriptor.
+            if sock.fileno() >= self._files_max - _RESERVED_FILES:
+                self._refuse(sock, port)
+                return
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.clients.connect(sock, port, source_port, reads_at_once=False)
+            DirectConnection(self.clients, sock, port, source_port)
+
+    def _refuse(self, sock: socket.socket, port: int) -> None:
+        for machine in self.world.machines:
+            if port in machine.interface.listeners:
+                limit = f"the embedded servers may open only {self._files_max} files"
+                machine.logged("warning", f"Refused a client: {limit}. Raise the hard limit of `ulimit -n`")
+        with sock:
+            sock.send(_TOO_MANY_CLIENTS)
 
     def _take_submitted(self) -> None:
         self._bell.recv(4096)
@@ -155,6 +179,9 @@ class EmbeddedRunner(Runner):
         """A request must see the time that the owner has set before it was sent. So its socket waits for a reading."""
         if self._held is None:
             ready = self.clients.ready(timeout_s)
+            if not OWNER_CLOCK.is_mocked:
+                OWNER_CLOCK.read_real()
+                return ready
             if not ready and not OWNER_CLOCK.is_old():
                 return []
             self._held, timeout_s = ready, _ANSWER_S if ready else 0

@@ -83,7 +83,9 @@ class References:
             searched.pop(name, None)
         for name, module in sys.modules.copy().items():
             # A subclass may import something at any access.
-            if type(module) is ModuleType and searched.get(name) != (state := (module, len(module.__dict__))):
+            # While there are embedded servers, `time` has a class of its own.
+            is_plain = type(module) is ModuleType or name == "time"
+            if is_plain and searched.get(name) != (state := (module, len(module.__dict__))):
                 searched[name] = state
                 if not callers.is_tool(name) and not name.startswith(UNTOUCHED):
                     self._places.pop(name, None)

@@ -1,0 +1,1 @@
+"""What PyInstaller runs before the script of a frozen application."""
