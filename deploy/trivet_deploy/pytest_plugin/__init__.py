@@ -2,7 +2,7 @@
 
 Each starts its servers once a session, when the first test needs them. Before each test that uses it, everything that
 the last test has done is undone. docs/testing.md describes the options and markers. servers.py prepares the
-servers, and at.py has the fixed addresses.
+servers, targets.py and at.py have the fixed addresses, and hints.py explains failures that Trivet may have caused.
 
 pytest loads this module in every project that has Trivet installed. So the servers are imported when a test needs them.
 And the module uses only what pytest 6.2 has, the first version for Python 3.11.
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from trivet_deploy.pytest_plugin.hints import Hints as _Hints
 from trivet_deploy.pytest_plugin.servers import FIXTURES, OPTIONS, SIMULATED, fixtures_of, seed_count
 from trivet_deploy.pytest_plugin.servers import Servers as _Servers
 
@@ -34,7 +35,8 @@ _PACKAGES = ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "t
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    pluginmanager.register(_Servers(parser), _SERVERS)
+    pluginmanager.register(servers := _Servers(parser), _SERVERS)
+    pluginmanager.register(_Hints(servers), "trivet-hints")
     _keep_assertions(pluginmanager)
     group = parser.getgroup("trivet", "local clusters (Trivet)")
     for name, text in OPTIONS.items():
@@ -46,11 +48,14 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     group.addoption("--trivet-server", metavar="PATH", help=text)
     parser.addini("trivet_server", text)
     text = (
-        "lead connections for HOST:PORT to trivet_server in all tests, or with `cluster=` or `sentinels=` in front, to "
-        "those fixtures. It can be repeated. The servers are then embedded by default"
+        "lead connections for HOST:PORT or a URL to trivet_server in all tests, or with `cluster=` or `sentinels=` in "
+        "front, to those fixtures. It can be repeated. The servers are then embedded by default"
     )
-    group.addoption("--trivet-at", action="append", metavar="HOST:PORT", help=text)
+    group.addoption("--trivet-at", action="append", metavar="ADDRESS", help=text)
     parser.addini("trivet_at", text, type="args")
+    text = "let embedded servers use the real clock, also under freezegun, time-machine and mocks"
+    group.addoption("--trivet-real-clock", action="store_true", help=text)
+    parser.addini("trivet_real_clock", text, type="bool")
     text = "replicate synchronously in trivet_cluster and trivet_sentinels"
     group.addoption("--trivet-sync", action="store_true", help=text)
     parser.addini("trivet_sync", text, type="bool")

@@ -4,95 +4,122 @@ from __future__ import annotations
 
 import _socket
 import contextlib
-import re
+from collections import Counter
 from collections.abc import Sequence
 
+import attrs
 import psutil
 import pytest
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.network import can_listen
-from trivet_deploy.testing.addresses.redirection import key_of, redirect
-from trivet_deploy.testing.contents import Contents, contents_of, fill
-from trivet_deploy.testing.group import ServerGroup
+from trivet_deploy.pytest_plugin.targets import Place, parse_targets
+from trivet_deploy.testing.addresses.native import redirect_glide
+from trivet_deploy.testing.addresses.redirection import for_native_code, key_of, redirect
+from trivet_deploy.testing.breakable import BreakableGroup
+from trivet_deploy.testing.contents import Contents, contents_of, empty, fill, scripts_of
 from trivet_wire.reply_reader import ErrorReply
 
-_FORM = r"(?:(server|cluster|sentinels)=)?(?:\[([0-9a-fA-F:.]+)\]|([\w.-]+)):(\d{1,5})"
-_PORT_MAX = 65535
 # Nothing can listen there.
 _NOWHERE = 0
 
 
 class FixedAddresses:
-    """`fixtures` has the addresses that lead to each fixture. Raises UsageError."""
+    """`targets` has the groups of servers by name. Raises UsageError."""
 
     def __init__(self, values: Sequence[str]) -> None:
-        self.fixtures: dict[str, list[tuple[str, int]]] = {}
-        self._ports: dict[tuple[str, int], int] = {}
+        self.targets = parse_targets(values)
+        self._ports = {place: _NOWHERE for target in self.targets.values() for place in target.roles}
         self._kept: dict[str, Contents] = {}
         self._simulated: dict[str, list[int]] = {}
-        for value in values:
-            if not (found := re.fullmatch(_FORM, value, re.ASCII)) or not 1 <= int(found[4]) <= _PORT_MAX:
-                raise pytest.UsageError(
-                    "--trivet-at takes an address such as localhost:6379, cluster=localhost:7000 or "
-                    f"sentinels=localhost:26379, not {value!r}"
-                )
-            address = key_of(found[2] or found[3], int(found[4]))
-            addresses = self.fixtures.setdefault(f"trivet_{found[1] or 'server'}", [])
-            if address not in addresses:
-                if address in self._ports:
-                    raise pytest.UsageError(f"--trivet-at has {value} for two fixtures")
-                addresses.append(address)
-            self._ports[address] = _NOWHERE
-        if len({port for _, port in self.fixtures.get("trivet_server", ())}) > 1:
-            raise pytest.UsageError("--trivet-at has several ports for trivet_server, which is a single node")
+        # The scripts that were loaded outside of tests. A seed gets no others, because its replay would lack them.
+        self.shared_scripts: frozenset[bytes] = frozenset()
+        self._withheld: dict[str, frozenset[bytes]] = {}
         # Clients can look up a name themselves, and then connect to the number.
         self._numbers = {number: address for address in self._ports for number in _numbers_of(*address)}
+        # The addresses at which another server may listen.
+        self._taken = {
+            self._numbers.get((host, port), (host, port))
+            for host, port in [*self._numbers, *(place for place in self._ports if place[0] == "localhost")]
+            if host != "localhost" or not can_listen(port)
+        }
         _require_no_connection({*self._ports, *self._numbers})
         self._redirect()
+        redirect_glide(for_native_code)
 
     def _redirect(self) -> None:
         simulated = [port for ports in self._simulated.values() for port in ports]
         redirect({number: self._ports[address] for number, address in self._numbers.items()} | self._ports, simulated)
 
-    def free_port(self) -> int | None:
-        """Return the port of trivet_server's address if its node can really listen there, for other programs too."""
-        ports = [port for host, port in self.fixtures.get("trivet_server", ()) if host == "localhost"]
-        return ports[0] if ports and can_listen(ports[0]) else None
+    def free_ports(self) -> dict[str, int]:
+        """Return the port of each single node that can really listen at its address, for other programs too."""
+        return {
+            name: port
+            for name, target in self.targets.items()
+            for (host, port), role in reversed(target.roles.items())
+            if (host, role) == ("localhost", "server") and can_listen(port)
+        }
 
-    def lead_to(self, name: str, group: ServerGroup | None) -> None:
-        """Let the addresses of a fixture lead to its nodes or sentinels, in their order. With None, lead nowhere."""
-        servers = group.servers if group else ()
-        ports = [each.address.port for each in servers if each.is_sentinel == (name == "trivet_sentinels")]
-        self._simulated[name] = ports if group and group.backend.name == "simulated" else []
-        for number, address in enumerate(self.fixtures.get(name, ())):
-            self._ports[address] = ports[number % len(ports)] if ports else _NOWHERE
+    def lead_to(self, name: str, group: BreakableGroup | None) -> None:
+        """Let the addresses of a group lead to its nodes or sentinels, in their order. With None, lead nowhere."""
+        if name not in self.targets:
+            return
+        is_simulated = group is not None and group.backend.name == "simulated"
+        self._simulated[name] = [each.address.port for each in group.servers] if group and is_simulated else []
+        counts: Counter[str] = Counter()
+        for place, role in self.targets[name].roles.items():
+            ports = _ports_of(group, role) if group else []
+            self._ports[place] = ports[counts[role] % len(ports)] if ports else _NOWHERE
+            counts[role] += 1
         self._redirect()
 
-    def keep(self, name: str, group: ServerGroup) -> None:
-        """Remember the data of servers. If a test has broken them, the earlier copy stays."""
-        with contextlib.suppress(LocalServerError, ErrorReply, OSError):
-            self._kept[name] = contents_of(group)
+    def scripts(self, groups: dict[str, BreakableGroup]) -> frozenset[bytes]:
+        """Return the scripts that the servers at fixed addresses have cached."""
+        with contextlib.suppress(LocalServerError):
+            return frozenset(text for name in self.targets.keys() & groups for text in scripts_of(groups[name]))
+        return frozenset()
 
-    def hand_over(self, name: str, group: ServerGroup) -> None:
+    def keep(self, name: str, group: BreakableGroup) -> None:
+        """Remember the contents of servers. If a test has broken them, the earlier copy stays."""
+        with contextlib.suppress(LocalServerError, ErrorReply, OSError):
+            contents = contents_of(group)
+            self._kept[name] = attrs.evolve(contents, scripts=contents.scripts.union(self._withheld.get(name, ())))
+
+    def hand_over(self, name: str, group: BreakableGroup, *, is_seed: bool = False) -> None:
         """Give empty servers what keep() has remembered."""
-        if name in self._kept:
-            fill(group, self._kept[name])
+        if (kept := self._kept.get(name)) is not None:
+            self._withheld[name] = withheld = kept.scripts - self.shared_scripts if is_seed else frozenset()
+            fill(group, attrs.evolve(kept, scripts=kept.scripts - withheld))
 
-    def return_to_kept(self, name: str, group: ServerGroup) -> None:
-        """Replace the data of servers by what keep() has remembered, unless a test has broken them."""
+    def return_to_kept(self, name: str, group: BreakableGroup) -> None:
+        """Replace the contents of servers by what keep() has remembered, unless a test has broken them."""
         with contextlib.suppress(LocalServerError, ErrorReply, OSError):
-            group.flush()
+            empty(group)
             self.hand_over(name, group)
 
     def describe(self) -> list[str]:
         """Return the lines for pytest's header."""
         lines = []
-        for name, addresses in self.fixtures.items():
-            is_real = all(address == ("localhost", self._ports[address]) for address in addresses)
-            limit = "" if is_real else ", for clients in Python; other programs are not redirected"
-            lines.append(f"trivet: {', '.join(f'{host}:{port}' for host, port in addresses)} leads to {name}{limit}")
+        for name, target in self.targets.items():
+            is_real = all(place == ("localhost", self._ports[place]) for place in target.roles)
+            limit = "" if is_real else ", for clients in Python and valkey-glide; other programs are not redirected"
+            lines.append(f"trivet: {_listed(list(target.roles))} leads to {name}{limit}")
+        if self._taken:
+            lines.append(
+                f"trivet: WARNING: another server may listen at {_listed(sorted(self._taken))}. A client in native "
+                "code (C, Rust) other than valkey-glide would reach that server, and could delete its data"
+            )
         return lines
+
+
+def _listed(places: Sequence[Place]) -> str:
+    return ", ".join(f"{host}:{port}" for host, port in places)
+
+
+def _ports_of(group: BreakableGroup, role: str) -> list[int]:
+    if role in ("primary", "replica"):
+        return [node.port for node in group.nodes if node.role == role]
+    return [each.address.port for each in group.servers if each.is_sentinel == (role == "sentinels")]
 
 
 def _numbers_of(host: str, port: int) -> list[tuple[str, int]]:

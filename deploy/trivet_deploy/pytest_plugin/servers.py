@@ -6,7 +6,8 @@ function, and so do the fixtures that use it. seeds.py runs a test with the mark
 With `--trivet-at` (at.py), the servers of a fixture run from before the first conftest.py until the process ends, and
 tests find the data of earlier ones, as on a real server. A test that names the fixture or has seeds only borrows the
 servers: the plugin holds a copy of the data, and the next test gets that. It does the same between simulated tests.
-Embedded servers serve the time before the first of those and after the last.
+Embedded servers serve the time before the first of those and after the last. If the addresses need several groups of
+one kind, the further ones have names such as `trivet_server 2`, and are borrowed together with the fixture.
 
 pytest loads this module in every project, so it follows the rules in the docstring of the package.
 """
@@ -62,8 +63,10 @@ class Servers:
         self._is_observed = False
         self._seeds: Seeds | None = None
         self.fixed: FixedAddresses | None = None
-        # The port of a fixed address at which an embedded trivet_server really listens.
-        self._port: int | None = None
+        # The ports of fixed addresses at which embedded single nodes really listen.
+        self._ports: dict[str, int] = {}
+        # The names of all groups of servers.
+        self._names = list(FIXTURES)
         # The fixtures with a scope wider than a function that may have asked for servers.
         self._lasting: set[Any] = set()
         # The names of our fixtures, and of the lasting ones that depend on them.
@@ -87,9 +90,10 @@ class Servers:
             return
         self.fixed = fixed = importlib.import_module(f"{__package__}.at").FixedAddresses(values)
         is_alone = not (self._option("numprocesses") or self._option("tx") or hasattr(config, "workerinput"))
-        self._port = fixed.free_port() if is_alone else None
+        self._ports = fixed.free_ports() if is_alone else {}
+        self._names += [name for name in fixed.targets if name not in FIXTURES]
         try:
-            for name in fixed.fixtures:
+            for name in fixed.targets:
                 self._start_between_tests(name)
         except (importlib.import_module("trivet_deploy").LocalServerError, pytest.fail.Exception) as error:
             raise pytest.UsageError(f"--trivet-at cannot start its servers: {error}") from error
@@ -100,11 +104,11 @@ class Servers:
         return value if value or type(value) is int else getattr(self.config.known_args_namespace, name, None)
 
     def _is_fixed(self, name: str) -> bool:
-        return self.fixed is not None and name in self.fixed.fixtures
+        return self.fixed is not None and name in self.fixed.targets
 
     def fixtures_for(self, test: pytest.Item) -> list[str]:
         """Return the fixtures that a test uses, by their names or by fixed addresses."""
-        return [name for name in FIXTURES if name in fixtures_of(test) or self._is_fixed(name)]
+        return [name for name in self._names if name in fixtures_of(test) or self._is_fixed(name)]
 
     def _start_between_tests(self, name: str) -> None:
         self._test = None
@@ -117,7 +121,7 @@ class Servers:
 
     def _start(self, name: str, arguments: dict[str, Any]) -> None:
         """Start the servers of a fixture, in place of those that it has."""
-        port = self._port if name == "trivet_server" and arguments.get("server") == _EMBEDDED else None
+        port = self._ports.get(name) if arguments.get("server") == _EMBEDDED else None
         new = _new(name, arguments if port is None else {"port": port, **arguments})
         if (running := self._running.get(name)) is not None:
             running.replace_by(new)
@@ -150,7 +154,7 @@ class Servers:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionfinish(self) -> None:
-        for name in FIXTURES:
+        for name in self._names:
             if self._is_fixed(name) and name not in self._running:
                 self._start_between_tests(name)
 
@@ -178,8 +182,11 @@ class Servers:
             self._finishers[name] = partial(fixturedef.finish, request)
             if self.server_of(self._test, name) == SIMULATED:
                 self._test.addfinalizer(self._finishers[name])
+        fixed = self.fixed if self.fixed is not None and self._outlives_test(fixturedef) else None
+        scripts = fixed.scripts(self._running) if fixed else frozenset()
         yield
-        if self.fixed is not None and self._outlives_test(fixturedef):
+        if fixed is not None:
+            fixed.shared_scripts |= fixed.scripts(self._running) - scripts
             self._share_writes()
             # The last finalizer runs first.
             fixturedef.addfinalizer(partial(self._begin_teardown, fixturedef))
@@ -205,7 +212,7 @@ class Servers:
 
     def server_of(self, test: pytest.Item | None, name: str) -> object:
         """Return the argument `server` of a fixture in a test, or an empty text."""
-        if test and (marker := test.get_closest_marker(name)) and "server" in marker.kwargs:
+        if test and (marker := test.get_closest_marker(_fixture(name))) and "server" in marker.kwargs:
             return marker.kwargs["server"]
         # A test may have changed the working directory.
         if server := self._option("trivet_server"):
@@ -215,14 +222,19 @@ class Servers:
         default = _EMBEDDED if self._is_fixed(name) else ""
         return _absolute(self.config.getini("trivet_server") or default, self.config.rootpath)
 
+    def is_embedded(self, test: pytest.Item) -> bool:
+        return any(self.server_of(test, name) == _EMBEDDED for name in self.fixtures_for(test))
+
     def needs_processes(self, test: pytest.Item) -> bool:
         return any(self.server_of(test, name) not in (_EMBEDDED, SIMULATED) for name in fixtures_of(test))
 
     def begin(self, test: pytest.Item) -> None:
         """Prepare the servers that a test names, and the running ones that it may get by request.getfixturevalue()."""
+        if self.fixed is not None and self._test is None:
+            self.fixed.shared_scripts = self.fixed.scripts(self._running)
         self._test = test
         named = getattr(test, "fixturenames", ())
-        for name in FIXTURES:
+        for name in self._names:
             may_ask = "request" in named and name in self._running
             if self._is_fixed(name):
                 self._begin_at_address(test, name)
@@ -234,23 +246,30 @@ class Servers:
 
     def _begin_at_address(self, test: pytest.Item, name: str) -> None:
         assert self.fixed is not None
-        running, borrows = self._running.get(name), name in fixtures_of(test) or seed_count(test) is not None
+        running, is_seed = self._running.get(name), seed_count(test) is not None
+        borrows = is_seed or _fixture(name) in fixtures_of(test)
         if running is not None and name not in self._borrowed:
             if not borrows and name not in self.used and self._wanted(name) == self._arguments[name]:
                 self.new_logs(name)
                 return
             self.fixed.keep(name, running)
-        self._borrowed.discard(name)
+        # The fixtures that _end() tears down may change the copy.
+        self._borrowed.add(name)
         if self.server_of(test, name) == SIMULATED:
             self._end(name)
-        if borrows:
-            self._borrowed.add(name)
+        if not borrows:
+            self._borrowed.discard(name)
         self.prepare(name)
-        self.fixed.hand_over(name, self._running[name])
+        # After a failover, the address of the primary belongs to another node.
+        self._lead_to(name, self._running[name])
+        self.fixed.hand_over(name, self._running[name], is_seed=is_seed)
 
     def _outlives_test(self, fixturedef: Any) -> bool:
-        """Return whether a fixture has a wider scope than a test, and does not take the servers as an argument."""
-        return fixturedef.scope != "function" and fixturedef.argname not in self._users
+        """Return whether a fixture has a wider scope than a test, and does not end with simulated servers."""
+        if fixturedef.scope == "function" or fixturedef.argname in FIXTURES:
+            return False
+        is_simulated = any(self._arguments[name].get("server") == SIMULATED for name in self._running)
+        return not (is_simulated and fixturedef.argname in self._users)
 
     def _share_writes(self) -> None:
         """What a fixture that outlives the test has written to borrowed servers must not be undone with the test."""
@@ -321,15 +340,16 @@ class Servers:
         marker = self._test.get_closest_marker(name) if self._test else None
         if marker and marker.args:
             pytest.fail(f"the marker {name} takes arguments by name, such as {name}(password='x')", pytrace=False)
-        configured, marked = self._configured(name), marker.kwargs if marker else {}
-        arguments = {**configured, **marked}
+        of_address = self.fixed.targets[name].arguments() if self.fixed and self._is_fixed(name) else {}
+        sources = self._configured(_fixture(name)), of_address, marker.kwargs if marker else {}
+        arguments = {key: value for source in sources for key, value in source.items()}
         if server := self.server_of(self._test, name):
             arguments["server"] = server
         has_seed = "seed" in arguments or arguments.get("server") == SIMULATED
         if has_seed and self._test and (seed := self.seeds().run.story.seed) is not None:
             arguments["seed"] = seed
-        if marked.get("settings"):
-            arguments["settings"] = {**configured.get("settings", {}), **marked["settings"]}
+        if settings := {key: value for each in sources for key, value in (each.get("settings") or {}).items()}:
+            arguments["settings"] = settings
         return arguments
 
     def _configured(self, name: str) -> dict[str, Any]:
@@ -365,6 +385,11 @@ class Servers:
             pytest.fail(f"{name} is a whole number", pytrace=False)
 
 
+def _fixture(name: str) -> str:
+    """Return the fixture whose kind a group has."""
+    return name.partition(" ")[0]
+
+
 def _absolute(server: str, folder: os.PathLike[str]) -> str:
     return os.path.join(folder, os.path.expanduser(server)) if os.sep in server else server
 
@@ -379,7 +404,8 @@ def seed_count(item: pytest.Item) -> int | None:
 
 def _new(name: str, arguments: Mapping[str, Any]) -> BreakableGroup:
     """Return the servers of a fixture, not started."""
-    servers: BreakableGroup = getattr(importlib.import_module("trivet_deploy"), FIXTURES[name][0])(**arguments)
+    class_name, _ = FIXTURES[_fixture(name)]
+    servers: BreakableGroup = getattr(importlib.import_module("trivet_deploy"), class_name)(**arguments)
     return servers
 
 

@@ -16,7 +16,7 @@ from trivet_deploy.testing.faults import refusals
 from trivet_deploy.testing.faults.insight import Insight
 from trivet_deploy.testing.faults.rules import Rule
 from trivet_deploy.testing.group import ServerGroup, ServerKind
-from trivet_deploy.testing.reset import Baseline, settings_changed
+from trivet_deploy.testing.reset import CLOCK_SETTING, Baseline, settings_changed
 from trivet_deploy.testing.servers import Node, Server, failing_as
 from trivet_deploy.testing.workers import Worker
 from trivet_wire.config_text import config_lines
@@ -26,7 +26,6 @@ from trivet_wire.units import MS_PER_S
 # One or more nodes, each as `Node` or as its port.
 Nodes = Node | int | Iterable[Node | int]
 
-_CLOCK_SETTING = "test-clock-offset-ms"
 _AHEAD_MAX_S = timedelta(days=36525).total_seconds()
 # Otherwise the command that moves the clock would count as a slow one.
 _UNMEASURED: Mapping[str, str | int] = {
@@ -309,10 +308,10 @@ class BreakableGroup(ServerGroup):
         self._ahead_ms = ahead_ms
         for server in servers:
             with failing_as(f"cannot move the clock of {server.name}"), settings_changed(server, _UNMEASURED):
-                server.call("CONFIG", "SET", _CLOCK_SETTING, ahead_ms)
+                server.call("CONFIG", "SET", CLOCK_SETTING, ahead_ms)
 
     def _start_options(self) -> tuple[str, ...]:
-        return () if self._ahead_ms is None else (f"--{_CLOCK_SETTING}", str(self._ahead_ms))
+        return () if self._ahead_ms is None else (f"--{CLOCK_SETTING}", str(self._ahead_ms))
 
     def _disk_problem(self) -> str:
         """Return which node has not noticed yet that its disk has space again, or an empty text."""

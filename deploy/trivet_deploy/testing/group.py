@@ -91,6 +91,8 @@ class ServerGroup(ABC):
         # The repairs that the open `with` blocks will need.
         self._open_repairs: list[Repair] = []
         self._password = password
+        # The name under which sentinels know the primary, if not the plan's, and their own password.
+        self._monitored_name = self._sentinel_password = ""
         self._chosen_settings = {name.lower() for name in settings or {}}
         if fixed := PLANNED_SETTINGS.keys() & self._chosen_settings:
             hint = ". For a password, there is `password`" if min(fixed) in ("requirepass", "masterauth") else ""
@@ -401,7 +403,9 @@ class ServerGroup(ABC):
     def _add_front(self, plan: ClusterPlan, proxy: ServerPlan) -> None:
         """Start `trivet proxy`. It reaches the servers as any client does, and so meets the faults of clients."""
         config = self.environment.folder() / proxy.name / "server.conf"
-        self.environment.write(config, proxy_config(proxy, config.parent) + config_lines(*upstream_lines(plan)))
+        lines = upstream_lines(plan, self._monitored_name)
+        lines += [("sentinel-pass", self._sentinel_password)] if self._sentinel_password else []
+        self.environment.write(config, proxy_config(proxy, config.parent) + config_lines(*lines))
         spec = ServerSpec(proxy.name, proxy.port, is_sentinel=False, config_path=config, is_proxy=True)
         (process,) = self.backend.start([spec])
         self._front = Server(spec, self.backend, self.environment, process, self._password)
@@ -410,7 +414,7 @@ class ServerGroup(ABC):
         """Write the configuration files of new servers, and start them."""
         specs = [self._prepare(server, plan) for server in servers]
         for spec, process in zip(specs, self._start(specs), strict=True):
-            password = "" if spec.is_sentinel else self._password
+            password = self._sentinel_password if spec.is_sentinel else self._password
             host = self._links.direct_host(spec.port) if self._links else LOOPBACK
             self._servers[spec.port] = Server(spec, self.backend, self.environment, process, password, host)
 
@@ -450,10 +454,12 @@ class ServerGroup(ABC):
 
     def _config(self, server: ServerPlan, plan: ClusterPlan, folder: Path) -> str:
         if isinstance(server, SentinelPlan):
-            login = [("sentinel", "auth-pass", plan.monitored_name, self._password)] if self._password else []
+            name = self._monitored_name or plan.monitored_name
+            guard = [("requirepass", self._sentinel_password)] if self._sentinel_password else []
+            login = [("sentinel", "auth-pass", name, self._password)] if self._password else []
             # By default, Redis' sentinels wait for six minutes after a split vote.
-            retry = [] if self.backend.is_trivet else [("sentinel", "failover-timeout", plan.monitored_name, 10_000)]
-            return sentinel_config(server, plan, folder) + config_lines(*login, *retry)
+            retry = [] if self.backend.is_trivet else [("sentinel", "failover-timeout", name, 10_000)]
+            return sentinel_config(server, plan, folder, name) + config_lines(*guard, *login, *retry)
         assert isinstance(server, NodePlan)
         return node_config(server, plan, folder) + self.backend.default_settings + self._settings
 

@@ -1,6 +1,7 @@
 """Servers without a cluster: a single node, and a primary with replicas and sentinels."""
 
 import contextlib
+import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
@@ -54,6 +55,7 @@ class LocalSentinels(BreakableGroup):
 
     The arguments are as for `LocalCluster`. `settings` apply to the primary and its replicas.
     With `proxy`, a `trivet proxy` stands before them, at `proxy_url`. All faults happen behind it.
+    `password` is that of the nodes, and `sentinel_password` that of the sentinels.
     """
 
     # The name by which clients ask the sentinels for the primary.
@@ -72,12 +74,18 @@ class LocalSentinels(BreakableGroup):
         seed: int | None = None,
         port: int | None = None,
         proxy: bool = False,
+        service_name: str = PRIMARY_NAME,
+        sentinel_password: str = "",
     ) -> None:
+        if not isinstance(service_name, str) or not re.fullmatch(r"[^\s,\"']+", service_name):
+            raise LocalServerError(f"service_name is a word without commas and quotes, not {service_name!r}")
         if sentinels < 1:
             raise LocalServerError("at least one sentinel is needed to replace the primary")
         super().__init__(
             Shape(1, replicas, sentinels, down_after_ms, is_cluster=False), settings, password, server, seed
         )
+        self.service_name = self._monitored_name = service_name
+        self._sentinel_password = sentinel_password
         self._has_proxy = bool(proxy)
         self._use_ports_from(port)
         if sync:

@@ -321,15 +321,16 @@ def failover_settings(shape: Shape) -> list[Line]:
     ]
 
 
-def sentinel_config(sentinel: ServerPlan, plan: ClusterPlan, folder: Path) -> str:
+def sentinel_config(sentinel: ServerPlan, plan: ClusterPlan, folder: Path, name: str = "") -> str:
     """Return a sentinel's configuration file. It only names the first node, which knows the others."""
+    name = name or plan.monitored_name
     monitor = "monitor-cluster" if plan.shape.is_cluster else "monitor"
     lines: list[Line] = [
         ("port", sentinel.port),
         ("bind", LOOPBACK),
         ("dir", folder),
-        ("sentinel", monitor, plan.monitored_name, LOOPBACK, plan.link_port(plan.nodes[0]), plan.shape.quorum),
-        ("sentinel", "down-after-milliseconds", plan.monitored_name, plan.shape.down_after_ms),
+        ("sentinel", monitor, name, LOOPBACK, plan.link_port(plan.nodes[0]), plan.shape.quorum),
+        ("sentinel", "down-after-milliseconds", name, plan.shape.down_after_ms),
     ]
     return config_lines(*lines)
 
@@ -339,11 +340,11 @@ def proxy_config(proxy: ServerPlan, folder: Path) -> str:
     return config_lines(("port", proxy.port), ("bind", LOOPBACK), ("dir", folder))
 
 
-def upstream_lines(plan: ClusterPlan) -> list[Line]:
+def upstream_lines(plan: ClusterPlan, name: str = "") -> list[Line]:
     """Return the settings with which a proxy finds the primary."""
     addresses = " ".join(f"{LOOPBACK}:{plan.link_port(sentinel)}" for sentinel in plan.sentinels)
     login = [("sentinel-pass", plan.options.password)] if plan.options.password else []
-    return [("sentinels", addresses), ("primary-name", plan.monitored_name), *login]
+    return [("sentinels", addresses), ("primary-name", name or plan.monitored_name), *login]
 
 
 def default_settings(plan: ClusterPlan) -> list[Setting]:

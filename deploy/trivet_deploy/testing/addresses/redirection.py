@@ -81,6 +81,16 @@ def redirected(address: Any) -> Any:
     return f"::ffff:{_LOOPBACK}" if ":" in _text(address[0]) else _LOOPBACK, port
 
 
+def for_native_code(host: str, port: int) -> tuple[str, int]:
+    """Do the same as redirected() for a client that does not use Python's sockets. Raises ConnectionRefusedError."""
+    if (target := _target(host.strip("[]"), port)) is None:
+        return host, port
+    if not target or target in _State.simulated:
+        problem = f"--trivet-at leads {host}:{port} to simulated servers, which a client in native code cannot reach"
+        raise ConnectionRefusedError(errno.ECONNREFUSED, problem)
+    return _LOOPBACK, target
+
+
 def _text(value: object) -> str:
     return os.fsdecode(value) if isinstance(value, (bytes, os.PathLike)) else "" if value is None else str(value)
 

@@ -10,7 +10,6 @@ from tests.support.processes import call, require_redis_server
 from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, embedded
 from trivet_deploy.network import free_port, release_ports, reserve_ports
-from trivet_deploy.pytest_plugin.at import FixedAddresses
 
 CONFTEST = """
 import atexit, redis
@@ -296,10 +295,102 @@ def test_sentinels(trivet_sentinels):
     assert "2 passed" in output, output
 
 
-@pytest.mark.parametrize("values", [["6379"], ["a:0"], ["shop=a:1"], ["a:1", "a:2"], ["a:1", "cluster=a:1"]])
-def test_a_wrong_address_is_named(values):
-    with pytest.raises(pytest.UsageError, match="--trivet-at"):
-        FixedAddresses(values)
+OTHER_FORMS = [pytest.param(name, marks=pytest.mark.release) for name in ("simulated", "trivet")]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("server", ["embedded", *OTHER_FORMS])
+def test_the_urls_of_a_suite_lead_to_servers_with_their_logins(project, real, server):
+    urls = [
+        "redis://:p%40ss@localhost:PORT/1",
+        "redis://app:a%20b@127.0.0.2:PORT/1",
+        "redis+sentinel://:secret@127.0.0.3:PORT,127.0.0.4:PORT/shop/0?sentinel_password=guard",
+        "primary=127.0.0.5:PORT",
+    ]
+    tests = f"""
+import pytest, redis
+cache, broker = map(redis.Redis.from_url, {urls[:2]})
+
+def test_servers_share_no_keys():
+    assert (cache.incr("n"), broker.incr("n"), broker.acl_whoami()) == (1, 1, "app")
+    with pytest.raises(redis.AuthenticationError):
+        redis.Redis(port=PORT, retry=None).ping()
+
+@pytest.mark.trivet_seeds(2)
+def test_both_are_borrowed(trivet_server):
+    assert (cache.incr("n"), broker.incr("n")) == (2, 2)
+
+def test_failover(trivet_sentinels):
+    trivet_sentinels.failover()
+
+def test_sentinels():
+    sentinels = redis.Sentinel([("127.0.0.4", PORT)], sentinel_kwargs=dict(password="guard"), password="secret")
+    assert sentinels.master_for("shop").incr("n") == 1
+    assert redis.Redis("127.0.0.5", PORT, password="secret").incr("n") == 2
+"""
+    options = [f"--trivet-at={at(url, real)}" for url in urls]
+    output = project.run(at(tests, real), "-v", *options, f"--trivet-server={server}")
+    assert "4 passed" in output, output
+    assert "secret" not in output
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=trivet", marks=pytest.mark.release)])
+def test_scripts_settings_and_users_of_a_session_survive_a_test_that_takes_the_servers(project, real, server):
+    tests = """
+import pytest, redis
+client = redis.Redis(port=PORT, decode_responses=True)
+
+@pytest.fixture(scope="session")
+def sha():
+    client.config_set("maxmemory-policy", "allkeys-lru")
+    client.execute_command("ACL SETUSER app on >word ~app:* +@all (+get ~other)")
+    return client.script_load("return 7")
+
+@pytest.fixture(scope="session")
+def user(sha, trivet_server):
+    client.set("app:k", 1)
+    user = redis.Redis(port=PORT, username="app", password="word")
+    return user, user.client_id()
+
+@pytest.fixture(autouse=True)
+def check(sha):
+    assert client.evalsha(sha, 0) == 7
+    assert client.config_get("maxmemory-policy", "hz") == {"maxmemory-policy": "allkeys-lru", "hz": "10"}
+    assert sorted(client.acl_users()) == ["app", "default"]
+    assert redis.Redis(port=PORT, username="app", password="word").get("other") is None
+
+def change_all(server):
+    client.config_set("maxmemory-policy", "volatile-ttl", "hz", 20)
+    client.execute_command("ACL SETUSER own on")
+    if server.backend.name != "trivet":
+        client.script_flush()
+
+@pytest.mark.parametrize("number", range(2))
+def test_named(trivet_server, user, number):
+    assert (user[0].client_id(), user[0].get("app:k")) == (user[1], b"1")
+    change_all(trivet_server)
+
+def test_deleted_or_killed(trivet_server):
+    client.acl_deluser("app")
+    if trivet_server.backend.name != "trivet":
+        trivet_server.kill()
+
+def test_plain():
+    client.script_load("return 1")
+
+@pytest.mark.trivet_seeds(2)
+def test_seeds(trivet_server):
+    if trivet_server.backend.name != "trivet":
+        # A replay of the seed would not have the script of an earlier test.
+        assert client.info("memory")["number_of_cached_scripts"] == 1
+    change_all(trivet_server)
+
+def test_last():
+    assert client.info("memory")["number_of_cached_scripts"] == 2
+"""
+    output = project.run(at(tests, real), f"--trivet-at=localhost:{real}", *server.split())
+    assert "6 passed in" in output, output
 
 
 @pytest.mark.long

@@ -1,0 +1,91 @@
+"""Under `--trivet-at`, the real valkey-glide never reaches the Redis that runs at the address."""
+
+import pytest
+
+from tests.support.packages import install_into
+from tests.support.processes import call, require_redis_server
+from tests.support.pytest_project import PytestProject
+from trivet_deploy import LocalServer
+
+pytestmark = pytest.mark.long
+
+ASYNC = """
+import asyncio, subprocess, sys, glide, pytest, redis
+
+def flush(host="localhost", kind=glide.GlideClient, config=glide.GlideClientConfiguration, **options):
+    async def main():
+        options["advanced_config"] = getattr(glide, "Advanced" + config.__name__)(connection_timeout=30_000)
+        client = await kind.create(config([glide.NodeAddress(host, PORT)], request_timeout=30_000, **options))
+        await client.flushdb()
+        await client.set("by", "glide")
+        await client.close()
+    asyncio.run(main())
+
+@pytest.fixture
+def arrives():
+    redis.Redis(port=PORT).delete("by")
+    yield
+    assert redis.Redis(port=PORT).get("by") == b"glide"
+
+def test_async(arrives):
+    flush()
+
+def test_subprocess(arrives):
+    subprocess.run([sys.executable, "-c", "import test_shop; test_shop.flush('127.0.0.1')"], check=True)
+
+def test_cluster():
+    flush("127.0.0.2", glide.GlideClusterClient, glide.GlideClusterClientConfiguration)
+    assert redis.RedisCluster("127.0.0.2", PORT).get("by") == b"glide"
+
+@pytest.mark.trivet_server(server="simulated")
+def test_simulated():
+    with pytest.raises(ConnectionRefusedError, match="native code cannot reach"):
+        flush()
+"""
+NEWER = """
+def test_resolver(arrives):
+    flush("127.0.0.3", address_resolver=lambda host, port: ("localhost", PORT))
+
+def test_sync(arrives):
+    from glide_sync import AdvancedGlideClientConfiguration, GlideClient, GlideClientConfiguration, NodeAddress
+    patient = {"request_timeout": 30_000, "advanced_config": AdvancedGlideClientConfiguration(30_000)}
+    client = GlideClient.create(GlideClientConfiguration([NodeAddress("localhost", PORT)], **patient))
+    client.flushdb()
+    client.set("by", "glide")
+    client.close()
+"""
+CURRENT = ["valkey-glide>=2.6", "valkey-glide-sync>=2.6"]
+
+
+@pytest.fixture
+def real():
+    require_redis_server()
+    with LocalServer(server="redis-server") as server:
+        call(server.port, "SET", "precious", 1)
+        yield server.port
+        assert call(server.port, "KEYS", "*") == [b"precious"]
+
+
+@pytest.mark.parametrize(
+    ("packages", "tests", "options"),
+    [
+        pytest.param(CURRENT, ASYNC + NEWER, [], id="current"),
+        pytest.param(CURRENT, ASYNC + NEWER, ["-n1", "-pglide"], id="imported early", marks=pytest.mark.release),
+        pytest.param(["valkey-glide==2.0.1"], ASYNC, [], id="2.0", marks=pytest.mark.release),
+    ],
+)
+def test_glide_is_redirected(tmp_path, monkeypatch, real, *, packages, tests, options):
+    monkeypatch.setenv("PYTHONPATH", str(install_into(tmp_path / "site", *packages)))
+    addresses = f"--trivet-at=localhost:{real}", f"--trivet-at=cluster=127.0.0.2:{real}"
+    output = PytestProject(tmp_path).run(tests.replace("PORT", str(real)), "-v", *addresses, *options)
+    assert f"= {tests.count('def test_')} passed" in output, output
+    assert "ERROR at" not in output, output
+    assert f"localhost:{real}. A client in native code" in output
+
+
+def test_an_unknown_version_of_glide_is_refused(tmp_path, real):
+    project = PytestProject(tmp_path)
+    (project.folder / "glide_shared").mkdir()
+    (project.folder / "glide_shared/config.py").write_text("class BaseClientConfiguration: pass")
+    tests = "from glide_shared.config import *\ndef test_it(): BaseClientConfiguration()"
+    assert "cannot redirect this version of valkey-glide" in project.run(tests, f"--trivet-at=localhost:{real}")
