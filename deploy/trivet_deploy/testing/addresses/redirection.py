@@ -34,8 +34,8 @@ _TOOL = r"(?:^|[\s/;&|(])(?:redis|valkey)-(?:cli|benchmark)(?:\s|$)"
 _PYTHON = r"(?:\S*/)?python[\d.]*(?:\s|$)"
 # With these options, Python does not run inherited/sitecustomize.py.
 _ISOLATED = _PYTHON + r"(?:-[XW] \S+ |-[^cm\s]\S* )*-[bBdiOPqsuv]*[IES]"
-# The helper of embedded servers connects to nothing.
-_HELPER = "trivet_deploy.testing.embedded"
+# The helper of embedded servers and the writer of a node's snapshots connect to nothing.
+_HELPERS = ("trivet_deploy.testing.embedded", "trivet_node.shell.snapshot_process")
 
 
 class _State:
@@ -192,7 +192,7 @@ def _check_command(command: Any, environment: Mapping[Any, Any] | None) -> None:
     text = " ".join(words)
     is_tool = re.search(_TOOL, text) and not re.search(r"\b(which|whereis|type|command -v)\s", text)
     has_address = re.search(r"\s(-p|-u|-s|-v|--version|--help|--cluster)(\s|$)", text)
-    is_python = re.match(_PYTHON, text) and _HELPER not in text
+    is_python = re.match(_PYTHON, text) and not any(name in text for name in _HELPERS)
     escapes = is_python and (re.match(_ISOLATED, text) or not _inherits(environment))
     for (host, port), target in _State.ports.items():
         is_meant = is_tool and (re.search(rf"[\s:]{port}\b", text) or (port == _DEFAULT_PORT and not has_address))

@@ -159,6 +159,7 @@ def test_the_plugin_imports_nothing_before_it_is_used() -> None:
     assert set(done.stdout.split()) == {
         "trivet_deploy",
         "trivet_deploy.pytest_plugin",
+        "trivet_deploy.pytest_plugin.hints",
         "trivet_deploy.pytest_plugin.servers",
     }
 
