@@ -1,7 +1,5 @@
 """Runs a user's command as if it had the place of this process: with its terminal, its signals and its exit status."""
 
-import contextlib
-import os
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -12,8 +10,6 @@ from trivet_wire.process import linux
 # A terminal sends these to the command, too. Many programs take a second Ctrl-C as an order to skip their clean-up.
 _OF_KEYBOARD: Final = frozenset([signal.SIGINT, signal.SIGQUIT])
 _AWAITED: Final = _OF_KEYBOARD | {signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGCHLD}
-# The `si_code` of a signal that no process has sent.
-_SI_KERNEL: Final = 0x80
 # Shells report the end by a signal as this number plus that of the signal.
 _SIGNALED: Final = 128
 
@@ -34,7 +30,7 @@ def run_in_foreground(command: Sequence[str], environment: Mapping[str, str]) ->
     # The command inherits the descriptors that this process has inherited, such as those of `<(...)` in a shell.
     process = subprocess.Popen(command, env=environment, close_fds=False, preexec_fn=prepare)  # noqa: PLW1509
     while process.poll() is None:
-        number, is_from_terminal = _next_signal()
+        number, is_from_terminal = linux.wait_for_signal(_AWAITED)
         if number != signal.SIGCHLD and not (is_from_terminal and number in _OF_KEYBOARD):
             process.send_signal(number)
     return shell_status(process.returncode)
@@ -43,14 +39,3 @@ def run_in_foreground(command: Sequence[str], environment: Mapping[str, str]) ->
 def shell_status(returncode: int) -> int:
     """Return the status that a shell reports for a process with this `returncode`."""
     return returncode if returncode >= 0 else _SIGNALED - returncode
-
-
-def _next_signal() -> tuple[int, bool]:
-    """Wait for a signal. Return it, and whether the terminal has sent it. Only Linux knows that for certain."""
-    if not linux.IS_PORTABLE:
-        info = signal.sigwaitinfo(_AWAITED)
-        return info.si_signo, info.si_code == _SI_KERNEL
-    number = signal.sigwait(_AWAITED)
-    with contextlib.suppress(OSError), open(os.ctermid(), "rb", buffering=0) as terminal:
-        return number, os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
-    return number, False

@@ -9,6 +9,7 @@
     CPU clock of another process               psutil, which may count in ticks
     CPU affinity, OOM score, prlimit           an error for the user who asks for them
     boot ID, creation time of a file           unknown
+    the sender of a signal                     the terminal, if the process is in its foreground
     huge pages, madvise, pipe size, OFD locks  not used
 
 Each child process of a node imports this module, so large modules are imported only by the fallbacks that need them.
@@ -28,7 +29,7 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -59,6 +60,8 @@ _PR_SET_NAME: Final = 15
 _PR_SET_THP_DISABLE: Final = 41
 # struct flock of fcntl(2): type, whence, start, length, process ID.
 _FLOCK: Final = "hhqqi0q"
+# The `si_code` of a signal that no process has sent.
+_SI_KERNEL: Final = 0x80
 _KIB: Final = 1024
 _MEMORY_SIZES: Final = re.compile(rb"^(VmHWM|VmRSS|RssAnon):\s+(\d+) kB$", re.MULTILINE)
 
@@ -248,6 +251,17 @@ def set_process_name(name: str) -> None:
 def end_with_parent(number: signal.Signals) -> bool:
     """Ask for a signal when the parent process ends. Return whether the system can send it."""
     return not IS_PORTABLE and not _LIBC.prctl(_PR_SET_PDEATHSIG, number, 0, 0, 0)
+
+
+def wait_for_signal(blocked: Iterable[int]) -> tuple[int, bool]:
+    """Return the next of these signals, and whether the terminal has sent it."""
+    if not IS_PORTABLE:
+        info = signal.sigwaitinfo(blocked)
+        return info.si_signo, info.si_code == _SI_KERNEL
+    number = signal.sigwait(blocked)
+    with contextlib.suppress(OSError), open(os.ctermid(), "rb", buffering=0) as terminal:
+        return number, os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    return number, False
 
 
 def uptime_s() -> float | None:
