@@ -14,6 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.support.manual import examples, run_block
 from tests.support.processes import HOST, TRIVET, wait_until
 from trivet_deploy.network import free_ports, release_ports
 
@@ -67,6 +68,14 @@ sys.exit(7)
     done = run(words, input="typed", env=os.environ | {"REDIS_URL": "other", "REDIS_SENTINELS": "others"})
     assert (done.stdout, done.stderr) == ("master {'hz': '20'} typed ['--port', '$HOME; *'] False\n", "")
     assert done.returncode == 7
+
+
+@pytest.mark.long
+def test_the_example_of_the_manual(tmp_path):
+    test = "class Test(unittest.TestCase):\n    def test(self): assert redis.from_url(url).incr('visits') == 1"
+    (tmp_path / "test_visits.py").write_text(f"import unittest\n{PRELUDE}{test}")
+    [block] = examples("docs/testing.md", "sh", "Servers for any command")
+    assert run_block(block * 2, tmp_path).count("Ran 1 test") == 2
 
 
 @pytest.mark.long
