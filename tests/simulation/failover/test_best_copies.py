@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from tests.simulation.failover.test_only_copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
+from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
 from tests.simulation.operating import KEY, demand, promoted_at
 from trivet_deploy.selftest.system import GROUP
 

@@ -5,40 +5,21 @@ from pathlib import Path
 import attrs
 import pytest
 
+from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
 from tests.simulation.operating import KEY, Counter, demand, logged_at, pipeline, promoted_at
-from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.selftest.system import GROUP
 from trivet_deploy.simulation.servers import BUS_PORT
 from trivet_wire.connection import encode_request
-from trivet_wire.reply_parsing import as_dict
 
 pytestmark = [pytest.mark.long, pytest.mark.sweep(6), pytest.mark.variants]
 
-ALONE = Deployment(mode="async", appendfsync="always")
-WATCHED = attrs.evolve(ALONE, shards=3)
-VOTING = attrs.evolve(WATCHED, sentinels=0)
 UNWATCHED = attrs.evolve(ALONE, sentinels=0)
-KEYS = 100
 # Longer than every delay after which a replica is promoted.
 LONG_MS = 15_000
 
 
-def each(*shapes):
-    return pytest.mark.parametrize("shape", shapes, ids=lambda shape: f"{shape}{shape.settings or ''}")
-
-
 def as_cache(shape):
     return attrs.evolve(shape, appendfsync="", settings={"save": ""})
-
-
-def fill(system, node, name="first", tag=KEY):
-    assert set(pipeline(system, node, *[("SET", f"{{{tag}}}{name}{n}", n) for n in range(KEYS)])) == {b"OK"}
-    system.world.run(100)
-
-
-def sizes(system, shard):
-    system.wait_until_whole()
-    system.world.run(100)
-    return [system.call(node, "DBSIZE") for node in shard]
 
 
 def start(system, node):
@@ -66,16 +47,6 @@ def lose_primary_before_first_copy(system):
     assert system.call(replica, "DBSIZE") == 0
     primary.kill()
     return primary, replica
-
-
-def reported_wait(system, replica):
-    """Return who reports the wait, the awaited address, and the command."""
-    if not system.sentinels:
-        fields = system.info(replica)
-        return replica, fields["waits_for"], fields["wait_command"]
-    sentinel = system.sentinels[0]
-    (fields,) = [each for each in map(as_dict, system.call(sentinel, "SENTINEL", "MASTERS")) if b"waits-for" in each]
-    return sentinel, fields[b"waits-for"].decode(), fields[b"wait-command"].decode()
 
 
 @each(WATCHED, VOTING)
