@@ -140,8 +140,6 @@ def accept_target(state: ClusterState, migration: Migration, epoch: int) -> None
         give_up(state, state.shard_primary(target) or target, migration.slots & state.myself.slots)
     else:
         _accept(state, target, migration, epoch)
-        # The target waits for this node's heartbeat (claims/missed_moves.py).
-        state.todo |= ANNOUNCE
     for effect in state.effects:
         if isinstance(effect, DeleteSlotKeys):
             effect.moved |= migration.slots

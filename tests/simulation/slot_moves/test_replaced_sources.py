@@ -136,13 +136,22 @@ def test_a_replica_that_has_missed_a_move_and_a_failover_deletes_the_keys_when_i
     assert system.call(replica, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
 
 
+@pytest.mark.parametrize("late", ["reply", "heartbeat"])
 @pytest.mark.parametrize("shards", [2, 3])
-def test_the_target_keeps_its_writes_against_a_successor_that_has_missed_the_move(simulate, shards):
+def test_the_target_keeps_its_writes_against_a_successor_that_has_missed_the_move(simulate, shards, late):
+    """The source learns of the claim from the target's reply or from its heartbeat, whichever comes first."""
+
+    def delay(_, step):
+        if step == "slot move: the target has the keys on disk, and is about to save its claim":
+            client, server, port = (source, target, target.port) if late == "reply" else (target, source, BUS_PORT)
+            system.world.after(5, system.world.network.block([(client.address, server.address)], port))
+
     system = simulate(Deployment(shards=shards, mode="async"))
     source, successor = next(shard for shard in system.shards if shard[0].claims(SLOT))
     target = next(shard[0] for shard in system.shards if source not in shard)
     demand(system, source, "SET", KEY, "old")
     system.world.run(100)
+    system.world.step_watchers.append(delay)
     heal = system.world.cut([successor], system.nodes)
     demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", SLOT, SLOT, "NODE", target.state.myself.id)
     system.expect(lambda: not source.claims(SLOT), "the move")

@@ -159,6 +159,9 @@ def _handle_lost_slots(
     state.table.lost |= lost
     if primary is state.myself:
         state.effects.append(DeleteSlotKeys(lost))
+        if state.is_handing_over:
+            # The target defends the slots only after it has this node's heartbeat (missed_moves.py).
+            state.todo |= ANNOUNCE
 
 
 def outdated_slots(state: ClusterState) -> int:
