@@ -1,8 +1,8 @@
 """What must hold at every moment of a simulated system, whatever fails.
 
 - A primary votes once in an epoch.
-- No two nodes claim a slot in one epoch, unless one of them has got that epoch without votes, by a takeover, an
-  atomic import or a dispute, or the slot is moving to or from their shards.
+- No two nodes claim a slot in one epoch, unless one of them has got that epoch without votes, by a takeover, the
+  end of an import or a dispute, or the slot is moving to or from their shards.
 - No two nodes of a cluster serve a slot for long if they reach each other, or if one of them reaches no node.
 - The sentinels elect one leader for a group in an epoch. It promotes one node, which they all name for that epoch.
 """
@@ -26,7 +26,7 @@ _REPEAT_MS: Final = 2000
 # The claims on a slot may take so long to agree after its move.
 _AFTER_MOVE_MS: Final = 5000
 _VOTE: Final = re.compile(r"Voted for (\w+) in epoch (\d+)")
-_UNVOTED_EPOCH: Final = re.compile(r"The config epoch is now (\d+)\. Cause: (?:import|dispute)")
+_UNVOTED_EPOCH: Final = re.compile(r"The config epoch is now (\d+)\. Cause: (?:import|operator|dispute)")
 
 
 def watch_rules(system: System) -> None:

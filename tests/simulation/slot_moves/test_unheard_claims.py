@@ -1,9 +1,10 @@
-"""The target of an atomic move fails, and its replica has missed the claim."""
+"""The target of a move fails, and its replica has missed the claim."""
 
 import pytest
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.selftest.rules import watch_rules
+from trivet_deploy.selftest.excuses import Reason
+from trivet_deploy.selftest.rules import served, watch_rules
 from trivet_deploy.selftest.system import Deployment
 from trivet_wire.slots import key_slot
 
@@ -35,3 +36,22 @@ def test_the_replica_keeps_the_shard_if_it_is_elected_in_the_epoch_of_the_claim(
     system.heal()
     system.wait_until_whole()
     assert replica.is_primary
+
+
+def test_the_replica_keeps_its_writes_if_it_is_elected_in_the_epoch_of_setslot(simulate):
+    system = simulate(Deployment(shards=3, sentinels=0, mode="async"))
+    watch_rules(system)
+    (target, replica), (source, _), _ = system.shards
+    slot = source.state.myself.slots.bit_length() - 1
+    demand(system, target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+    system.world.run(500)
+    system.world.cut([target], system.others(target))
+    demand(system, target, "CLUSTER", "SETSLOT", slot, "NODE", target.state.myself.id)
+    system.expect(lambda: served(replica), "the election")
+    assert replica.state.myself.config_epoch == target.state.myself.config_epoch
+    assert set(system.excuses.counts()) == {Reason.SHARED_EPOCH}
+    demand(system, replica, "SET", KEY, "kept")
+    system.heal()
+    system.world.run(3000)
+    assert system.call(replica, "GET", KEY) == b"kept"
+    assert not target.is_primary
