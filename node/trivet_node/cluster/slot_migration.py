@@ -15,7 +15,7 @@ from trivet_node.cluster.effects import DeleteSlotKeys
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, observe_epoch, take_epoch
 from trivet_node.cluster.nodes import FAIL, ID_LENGTH, NEVER, ClusterNode, new_id
 from trivet_node.cluster.slots import slot_flags, slots_of_ranges
-from trivet_node.cluster.state import ANNOUNCE, SAVE, ClusterState
+from trivet_node.cluster.state import SAVE, ClusterState
 from trivet_node.command import CommandError
 from trivet_node.keyspace.keyspace import Keyspace
 
