@@ -90,7 +90,7 @@ def _info_period_ms(sentinel: Sentinel, group: Group, node: Node) -> int:
         else _is_replica_in_trouble(sentinel, group, node)
     )
     period = sentinel.timing.info_period_ms
-    return min(INFO_PERIOD_TROUBLE_MS, period) if in_trouble else period
+    return min(INFO_PERIOD_TROUBLE_MS, period) if in_trouble or node.is_busy else period
 
 
 def _has_just_returned_as_primary(sentinel: Sentinel, group: Group, node: Node) -> bool:

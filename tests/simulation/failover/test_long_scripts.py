@@ -93,6 +93,18 @@ def test_a_replica_takes_over_after_the_long_work_of_its_dead_primary(simulate, 
     assert [line for line in suspicions(system) if f"+sdown slave {replica.address}" in line] == []
 
 
+def test_sentinels_soon_repeat_an_info_that_a_busy_node_has_refused(simulate):
+    system = simulate(Deployment(mode="async", settings={"repl-timeout": 60}))
+    primary = system.nodes[0]
+    primary.script_ms = 5
+    seen = system.sentinels[0].state.groups["group"].primary
+    system.world.run(12_000)
+    system.expect(lambda: system.sentinels[0].state.now_ms - seen.info_received_ms > 8000, "an old INFO")
+    assert system.call(primary, "EVAL", FOUR_SECONDS, 1, KEY, limit_ms=10_000) == b"OK"
+    assert seen.is_busy
+    system.expect(lambda: not seen.is_busy, "the next INFO", 1500)
+
+
 def test_each_script_of_a_transaction_has_its_own_time(simulate):
     system = simulate(Deployment(mode="async"))
     system.nodes[0].script_ms = 5
