@@ -123,6 +123,20 @@ def test_sentinels_that_have_failed_with_the_primary_promote_its_replica(simulat
     assert system.call(replica, "DBSIZE") == KEYS
 
 
+def test_writes_that_nobody_has_seen_a_replica_miss_are_set_aside(simulate):
+    system = simulate(with_defaults(ALONE))
+    primary, replica = system.nodes
+    fill(system, primary)
+    system.world.run(3000)
+    kill(*system.sentinels)
+    write_without(system, primary, replica)
+    start(*system.sentinels)
+    system.wait_until_whole(without=frozenset([primary]))
+    primary.start()
+    assert sizes(system, system.nodes) == [KEYS] * 2
+    assert primary.storage.files()[system.info(primary)["replaced_file"]].count(b"second") == KEYS
+
+
 def test_returning_sentinels_pass_over_a_preferred_replica_with_less_data(simulate):
     system = simulate(attrs.evolve(ALONE, replicas=2, has_priorities=True))
     primary, preferred, other = system.nodes
@@ -194,6 +208,19 @@ def test_sentinels_with_their_first_files_find_the_primary(simulate, shape, then
     system.wait_until_whole(without=frozenset(node for node in system.nodes if not node.is_up))
     start(*system.nodes)
     assert set(sizes(system, system.nodes)) == {2 * KEYS}
+
+
+def test_sentinels_with_their_first_files_ask_the_cluster(simulate):
+    system = simulate(WATCHED)
+    first, successor = system.shards[0]
+    fill(system, first)
+    first.kill()
+    system.wait_until_whole(without=frozenset([first]))
+    fill(system, successor, "second")
+    restart_with_first_files(*system.sentinels)
+    first.start()
+    system.world.run(WAIT_MS)
+    assert (sizes(system, [first, successor]), successor.is_primary) == ([2 * KEYS] * 2, True)
 
 
 def test_sentinels_with_their_first_files_wait_for_a_primary_that_they_have_never_seen(simulate):

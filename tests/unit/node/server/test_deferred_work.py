@@ -9,6 +9,7 @@ from tests.support.clocks import TickingClock
 from tests.support.node import TestNode
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import end_snapshot, replace_databases, start_snapshot
+from trivet_node.keyspace.expiry import CYCLE_KEYS
 from trivet_node.server.persistence.aof_loading import AofLoader
 from trivet_wire.connection import encode_request
 
@@ -133,6 +134,18 @@ def test_writes_do_not_outrun_expiry(kind):
         node.tick(100)
         levels.append(memory(node))
     assert max(levels) < levels[0] + 1.5 * MIB
+
+
+def test_a_writable_replica_expires_its_own_keys_without_a_pause():
+    node = TestNode(Config(replica_read_only=False))
+    node.run("REPLICAOF 127.0.0.1 1")
+    count = 3 * CYCLE_KEYS
+    assert node.call("MSETEX", count, *[word for key in range(count) for word in (key, "x")], "PX", 50) == 1
+    assert not node.tick()
+    assert node.tick(100)
+    while node.tick():
+        pass
+    assert node.keyspace.size() == 0
 
 
 @pytest.mark.long
