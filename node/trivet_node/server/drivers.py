@@ -292,6 +292,9 @@ class ReplacedDataControl:
     def keep_slots(self, slots: bytes) -> None:
         """Set the keys of the slots aside that are 1 in `slots`. The caller may delete them at once."""
 
+    def write_before_exit(self) -> None:
+        """Write the keys of keep_slots() that are still only in memory. All tasks must have ended."""
+
     def has_unwritten_slots(self) -> bool:
         """Return whether keys of keep_slots() are still only in memory."""
         return False

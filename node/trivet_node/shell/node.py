@@ -107,6 +107,7 @@ class Node:
             self.reactor.flush_pending()
             self.reactor.close_all()
             self._migrate.close_all()
+        self.server.drivers.replaced_data.write_before_exit()
         if has_served:
             self.server.log.warning("Trivet is now ready to exit, bye bye...")
         return 0 if has_served else 1

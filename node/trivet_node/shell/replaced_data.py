@@ -13,6 +13,7 @@ from trivet_node.server.drivers import ReplacedDataControl
 from trivet_node.server.replication.divergence import info_text
 from trivet_node.server.state import Server
 from trivet_node.shell.large_files import write_in_steps
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.host.host import Host
 from trivet_wire.replaced_files import Replaced, kind_of
 from trivet_wire.units import US_PER_S
@@ -81,29 +82,33 @@ class ReplacedFiles(ReplacedDataControl):
         return True
 
     def keep_slots(self, slots: bytes) -> None:
-        encoded, rest = [], self._chunks(slots)
-        for chunk in rest:
-            encoded.append(chunk)
-            if sum(map(len, encoded)) > _AT_ONCE_BYTES:
-                break
-        else:
-            path = self._new_path(Replaced.SLOTS)
-            try:
-                self._disk.replace_file(path, encoded)
-            except OSError as error:
-                self._failed(path, error)
-            else:
-                self._written(path)
-                return
-        self._waiting.append((encoded, rest))
-        self._has_work.set()
+        rest = self._chunks(slots)
+        encoded = _first_chunks(rest)
+        if sum(map(len, encoded)) > _AT_ONCE_BYTES or not self._write_slots(encoded):
+            self._waiting.append((encoded, rest))
+            self._has_work.set()
+
+    def write_before_exit(self) -> None:
+        while self._waiting and self._server.config.replica_replaced_files > 0:
+            encoded, rest = self._waiting.pop(0)
+            self._write_slots([*encoded, *rest])
+
+    def _write_slots(self, chunks: list[bytes]) -> bool:
+        """Write a file while all other tasks wait. Return whether that has succeeded."""
+        path = self._new_path(Replaced.SLOTS)
+        try:
+            self._disk.replace_file(path, chunks)
+        except OSError as error:
+            self._failed(path, error)
+            return False
+        self._written(path)
+        return True
 
     async def _finish(self, encoded: list[bytes], rest: Generator[bytes]) -> None:
         """The keys are deleted already, so the chunks stay in memory until the disk has them."""
-        with contextlib.closing(rest):
-            for chunk in rest:
-                encoded.append(chunk)
-                await self._host.sleep(0)
+        for chunk in rest:
+            encoded.append(chunk)
+            await self._host.sleep(0)
         retry_s = _RETRY_FIRST_S
         while self._server.config.replica_replaced_files > 0:
             path = self._new_path(Replaced.SLOTS)
@@ -179,3 +184,21 @@ class ReplacedFiles(ReplacedDataControl):
             return []
         # Only an operator gives a file a name that INFO cannot show.
         return [self._disk.absolute(name) for name in names if name == info_text(name) and " " not in name]
+
+
+def _first_chunks(chunks: Generator[bytes]) -> list[bytes]:
+    """Take chunks until they exceed _AT_ONCE_BYTES.
+
+    Slots are just changing their owner. A report of progress would handle messages of the cluster bus in the middle of
+    that change, for example between the check of a claim and the claim.
+    """
+    listener, PROGRESS.listener = PROGRESS.listener, None
+    taken: list[bytes] = []
+    try:
+        for chunk in chunks:
+            taken.append(chunk)
+            if sum(map(len, taken)) > _AT_ONCE_BYTES:
+                break
+    finally:
+        PROGRESS.listener = listener
+    return taken

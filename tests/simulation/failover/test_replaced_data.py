@@ -1,5 +1,6 @@
 """A node finishes a snapshot that has arrived, and sets aside all data that the new history may not contain."""
 
+import contextlib
 import errno
 import io
 
@@ -12,6 +13,7 @@ from trivet_deploy.selftest.system import Deployment
 from trivet_deploy.simulation.machine import BrokenRule
 from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
+from trivet_wire.connection import encode_request
 from trivet_wire.slots import key_slot
 
 pytestmark = [pytest.mark.sweep(4), pytest.mark.variants]
@@ -72,6 +74,15 @@ def split(system, count=1):
     fill(system, replica, "own", count)
     fill(system, primary, "other", 10)
     return primary, replica
+
+
+def leave_keys(system, source, target, size):
+    """Give the target 30 keys of a slot that it imports. Return the slot."""
+    slot = key_slot(KEY.encode())
+    demand(system, target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+    for number in range(30):
+        assert pipeline(system, target, ("ASKING",), ("SET", f"{{{KEY}}}left{number}", "x" * size)) == [b"OK"] * 2
+    return slot
 
 
 def rejoin(system):
@@ -268,6 +279,40 @@ def test_a_primary_keeps_the_keys_of_a_slot_that_another_one_claims(simulate, mo
     monkeypatch.undo()
     system.world.run(1500)
     assert kept(system, primary) == [30]
+
+
+@pytest.mark.parametrize("size", [10, 20_000])
+def test_a_shutdown_finishes_the_file_of_a_lost_slot(simulate, size):
+    system = simulate(attrs.evolve(VOTING, replicas=0, settings={"rdbcompression": "no"}))
+    source, target, _ = system.nodes
+    myself = source.state.myself
+    leave_keys(system, source, target, size)
+    fence = ("CLUSTER", "SYNCSLOTS", "FENCE", myself.id, myself.config_epoch, 1, 0, f"{{{KEY}}}left0")
+
+    async def discard_and_shut_down():
+        async with system.operator.connection(target) as connection:
+            await connection.send(encode_request(fence) + encode_request(["SHUTDOWN"]))
+            with contextlib.suppress(OSError):
+                await connection.receive()
+
+    system.operator.begin(discard_and_shut_down())
+    system.expect(lambda: not target.is_up, "the shutdown")
+    target.start()
+    system.expect(lambda: target.is_ready, "the start")
+    assert (system.call(target, "DBSIZE"), kept(system, target)) == (29, [30])
+
+
+@pytest.mark.parametrize("size", [10, 20_000])
+def test_a_target_keeps_the_leftover_keys_that_an_atomic_move_replaces(simulate, size):
+    system = simulate(attrs.evolve(VOTING, settings={"rdbcompression": "no"}))
+    (source, _), (target, replica), _ = system.shards
+    fill(system, source, "old", 5)
+    slot = leave_keys(system, source, target, size)
+    demand(system, target, "CLUSTER", "SETSLOT", slot, "STABLE")
+    demand(system, source, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.state.myself.id)
+    system.expect(lambda: source.server.keyspace.size() == 0, "the move")
+    system.world.run(100)
+    assert (system.call(target, "DBSIZE"), kept(system, target), kept(system, replica)) == (5, [30], [])
 
 
 @pytest.mark.parametrize(("way", "files"), [("older values", [3]), ("equal values", []), ("discard", [3])])

@@ -7,9 +7,12 @@ import pytest
 import trio
 
 from tests.support.node import TestNode
+from trivet_node.config.settings import Config
 from trivet_node.shell.replaced_data import ReplacedFiles
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.process.host import SystemHost
 from trivet_wire.replaced_files import Replaced
+from trivet_wire.slots import SLOT_COUNT
 
 
 async def test_an_interrupted_file_ends_its_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -32,3 +35,16 @@ async def test_files_of_the_same_second_are_both_kept(tmp_path: Path, monkeypatc
     first, second = sorted(await trio.Path(tmp_path).glob("replaced-*.rdb"))
     assert b"earlier" in await first.read_bytes()
     assert b"later" in await second.read_bytes()
+
+
+def test_the_cluster_bus_is_not_served_while_slots_change_their_owner(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    node = TestNode(Config(cluster_enabled=True))
+    node.database.put(b"key", b"x" * 10_000)
+    reports = []
+    monkeypatch.setattr(PROGRESS, "listener", lambda: reports.append("progress"))
+    files = ReplacedFiles(SystemHost(), node.server)
+    files.keep_slots(b"\1" * SLOT_COUNT)
+    assert (len(files.names()), reports) == (1, [])
+    PROGRESS.report()
+    assert reports == ["progress"]
