@@ -26,7 +26,7 @@ _RETRY_MAX_S: Final = 60.0
 
 _EVENTS: Final = {
     Replaced.MOVED: "This replica has moved to another shard",
-    Replaced.LOADED: "This node has loaded a backup or outdated files, and takes the later data of its shard instead",
+    Replaced.LOADED: "This node has started with a backup or outdated files, and takes the later data of its shard",
     Replaced.SLOTS: "The keys of another shard take the place of this node's keys in some slots",
     Replaced.WRITES: "This replica may have newer data than its primary, which it must follow now",
 }
@@ -80,6 +80,16 @@ class ReplacedFiles(ReplacedDataControl):
         self._latest = state
         self._written(path)
         return True
+
+    def keep_backup(self, backup: Path) -> None:
+        """Rename a snapshot that the node has not loaded, so that its next one does not overwrite it."""
+        path = self._new_path(Replaced.LOADED)
+        try:
+            self._disk.rename(backup, path)
+        except OSError as error:
+            self._server.log.warning(f"Cannot rename {backup} to {path.name}: {error}. Move it to a safe place")
+        else:
+            self._written(path)
 
     def keep_slots(self, slots: bytes) -> None:
         rest = self._chunks(slots)
