@@ -52,11 +52,7 @@ def run(context: click.Context, /, *, command: tuple[str, ...], **options: Any) 
 def _group(
     *, port: int | None, password: str, settings: tuple[str, ...], cluster: bool, **topology: Any
 ) -> ServerGroup:
-    common: dict[str, Any] = {
-        "port": port or None,
-        "password": password,
-        "settings": dict(map(parse_setting, settings)),
-    }
+    common: dict[str, Any] = {"port": port or None, "password": password, "settings": _settings(settings)}
     given = {name: value for name, value in topology.items() if value is not None and value is not False}
     group: ServerGroup
     if cluster or "primaries" in given:
@@ -68,6 +64,14 @@ def _group(
     # Nobody causes faults, so clients need not pass the relay.
     group.uses_links = False
     return group
+
+
+def _settings(texts: tuple[str, ...]) -> dict[str, str]:
+    settings: dict[str, str] = {}
+    for name, value in map(parse_setting, texts):
+        # A setting such as `user` can have several lines. Spaces keep their keys apart, and mean nothing in a line.
+        settings[name + " " * len(settings) if name in settings else name] = value
+    return settings
 
 
 def _variables(group: ServerGroup, has_proxy: bool) -> dict[str, str]:

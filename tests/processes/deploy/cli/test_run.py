@@ -99,6 +99,15 @@ def test_the_other_topologies(options, expression, expected):
 
 
 @pytest.mark.long
+def test_a_setting_can_have_several_lines():
+    options = [f"--set={each}" for each in ("user=app on", "hz=20", "user=jobs on", "hz=30")]
+    done = run(
+        command("client = redis.from_url(url); print(sorted(client.acl_users()), client.info()['hz'])", *options)
+    )
+    assert done.stdout == "['app', 'default', 'jobs'] 30\n", done.stderr
+
+
+@pytest.mark.long
 def test_a_chosen_port_is_used_and_a_taken_one_keeps_the_command_from_running():
     with socket.create_server((HOST, 0)) as other:
         port = str(other.getsockname()[1])
