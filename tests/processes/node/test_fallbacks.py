@@ -91,6 +91,17 @@ def test_a_node_names_its_fallback(tmp_path, name):
         assert name in fallbacks(node)
 
 
+def test_an_embedded_node_names_its_fallback(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(f"import sys; {BROKEN['checksums']}")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    script = """
+import redis, trivet_deploy
+store = trivet_deploy.embedded()
+print(redis.from_url(store.url).info()["trivet_fallbacks"], store.log().count("# Fallback checksums: "))
+"""
+    assert subprocess.check_output([sys.executable, "-c", script]) == b"checksums 1\n"
+
+
 def test_a_proxy_names_its_fallback(tmp_path):
     port = free_port()
     options = ["--port", str(port), "--sentinels", f"127.0.0.1:{free_port()}", "--hold-timeout", "1"]

@@ -11,6 +11,8 @@ from trivet_deploy.testing.embedded.process.direct import OtherServers, WaitingP
 from trivet_deploy.testing.in_process.clients import ClientSockets
 from trivet_deploy.testing.in_process.host import PAUSE_S, GroupHost
 from trivet_deploy.testing.in_process.machines import GroupMachine, GroupNode
+from trivet_node.persistence.crc64 import slow_checksums_notice
+from trivet_wire import fallbacks
 from trivet_wire.host.sockets import Poller
 
 T = TypeVar("T")
@@ -35,6 +37,9 @@ class EmbeddedHost(GroupHost):
         # A command reads the time several times, and no simulated work has to pass meanwhile.
         self.unix_us = machine.clock.unix_us  # type: ignore[method-assign]
         self.monotonic_ms = machine.clock.monotonic_ms  # type: ignore[method-assign]
+        # An embedded node uses none of the other parts that have fallbacks.
+        if self._node is not None and (notice := slow_checksums_notice()):
+            machine.logged("warning", fallbacks.record("checksums", notice))
 
     def open_poller(self) -> WaitingPoller:
         return WaitingPoller(self._owner.interface, self._clients, self._begin_work)
