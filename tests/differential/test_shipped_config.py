@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.processes import ServerProcess, free_port, require_redis_server
 from tests.support.servers import OWN_SETTINGS
+from tests.support.tools import UNPACKED, which
 from trivet_node.config.settings import SETTINGS
 
 _SHIPPED: Final = Path("/etc/redis/redis.conf")
@@ -24,10 +25,16 @@ _VALUES_NAMED: Final = {
 _PLACES: Final = {"port", "dir", "pidfile"}
 
 
-def test_a_node_starts_with_it_and_has_the_settings_of_redis(tmp_path: Path) -> None:
+@pytest.fixture(autouse=True)
+def _require_file() -> None:
     require_redis_server()
     if not os.access(_SHIPPED, os.R_OK):
         pytest.skip(f"{_SHIPPED} is not there, or not for this user")
+    if Path(which("redis-server")).is_relative_to(UNPACKED):
+        pytest.skip(f"{_SHIPPED} belongs to another version of Redis")
+
+
+def test_a_node_starts_with_it_and_has_the_settings_of_redis(tmp_path: Path) -> None:
     ours, log = _settings([sys.executable, "-m", "trivet_node"], tmp_path / "ours")
     real, _ = _settings(["redis-server"], tmp_path / "real")
     # The file leaves this setting at its default.
@@ -40,8 +47,6 @@ def test_a_node_starts_with_it_and_has_the_settings_of_redis(tmp_path: Path) -> 
 
 
 def test_every_option_that_it_names_is_known_also_in_comments() -> None:
-    if not os.access(_SHIPPED, os.R_OK):
-        pytest.skip(f"{_SHIPPED} is not there, or not for this user")
     named = {match[1] for match in re.finditer(_OPTION, _SHIPPED.read_text())}
     assert len(named) > 140
     assert named - set(SETTINGS) == {"rename-command"} | _VALUES_NAMED
