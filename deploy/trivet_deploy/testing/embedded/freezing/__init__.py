@@ -2,9 +2,8 @@
 
 A frozen application has no Python to start. So it starts itself as the helper, with a flag.
 
-hook-trivet_deploy.py       adds the modules and files that PyInstaller cannot find by itself
-rthooks/trivet_helper.py    runs before the application's script, and becomes the helper if it sees the flag
-rthooks.dat                 names that file
+hook-trivet_deploy.py adds the modules and files that PyInstaller cannot find by itself. rthooks.dat tells PyInstaller
+to run rthooks/trivet_helper.py before the application's script. That file becomes the helper if it sees the flag.
 """
 
 import os
