@@ -52,6 +52,20 @@ def test_the_work_of_sentinels_grows_only_with_the_nodes(steps):
         assert system.fail_over(system.shards()[:2]) < system.shape.down_after_ms / 1000 + 1
 
 
+@pytest.mark.parametrize(
+    ("groups", "delay_ms", "elections_max"), [(5, 200, 2), pytest.param(40, 70, 1, marks=pytest.mark.release)]
+)
+def test_slow_sentinels_take_turns_instead_of_splitting_their_votes(groups, delay_ms, elections_max):
+    with contextlib.closing(LargeSystem(2 * groups, math.inf)) as system:
+        system.form_groups()
+        for sentinel in system.sentinels:
+            system.world.network.delay(sentinel.address, delay_ms)
+        for shard in system.shards()[:4]:
+            epoch = max(each.state.current_epoch for each in system.sentinels)
+            system.fail_over([shard])
+            assert max(each.state.current_epoch for each in system.sentinels) - epoch <= elections_max
+
+
 def test_a_node_that_ends_saves_the_changes_that_wait():
     with contextlib.closing(LargeSystem(NODES, math.inf)) as system:
         system.form_cluster()

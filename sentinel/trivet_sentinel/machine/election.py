@@ -14,10 +14,14 @@ After a lost election Redis waits for twice the failover timeout. Here a candida
 delay. If the votes were split, no failover is running, so the delay is a fraction of a second. If another candidate
 won, it is the time that a failover takes. The delay grows with every failure. A sentinel that cannot reach a majority
 does not become a candidate.
+
+Random delays separate the candidates only if a request for a vote is quicker than the delay. So where votes are slow,
+the sentinels also take turns in the order of their IDs: with many groups, and after a split vote that took long.
 (Redis Sentinel documentation, "Configuration epochs"; Raft, section 5.2, for the random delays.)
 """
 
 from collections import Counter
+from collections.abc import Iterable
 from functools import partial
 from typing import Final
 
@@ -27,6 +31,9 @@ from trivet_sentinel.machine.state import Failover, FailoverState, Group, Peer, 
 from trivet_wire.host.steps import declare_step
 
 FIRST_DELAY_MAX_MS: Final = 150
+# Each vote rewrites a file with all groups. A turn lasts so long for each ten of them, up to a limit.
+_TURN_MS_PER_TEN_GROUPS: Final = 80
+_TURN_MAX_MS: Final = 500
 SPLIT_DELAY_MS: Final = (30, 300)
 SPLIT_DELAY_DOUBLINGS_MAX: Final = 4
 # How long the failover of another leader may take before this sentinel tries one itself.
@@ -53,7 +60,7 @@ def should_start(sentinel: Sentinel, group: Group) -> bool:
     if group.failover is not None or needed_since_ms is None or sentinel.in_tilt:
         return False
     if (group.next_attempt_ms or 0) < needed_since_ms:
-        delay_next_attempt(sentinel, group, sentinel.random.randint(0, FIRST_DELAY_MAX_MS))
+        delay_next_attempt(sentinel, group, _first_delay_ms(sentinel, group))
     attempt_ms = group.next_attempt_ms or 0
     if sentinel.now_ms < attempt_ms:
         sentinel.wake_at(attempt_ms)
@@ -63,6 +70,17 @@ def should_start(sentinel: Sentinel, group: Group) -> bool:
         sentinel.wake_at(sentinel.now_ms + UNREACHABLE_MAJORITY_RECHECK_MS)
         return False
     return True
+
+
+def _first_delay_ms(sentinel: Sentinel, group: Group) -> int:
+    turn_ms = min(len(sentinel.groups) // 10 * _TURN_MS_PER_TEN_GROUPS, _TURN_MAX_MS)
+    rivals = (peer.run_id for peer in group.peers.values() if peer.down_since_ms is None and peer.link.is_open)
+    return sentinel.random.randint(0, FIRST_DELAY_MAX_MS) + _rank(sentinel, rivals) * turn_ms
+
+
+def _rank(sentinel: Sentinel, rivals: Iterable[str]) -> int:
+    """Return how many of these sentinels have their turn before this one."""
+    return sum(rival < sentinel.my_id for rival in rivals)
 
 
 def delay_next_attempt(sentinel: Sentinel, group: Group, delay_ms: int) -> None:
@@ -168,7 +186,8 @@ def check_result(sentinel: Sentinel, group: Group, failover: Failover) -> bool:
     if max(votes.values(), default=0) >= needed:
         _lose(sentinel, group, sentinel.random.randint(*OTHER_LEADER_DELAY_MS))
     elif cannot_win or sentinel.now_ms >= deadline:
-        _lose(sentinel, group, _split_delay_ms(sentinel, group))
+        turn_ms = min(2 * (sentinel.now_ms - failover.started_ms), sentinel.timing.election_timeout_ms)
+        _lose(sentinel, group, _split_delay_ms(sentinel, group) + _rank(sentinel, votes) * turn_ms)
     else:
         sentinel.wake_at(deadline)
     return False
