@@ -62,11 +62,11 @@ class Hints:
         if outcome.excinfo is not None or not (report := outcome.get_result()).failed:
             return
         if _is_added_variant(item):
-            _add_section(report, "Trivet: why this test runs on trio", _ANYIO)
+            add_section(report, "Trivet: why this test runs on trio", _ANYIO)
         # At a fixed address, a test can miss a key that has expired during an earlier one.
         if self._mocking and (self._mocking is item or self._servers.fixed) and self._servers.is_embedded(item):
             test = "this test" if self._mocking is item else f"the earlier test {self._mocking.nodeid}"
-            _add_section(report, "Trivet: a mocked clock", _CLOCK.format(test=test))
+            add_section(report, "Trivet: a mocked clock", _CLOCK.format(test=test))
 
 
 def _use_real_clock(is_real: bool) -> None:
@@ -80,7 +80,7 @@ def _is_added_variant(item: Any) -> bool:
     return backend == "trio" and all(each.func.__module__.startswith("anyio.") for each in fixtures)
 
 
-def _add_section(report: Any, title: str, text: str) -> None:
+def add_section(report: Any, title: str, text: str) -> None:
     if hasattr(report.longrepr, "addsection"):
         # Unlike the report's sections, these are part of JUnit's text, and `--show-capture` does not hide them.
         report.longrepr.addsection(title, text)

@@ -13,6 +13,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 from trivet_deploy.pytest_plugin import remarks, subtests
+from trivet_deploy.pytest_plugin.hints import add_section
 from trivet_deploy.pytest_plugin.replay import NOT_TRIED, replay_command, result_file
 from trivet_deploy.pytest_plugin.runs import Run, warn
 from trivet_deploy.pytest_plugin.search import Search
@@ -92,11 +93,7 @@ class Seeds:
                 lines.append(self._write_page(folder, item, run))
             lines += ["", tell(run.story)]
         report.user_properties.append(("trivet_seed", run.replay_value))
-        if hasattr(report.longrepr, "addsection"):
-            # Unlike the report's sections, these are part of JUnit's text, and `--show-capture` does not hide them.
-            report.longrepr.addsection(_SECTION, "\n".join(lines))  # type: ignore[union-attr]
-        else:
-            report.sections.append((_SECTION, "\n".join(lines)))
+        add_section(report, _SECTION, "\n".join(lines))
 
     def make_run(self, item: pytest.Item, story: Story, nextitem: Any, *, may_debug: bool) -> Run:
         """Run a test with new fixtures, and without reports. Each run has the whole time of pytest-timeout."""
