@@ -96,3 +96,9 @@ def test_the_stages_together_collect_all_tests(tmp_path):
             expected[stage].add(name)
     for stage in Stage:
         assert set(collect(tmp_path, f"--stage={stage}")) == expected[stage], stage
+
+
+def test_a_marker_inside_a_string_is_not_one_of_the_file(tmp_path):
+    path = tmp_path / "test_plugin.py"
+    path.write_text("pytestmark = pytest.mark.long\nSUITE = '''\npytestmark = pytest.mark.skip\n'''\n")
+    assert tiers.file_markers(str(path)) == {"long"}

@@ -10,6 +10,7 @@ A test gets its marker from a decorator, from its file's `pytestmark`, or from i
 in stages, one for each call of pytest, and `stages_of()` gives each test at least one of them.
 """
 
+import ast
 import functools
 import itertools
 import re
@@ -62,7 +63,10 @@ class Stage(StrEnum):
 def file_markers(path: str) -> frozenset[str]:
     """Return the markers that all tests of a file have, without importing it."""
     text = (Path(__file__).parent / path).read_text(encoding="utf-8")
-    statements = re.findall(r"^pytestmark = .*(?:\n .*)*", text, re.MULTILINE)
+    # A search of the text would also find the suites that the tests of the plugin keep in strings.
+    body = ast.parse(text).body if "pytestmark" in text else []
+    assignments = [each for each in body if isinstance(each, ast.Assign)]
+    statements = [ast.unparse(each.value) for each in assignments if ast.unparse(each.targets[0]) == "pytestmark"]
     own = frozenset(re.findall(r"pytest\.mark\.(\w+)", " ".join(statements)))
     inherited = {marker for marker, directories in DIRECTORIES.items() if path.startswith(directories)}
     return own | (inherited - {"long"} if "quick" in own else inherited)
