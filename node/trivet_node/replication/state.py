@@ -37,6 +37,8 @@ class Replication:
         # has loaded as a primary, and whether it has handed over to a replica because that had later data.
         self.loaded_point: Position | None = None
         self.has_newer_replica: bool = False
+        # Until then, too: someone had replaced the snapshot that this node has loaded. See shell/backups.py.
+        self.has_loaded_backup: bool = False
         # Why data could not be set aside; empty if they could.
         self.set_aside_error: str = ""
         # Whether the data set is exactly at the offset of `history`, as a partial synchronization requires.

@@ -14,9 +14,11 @@ from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.shell import backups
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.foreign_keys import keep_foreign_keys
 from trivet_node.shell.in_sync import state_file_name
+from trivet_node.shell.replaced_data import ReplacedFiles
 from trivet_node.shell.saving import delay_s
 from trivet_wire.host.host import Host
 
@@ -58,6 +60,7 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)
         return False
+    _guard_backup(host, server, path, is_loaded=reader is not None)
     if reader is not None:
         keys = f"keys loaded: {reader.keys_loaded}, keys expired: {reader.keys_expired}"
         if reader.empty_keys_skipped:
@@ -65,6 +68,17 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
         server.log.notice(f"Done loading RDB, {keys}.")
         server.log.notice(f"DB loaded from disk: {host.monotonic_s() - started_s:.3f} seconds")
     return True
+
+
+def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) -> None:
+    """If the snapshot is a backup, keep the node's later snapshots from destroying it."""
+    is_backup = backups.take_note(host.disk, path)
+    if is_loaded:
+        server.replication.has_loaded_backup = is_backup
+    elif host.disk.is_file(path):
+        server.log.notice(f"{path} was not loaded, because the append-only file has priority")
+        if is_backup and server.config.replica_replaced_files > 0:
+            ReplacedFiles(host, server).keep_backup(path)
 
 
 def _resume(server: Server, point: HistoryPoint | None, has_files: bool) -> bool:

@@ -11,7 +11,9 @@ from typing import BinaryIO
 from trivet_node.metrics import latency
 from trivet_node.server.drivers import SnapshotControl
 from trivet_node.server.persistence.snapshots import background_save_ended
+from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
+from trivet_node.shell import backups
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.replica_snapshots import ReplicaSnapshots
 from trivet_node.shell.saving import BACKGROUND_SAVING, SYNC_EVERY_BYTES, KeyspaceSaver, Saving
@@ -35,8 +37,12 @@ class Snapshots(SnapshotControl):
 
     async def run(self) -> None:
         """Wait for child processes until cancelled, then kill them."""
-        async with self._host.open_nursery() as self._nursery:
-            await self._host.sleep(math.inf)
+        try:
+            async with self._host.open_nursery() as self._nursery:
+                await self._host.sleep(math.inf)
+        finally:
+            if self.server.shutdown.state == FINISHED:
+                backups.remember_snapshot(self._disk, self.server, self.path())
 
     def path(self) -> Path:
         return Path(self.server.config.dbfilename)

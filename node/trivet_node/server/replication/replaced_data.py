@@ -3,8 +3,9 @@
 Sentinels, votes and operators choose the copy that leads, and each of them can be wrong. This guard does not ask who
 has chosen. Data may go without a file only if the new history provably contains them.
 
-A history contains a backup, too, together with the FLUSHALL that the backup should undo. A node cannot tell a backup
-from files that a crash has left behind. So a primary also keeps what it has loaded, if it had written more before.
+A history contains a backup, too, together with the FLUSHALL that the backup should undo. So a node also keeps a
+backup, which it recognizes after a shutdown (shell/backups.py). After a crash, it cannot tell one from its own files.
+Then a primary keeps what it has loaded, if it had written more before.
 
 Two shards share no history. So a primary keeps the keys of a slot before those of another shard take their place.
 """
@@ -58,7 +59,10 @@ def before_stream(server: Server) -> Replaced | None:
     """Return the file that the data need before a partial synchronization continues them; None for none."""
     replication = server.replication
     gives_way = server.role.is_recovering() or replication.has_newer_replica
-    return Replaced.LOADED if gives_way and replication.loaded_point is not None and is_guarded(server) else None
+    may_be_backup = gives_way and replication.loaded_point is not None
+    # Once a replica has followed this node, the shard has the data of the backup.
+    is_backup = replication.has_loaded_backup and not replication.history.is_shared
+    return Replaced.LOADED if (is_backup or may_be_backup) and is_guarded(server) else None
 
 
 def keep_slots(server: Server, slots: int) -> None:

@@ -93,6 +93,7 @@ def link_connected(server: Server, client: Client) -> None:
     client.database = server.keyspace.database(replication.stream_database)
     replication.can_resume = True
     replication.loaded_point, replication.has_newer_replica, replication.set_aside_error = None, False, ""
+    replication.has_loaded_backup = False
     divergence.end(server)
     replication.create_backlog(server.config.repl_backlog_size)
     server.role.mark_connected(client)

@@ -1,0 +1,47 @@
+"""Notices that someone has replaced the snapshot of a stopped node, usually by a backup.
+
+The contents cannot show that, because a crash leaves an old snapshot, too. So a node that shuts down writes the
+fingerprint of its snapshot to `DBFILENAME.last`. The next start compares it, and deletes that file.
+"""
+
+import contextlib
+import hashlib
+from pathlib import Path
+from typing import Final
+
+from trivet_node.server.state import Server
+from trivet_wire.host.disk import Disk
+
+# A snapshot begins with its time and its replication offset, and ends with its checksum.
+_END_BYTES: Final = 4096
+
+
+def remember_snapshot(disk: Disk, server: Server, snapshot: Path) -> None:
+    """Call this after a shutdown. Do nothing if the next start would serve a backup, or never overwrite it."""
+    if server.config.save and (server.config.appendonly or server.replication.backlog is not None):
+        with contextlib.suppress(OSError):
+            disk.replace_file(_note_path(snapshot), [_fingerprint(disk, snapshot)], durably=False)
+
+
+def take_note(disk: Disk, snapshot: Path) -> bool:
+    """Delete the note of the last shutdown. Return whether it proves that the snapshot was replaced."""
+    note = _note_path(snapshot)
+    try:
+        remembered = disk.read(note)
+        disk.delete(note)
+        current = _fingerprint(disk, snapshot)
+    except OSError:
+        return False
+    # A power failure can leave a part of the note.
+    return not current.startswith(remembered.rstrip(b"\0"))
+
+
+def _note_path(snapshot: Path) -> Path:
+    return snapshot.with_name(f"{snapshot.name}.last")
+
+
+def _fingerprint(disk: Disk, snapshot: Path) -> bytes:
+    with disk.open(snapshot, "rb") as file:
+        head = file.read(_END_BYTES)
+        file.seek(max(0, disk.size(file) - _END_BYTES))
+        return hashlib.sha256(head + file.read(_END_BYTES)).hexdigest().encode()
