@@ -37,7 +37,9 @@ class Replication:
         # has loaded as a primary, and whether it has handed over to a replica because that had later data.
         self.loaded_point: Position | None = None
         self.has_newer_replica: bool = False
-        # Until then, too: someone had replaced the snapshot that this node has loaded. See shell/backups.py.
+        # Keyspace.dirty at `loaded_point`.
+        self.loaded_dirty: int = 0
+        # Until the next synchronization: someone had replaced the loaded snapshot. See shell/backups.py.
         self.has_loaded_backup: bool = False
         # Why data could not be set aside; empty if they could.
         self.set_aside_error: str = ""

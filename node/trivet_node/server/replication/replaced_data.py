@@ -22,12 +22,11 @@ from trivet_node.server.failover.promotion import keeps_files
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.lineage import PING_BYTES, Position, contains
 from trivet_wire.replaced_files import Replaced
-from trivet_wire.replies import encode_command
+from trivet_wire.requests import ProtocolError, RequestParser
 from trivet_wire.slots import key_slot
 
-_PING: Final = encode_command([b"PING"])
-_GETACK: Final = encode_command([b"REPLCONF", b"GETACK", b"*"])
-_SEARCHED_BYTES: Final = 16 * 1024
+_DATALESS: Final = frozenset([b"PING", b"REPLCONF", b"SELECT", b"PUBLISH", b"SPUBLISH", b"MULTI", b"EXEC"])
+_SEARCHED_BYTES: Final = 1024 * 1024
 
 
 def is_guarded(server: Server) -> bool:
@@ -40,6 +39,7 @@ def note_start(server: Server) -> None:
     history = server.replication.history
     if server.role.is_primary and history.is_loaded:
         server.replication.loaded_point = Position(history.resume_id().decode(errors="replace"), history.offset)
+        server.replication.loaded_dirty = int(server.keyspace.dirty)
 
 
 def before_snapshot(server: Server, new: History) -> Replaced | None:
@@ -47,7 +47,7 @@ def before_snapshot(server: Server, new: History) -> Replaced | None:
     if not is_guarded(server):
         return None
     replication = server.replication
-    if not _has_all_writes(new, replication):
+    if not _has_all_writes(new, server):
         return Replaced.MOVED if server.role.has_foreign_data() else Replaced.WRITES
     point = replication.loaded_point
     if point is not None and dict(_lineage(new, new.offset)).get(point.history_id, 0) > point.offset + PING_BYTES:
@@ -97,26 +97,43 @@ def _lineage(history: History, offset: int) -> list[Position]:
     return [Position(name.decode(errors="replace"), min(end - 1, offset)) for name, end in ends]
 
 
-def _has_all_writes(new: History, replication: Replication) -> bool:
+def _has_all_writes(new: History, server: Server) -> bool:
+    replication = server.replication
     if not replication.can_resume:
         return False
     own = replication.history
     if (new.id, own.offset) in own.earlier_ids() and not replication.role.is_recovering():
         # A crash has torn this replica's file. Its last writes came from the primary that still writes that history.
         return own.offset <= new.offset
-    return contains(_lineage(new, new.offset), _lineage(own, _end_of_writes(replication)))
+    reached = _lineage(new, new.offset)
+    point = replication.loaded_point
+    # Keys that have expired since the start are in the stream, but do not count as changes.
+    is_as_loaded = own.is_loaded and int(server.keyspace.dirty) == replication.loaded_dirty
+    if point is not None and is_as_loaded and contains(reached, _lineage(own, point.offset)):
+        return True
+    return contains(reached, _lineage(own, _end_of_writes(replication, dict(reached))))
 
 
-def _end_of_writes(replication: Replication) -> int:
-    """Return the offset before the PINGs at the end of the stream, which an idle primary also sends while cut off.
+def _end_of_writes(replication: Replication, reached: dict[str, int]) -> int:
+    """Return an offset after which the stream changes no data: if possible, where it leaves the histories `reached`.
 
-    If a value ends like a PING, the result lies inside its command. No history ends there, so that is safe.
+    The stream of an idle primary grows, too, by its PINGs and by the hello messages of sentinels.
     """
     backlog, offset = replication.backlog, replication.applied_offset()
     if backlog is None or int(backlog.next_offset) != offset + 1:
         return offset
-    tail = backlog.since(max(backlog.first_offset(), offset + 1 - _SEARCHED_BYTES))
-    rest = tail
-    while rest.endswith((_PING, _GETACK)):
-        rest = rest.removesuffix(_PING).removesuffix(_GETACK)
-    return offset - len(tail) + len(rest)
+    common = max(min(end, reached.get(name, 0)) for name, end in _lineage(replication.history, offset))
+    start = max(common, backlog.first_offset() - 1)
+    return start if offset - start <= _SEARCHED_BYTES and _is_dataless(backlog.since(start + 1)) else offset
+
+
+def _is_dataless(stream: bytes) -> bool:
+    parser = RequestParser()
+    parser.feed(stream)
+    try:
+        while (arguments := parser.next()) is not None:
+            if arguments[0].upper() not in _DATALESS:
+                return False
+    except ProtocolError:
+        return False
+    return parser.buffered() == 0
