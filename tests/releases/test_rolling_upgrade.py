@@ -10,6 +10,7 @@ import pytest
 import redis
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, upgrade, wait_until_follows
+from tests.releases.versions import RELEASES
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, call, wait_until
@@ -90,7 +91,7 @@ def test_a_cluster_is_upgraded_under_writes(release, tmp_path):
         assert not any("Traceback" in node.log() for node in nodes)
 
 
-def test_a_session_is_unknown_after_a_release_has_been_the_primary(release, tmp_path):
+def test_a_session_outlasts_only_a_primary_whose_release_keeps_receipts(release, tmp_path):
     # 0.1 has only snapshots, and cannot ask a newer primary to pause.
     lines, options = ([], ["FORCE"]) if release.root.name == "0.1" else (["appendonly yes"], [])
     with cluster_of(release, tmp_path, 1, 1, *lines) as (old, new):
@@ -102,11 +103,16 @@ def test_a_session_is_unknown_after_a_release_has_been_the_primary(release, tmp_
         wait_until(lambda: caught_up(new, old), TIMEOUT_S, "the release has the writes")
         fail_over(old, new, *options)
         assert [old.call("INCR", key) for key in "ab"] == [2, 2]
-        assert "unknown command" in str(old.call(*resume))
-        # Its files have the writes without their receipts.
+        before = old.call(*resume)
         upgrade(old)
         wait_until(lambda: old.call("GET", "a") == b"2", TIMEOUT_S, "the upgraded primary serves")
-        assert str(old.call(*resume)).startswith("NOSESSION")
+        if RELEASES.index(release.root.name) < RELEASES.index("0.5"):
+            assert "unknown command" in str(before)
+            # Its files have the writes without their receipts.
+            assert str(old.call(*resume)).startswith("NOSESSION")
+        else:
+            assert str(before).count(":1\\r\\n") == 2
+            assert old.call(*resume) == before
 
 
 def test_the_first_upgraded_primary_serves(release, tmp_path):
