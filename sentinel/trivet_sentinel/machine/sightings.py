@@ -47,8 +47,8 @@ def has_left_early(sentinel: Sentinel, group: Group, node: Node) -> bool:
     if node.primary_link_up:
         return False
     lost_ms = (node.info_received_ms or 0) - node.primary_link_down_ms
-    if group.primary.link.last_ready_ms < 0 and not sentinel.follows(node, group.primary):
-        # The replica has missed a failover, and the new primary may have served until this sentinel started.
+    if group.primary.link.last_ready_ms < 0 and not (group.cluster and sentinel.follows(node, group.primary)):
+        # No cluster has seen how far this replica's primary has come. It may have served until this sentinel started.
         return lost_ms < group.primary.link.last_pong_ms - _LAG_FACTOR * group.settings.down_after_ms
     return lost_ms < _lag_limit_ms(group)
 

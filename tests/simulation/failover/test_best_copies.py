@@ -108,19 +108,30 @@ def test_a_replica_that_lags_for_a_moment_is_promoted_at_once(simulate, shape):
     system.expect(lambda: replica.is_primary, "the failover", 2200)
 
 
-@each(ALONE, WATCHED)
+@pytest.mark.parametrize(("shape", "away_ms"), [(ALONE, 3000), (WATCHED, 28_000)], ids=["alone", "cluster"])
 @pytest.mark.parametrize("way", ["kill", "lose_power"])
-def test_sentinels_that_have_failed_with_the_primary_promote_its_replica(simulate, shape, way):
+def test_sentinels_that_have_failed_with_the_primary_promote_its_replica(simulate, shape, away_ms, way):
     system = simulate(shape)
     primary, replica = system.shards[0]
     system.world.run(3000)
     fill(system, primary)
     for server in (primary, *system.sentinels):
         getattr(server, way)()
-    system.world.run(28_000)
+    system.world.run(away_ms)
     start(*system.sentinels)
     system.wait_until_whole(without=frozenset([primary]))
     assert system.call(replica, "DBSIZE") == KEYS
+
+
+def test_returning_sentinels_wait_if_the_only_witness_has_lost_its_link_long_ago(simulate):
+    system = simulate(with_defaults(ALONE))
+    primary, replica = system.nodes
+    fill(system, primary)
+    system.world.run(3000)
+    kill(*system.sentinels)
+    write_without(system, primary, replica, 60_000 + AWAY_MS)
+    start(*system.sentinels)
+    expect_wait(system, primary, replica)
 
 
 def test_writes_that_nobody_has_seen_a_replica_miss_are_set_aside(simulate):
@@ -143,8 +154,7 @@ def test_returning_sentinels_pass_over_a_preferred_replica_with_less_data(simula
     system.world.run(3000)
     fill(system, primary)
     kill(*system.sentinels)
-    write_without(system, primary, preferred)
-    system.world.run(AWAY_MS)
+    write_without(system, primary, preferred, 2000)
     start(*system.sentinels)
     system.wait_until_whole(without=frozenset([primary]))
     assert system.call(other, "DBSIZE") == 2 * KEYS
