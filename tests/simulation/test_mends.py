@@ -16,13 +16,13 @@ pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 # Any change of the protocols can change what a seed does. Then the search goes on from there, and takes longer.
 FOUND_AT = {
     "the claim of a dead target": 2965,
-    "a slot without an owner": 1516,
+    "a slot without an owner": 2012,
     "a late RESTORE": 2950,
     "CLIENT REPLY OFF": 157,
     "active too early": 125_107,
-    "readers on a former primary": 97,
+    "readers on a former primary": 110,
     "expired data": 76,
-    "a torn script": 157,
+    "a torn script": 202,
     "WATCH on a moved slot": 59,
     "a replica of another shard": 144,
     "a replica in its first copy": 63,
