@@ -65,6 +65,8 @@ class Servers:
         self.fixed: FixedAddresses | None = None
         # The ports of fixed addresses at which embedded single nodes really listen.
         self._ports: dict[str, int] = {}
+        # The first free ports behind each fixed address. valkey-glide reconnects to them, so new servers take them.
+        self._first_ports: dict[str, list[int]] = {}
         # The names of all groups of servers.
         self._names = list(FIXTURES)
         # The fixtures with a scope wider than a function that may have asked for servers.
@@ -123,10 +125,15 @@ class Servers:
         """Start the servers of a fixture, in place of those that it has."""
         port = self._ports.get(name) if arguments.get("server") == _EMBEDDED else None
         new = _new(name, arguments if port is None else {"port": port, **arguments})
+        keeps_ports = self._is_fixed(name) and port is None and arguments.get("server") != SIMULATED
+        if keeps_ports:
+            new._preferred_ports = self._first_ports.get(name, ())
         if (running := self._running.get(name)) is not None:
             running.replace_by(new)
         else:
             self._running[name] = running = new.start()
+        if keeps_ports:
+            self._first_ports.setdefault(name, [each.address.port for each in running.servers])
         self._arguments[name] = arguments
         self._lead_to(name, running)
 

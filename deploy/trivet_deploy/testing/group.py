@@ -87,6 +87,8 @@ class ServerGroup(ABC):
         self._delays: Delays = {}
         self._shape = shape
         self._chosen_ports: list[int] = []
+        # Without chosen ports, the servers take those of these that are free.
+        self._preferred_ports: Sequence[int] = ()
         self._is_sync = False
         # The repairs that the open `with` blocks will need.
         self._open_repairs: list[Repair] = []
@@ -384,12 +386,20 @@ class ServerGroup(ABC):
             raise LocalServerError(f"{self.backend.name} can only cut all links of a server, not single ones")
         return ports
 
+    def _take_free_ports(self) -> list[int]:
+        ports = []
+        for port in self._preferred_ports[: self._port_count()]:
+            with contextlib.suppress(LocalServerError):
+                self.environment.claim_ports([port], self._shape.is_cluster)
+                ports.append(port)
+        return sorted(ports + self.environment.reserve_ports(self._port_count() - len(ports)))
+
     def _launch(self) -> None:
         shape = self._shape
         if ports := self._chosen_ports:
             self.environment.claim_ports(ports, shape.is_cluster)
         else:
-            ports = self.environment.reserve_ports(self._port_count())
+            ports = self._take_free_ports()
         plan = make_plan(shape, ports[: shape.node_count], ports[shape.node_count :][: shape.sentinels])
         if self.uses_links and not self.backend.has_own_network:
             self._links = self.environment.open_links()

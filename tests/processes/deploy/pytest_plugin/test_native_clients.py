@@ -53,6 +53,33 @@ def test_sync(arrives):
     client.flushdb()
     client.set("by", "glide")
     client.close()
+
+@pytest.fixture(scope="session")
+def lasting():
+    import glide_sync as sync
+    alone = sync.GlideClientConfiguration([sync.NodeAddress("localhost", PORT)], request_timeout=30_000)
+    alone.advanced_config = sync.AdvancedGlideClientConfiguration(30_000)
+    cluster = sync.GlideClusterClientConfiguration([sync.NodeAddress("127.0.0.2", PORT)], request_timeout=30_000)
+    cluster.advanced_config = sync.AdvancedGlideClusterClientConfiguration(30_000)
+    return sync.GlideClient.create(alone), sync.GlideClusterClient.create(cluster)
+
+def test_clients_of_the_session(lasting):
+    for client in lasting:
+        client.set("kept", "yes")
+
+@pytest.mark.trivet_seeds(1)
+def test_a_seed_ends_their_servers():
+    assert redis.Redis(port=PORT).get("kept") == b"yes"
+
+def test_they_find_the_next_servers(lasting):
+    import contextlib, glide_sync, time
+    deadline = time.monotonic() + 30
+    for client in lasting:
+        while True:
+            with contextlib.suppress(glide_sync.RequestError):
+                assert client.get("kept") == b"yes"
+                break
+            assert time.monotonic() < deadline
 """
 CURRENT = ["valkey-glide>=2.6", "valkey-glide-sync>=2.6"]
 
