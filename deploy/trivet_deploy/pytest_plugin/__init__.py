@@ -138,6 +138,15 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
     return [] if fixed is None else fixed.describe()
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_sessionstart(session: pytest.Session) -> Iterator[None]:
+    """Warn below the header, because `-q` and `--no-header` would hide a line of the header itself."""
+    yield
+    fixed, terminal = _servers(session.config).fixed, session.config.pluginmanager.get_plugin("terminalreporter")
+    if fixed and terminal and (warning := fixed.warning()):
+        terminal.write_line(warning, yellow=True)
+
+
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Let the process that starts servers import their code, while pytest prepares the first test."""
     servers = _servers(session.config)

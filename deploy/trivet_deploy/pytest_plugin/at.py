@@ -104,12 +104,16 @@ class FixedAddresses:
             is_real = all(place == ("localhost", self._ports[place]) for place in target.roles)
             limit = "" if is_real else ", for clients in Python and valkey-glide; other programs are not redirected"
             lines.append(f"trivet: {_listed(list(target.roles))} leads to {name}{limit}")
-        if self._taken:
-            lines.append(
-                f"trivet: WARNING: another server may listen at {_listed(sorted(self._taken))}. A client in native "
-                "code (C, Rust) other than valkey-glide would reach that server, and could delete its data"
-            )
         return lines
+
+    def warning(self) -> str | None:
+        """Return a line about the addresses at which a client could reach another server, if there are any."""
+        if not self._taken:
+            return None
+        return (
+            f"trivet: WARNING: another server may listen at {_listed(sorted(self._taken))}. A client in native "
+            "code (C, Rust) other than valkey-glide would reach that server, and could delete its data"
+        )
 
 
 def _listed(places: Sequence[Place]) -> str:

@@ -116,3 +116,8 @@ def test_an_unknown_version_of_glide_is_refused(tmp_path, real):
     (project.folder / "glide_shared/config.py").write_text("class BaseClientConfiguration: pass")
     tests = "from glide_shared.config import *\ndef test_it(): BaseClientConfiguration()"
     assert "cannot redirect this version of valkey-glide" in project.run(tests, f"--trivet-at=localhost:{real}")
+
+
+def test_a_quiet_run_warns_of_a_taken_port_too(tmp_path, real):
+    output = PytestProject(tmp_path).run("def test_it(): pass", "-q", f"--trivet-at=localhost:{real}")
+    assert output.count(f"another server may listen at localhost:{real}.") == 1, output
