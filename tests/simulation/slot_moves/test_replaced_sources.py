@@ -1,5 +1,7 @@
 """The source of a move fails, and a node of its shard misses that the slot has left."""
 
+from itertools import pairwise
+
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at
@@ -164,6 +166,47 @@ def test_the_target_keeps_its_writes_against_a_successor_that_has_missed_the_mov
     system.wait_until_whole(without={source})
     assert system.call(target, "GET", KEY) == b"new"
     assert system.call(successor, "CLUSTER", "COUNTKEYSINSLOT", SLOT) == 0
+
+
+def drain_unheard(simulate, ends):
+    """Move all slots of a shard, in ranges with these ends and a last one, while its replica is cut off."""
+    system = simulate(Deployment(shards=3, mode="async"))
+    (source, replica), (target, _), _ = system.shards
+    configure(system, system.nodes, "cluster-allow-replica-migration", "yes")
+    demand(system, source, "SET", KEY, "old")
+    system.world.run(500)
+    system.world.cut([replica], system.nodes)
+    for before, last in pairwise([-1, *ends, source.state.myself.slots.bit_length() - 1]):
+        slots = ("SLOTSRANGE", before + 1, last)
+        demand(system, source, "CLUSTER", "MIGRATESLOTS", *slots, "NODE", target.state.myself.id)
+        system.expect(lambda: not source.server.slot_exports, "the move")
+    demand(system, target, "SET", KEY, "new")
+    system.world.run(MESSAGES_MS)
+    return system, source, replica, target
+
+
+def test_the_target_also_keeps_the_last_slots_of_a_source(simulate):
+    system, source, successor, target = drain_unheard(simulate, [])
+    source.kill()
+    # Sentinels send this if they know the epoch of the move.
+    demand(system, successor, "CLUSTER", "FAILOVER", "TAKEOVER", target.state.current_epoch + 1)
+    system.heal(without={source})
+    system.world.run(3000)
+    assert system.call(target, "GET", KEY) == b"new"
+    assert not successor.claims(SLOT)
+
+
+@pytest.mark.parametrize("ends", [[], [SLOT]])
+def test_a_replica_that_has_followed_the_slots_can_replace_the_target(simulate, ends):
+    system, source, replica, target = drain_unheard(simulate, ends)
+    # Each of its heartbeats names the moved slots: first as those of the source, and then as those of the target.
+    source.lose_power()
+    system.heal(without={source})
+    system.world.run(3000)
+    demand(system, replica, "CLUSTER", "FAILOVER")
+    system.world.run(1000)
+    assert system.call(replica, "GET", KEY) == b"new"
+    assert not target.is_primary
 
 
 def test_a_target_that_was_replaced_does_not_outdate_its_successor(simulate):

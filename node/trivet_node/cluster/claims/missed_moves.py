@@ -30,9 +30,15 @@ def note_import(state: ClusterState, slots: int, source_id: str) -> None:
 def follow_heartbeat(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> None:
     """Note that a source has given slots up, or that a node of its shard has heard of that."""
     if sender.missed_slots:
-        sender.missed_slots &= record.slots & state.myself.slots
+        # A node that has joined this shard names the slots too, and may take them over.
+        sender.missed_slots &= 0 if same_shard(sender, state.myself) else record.slots & state.myself.slots
     if not sender.exported_slots:
         return
+    if record.primary_id == state.myself.id:
+        # The source has given up its last slots, and has left its replicas to follow this node.
+        for node in state.other_nodes():
+            if node.primary_id == sender.id:
+                node.missed_slots |= sender.exported_slots & state.myself.slots
     sender.exported_slots &= state.myself.slots if record.flags & PRIMARY != 0 else 0
     released = sender.exported_slots & ~record.slots
     sender.exported_slots &= ~released
@@ -46,7 +52,7 @@ def defend(state: ClusterState, claimant: ClusterNode, record: NodeRecord, is_do
 
     `is_doubtful`: the claim is unconfirmed, or has had no votes.
     """
-    if not claimant.missed_slots:
+    if not claimant.missed_slots or same_shard(claimant, state.myself):
         return
     myself = state.myself
     slots = claimant.missed_slots & record.slots & myself.slots
