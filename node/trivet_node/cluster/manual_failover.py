@@ -130,7 +130,7 @@ def tick(state: ClusterState) -> None:
         primary = state.primary_of(state.myself)
         assert primary is not None, "a change of the role ends the manual failover"
         _send_request(state, primary)
-    elif _has_all_writes(state) and not state.candidacy.forced:
+    elif _has_all_writes(state) and not state.candidacy.forced and state.shard_slots() != 0:
         state.log("notice", "All master replication stream processed, manual failover can start.")
         state.reach(_CAUGHT_UP)
         election.start_forced(state)

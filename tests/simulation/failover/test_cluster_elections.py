@@ -47,3 +47,14 @@ def test_a_takeover_heals_the_cluster_at_once_and_the_old_primary_returns(simula
     system.wait_until_whole()
     assert new.is_primary
     assert [system.call(node, "CLUSTER", "MYSHARDID") for node in (old, new)] == [shard_id] * 2
+
+
+def test_a_manual_failover_in_a_shard_without_slots_does_not_flood_the_log(simulate):
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async"))
+    (primary, replica), (target, _) = system.shards
+    demand(system, primary, "CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 8191, "NODE", target.state.myself.id)
+    system.expect(lambda: not replica.state.shard_slots(), "the move")
+    demand(system, replica, "CLUSTER", "FAILOVER")
+    system.world.run(6000)
+    assert len(logged_at(replica, "Manual failover timed out")) == 1
+    assert len(logged_at(replica, "manual failover can start")) == 0
