@@ -1,5 +1,6 @@
 """Runs a user's command as if it had the place of this process: with its terminal, its signals and its exit status."""
 
+import os
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -9,7 +10,9 @@ from trivet_wire.process import linux
 
 # A terminal sends these to the command, too. Many programs take a second Ctrl-C as an order to skip their clean-up.
 _OF_KEYBOARD: Final = frozenset([signal.SIGINT, signal.SIGQUIT])
-_AWAITED: Final = _OF_KEYBOARD | {signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGCHLD}
+_AWAITED: Final = _OF_KEYBOARD.union(
+    [signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGWINCH, signal.SIGCHLD]
+)
 # Shells report the end by a signal as this number plus that of the signal.
 _SIGNALED: Final = 128
 
@@ -31,9 +34,19 @@ def run_in_foreground(command: Sequence[str], environment: Mapping[str, str]) ->
     process = subprocess.Popen(command, env=environment, close_fds=False, preexec_fn=prepare)  # noqa: PLW1509
     while process.poll() is None:
         number, is_from_terminal = linux.wait_for_signal(_AWAITED)
-        if number != signal.SIGCHLD and not (is_from_terminal and number in _OF_KEYBOARD):
+        if number != signal.SIGCHLD and not (
+            is_from_terminal and number in _OF_KEYBOARD and _shares_group(process.pid)
+        ):
             process.send_signal(number)
     return shell_status(process.returncode)
+
+
+def _shares_group(pid: int) -> bool:
+    """A terminal signals only one process group, which commands such as `timeout` leave."""
+    try:
+        return os.getpgid(pid) == os.getpgrp()
+    except OSError:
+        return False
 
 
 def shell_status(returncode: int) -> int:

@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import pty
+import select
 import signal
 import socket
 import subprocess
@@ -22,6 +23,7 @@ PRELUDE = "import os, signal, sys, time, redis\nurl = os.environ['REDIS_URL']\n"
 # It tells where its node is, and ends with the number of the signals that it has got before SIGUSR1.
 WAITING = """
 client, awaited = redis.Redis.from_url(url), {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1}
+awaited |= {signal.SIGALRM, signal.SIGWINCH}
 parent, count = os.getppid(), 0
 signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
 print(client.info()["process_id"], client.config_get("dir")["dir"], flush=True)
@@ -45,9 +47,9 @@ def run(words, **options):
 
 
 @contextlib.contextmanager
-def waiting(**options):
+def waiting(first_line="", **options):
     """Yield `trivet run` with the program WAITING. Afterwards, its node and the node's files must disappear."""
-    words = command(WAITING)
+    words = command(first_line + WAITING)
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, start_new_session=True, **options) as process:
         try:
             pid, directory = process.stdout.readline().rstrip().split(" ", 1)
@@ -147,11 +149,26 @@ def test_signals_and_ctrl_c_arrive_once_while_the_servers_still_run(portable):
         os.write(keyboard, b"\x03")
         assert process.stdout.readline() == "SIGINT\n"
         process.send_signal(signal.SIGCONT)
-        for number in (signal.SIGTERM, signal.SIGHUP):
+        for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGALRM, signal.SIGWINCH):
             process.send_signal(number)
             assert process.stdout.readline() == f"{number.name}\n"
         process.send_signal(signal.SIGUSR1)
-        assert process.wait(60) == 3
+        assert process.wait(60) == 5
+    os.close(keyboard)
+    os.close(terminal)
+
+
+@pytest.mark.long
+def test_ctrl_c_reaches_a_command_with_a_process_group_of_its_own():
+    keyboard, terminal = pty.openpty()
+    with waiting(
+        "os.setpgid(0, 0)", preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0), stdin=terminal
+    ) as process:
+        os.write(keyboard, b"\x03")
+        assert select.select([process.stdout], [], [], 60)[0]
+        assert process.stdout.readline() == "SIGINT\n"
+        process.send_signal(signal.SIGUSR1)
+        assert process.wait(60) == 1
     os.close(keyboard)
     os.close(terminal)
 
