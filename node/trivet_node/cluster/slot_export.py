@@ -186,7 +186,7 @@ class Export:
     def next_request(self, now_ms: int, may_pause: bool) -> bytes:
         """Return the next request, encoded, or several. Return nothing if there is none now; then ask again soon.
 
-        This can begin the pause. `may_pause` is False while a test forbids that.
+        This can begin the pause, if `may_pause` permits that.
         """
         if self._awaited or self.is_over():
             return b""

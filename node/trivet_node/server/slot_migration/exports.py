@@ -83,7 +83,10 @@ def next_request(server: Server, export: Export) -> bytes:
     export.waits_for_members = server.held_replies.is_on and (
         export.state != PAUSED or not slot_ledger.is_replicated(server)
     )
-    request = export.next_request(int(server.keyspace.now_ms), not server.debug.prevents_slot_pause)
+    # A replica may have newer data, which it would delete if the slots left now.
+    may_lack_writes = server.cluster is not None and server.cluster.state.must_keep_replicas()
+    may_pause = not may_lack_writes and not server.debug.prevents_slot_pause
+    request = export.next_request(int(server.keyspace.now_ms), may_pause)
     _apply_changes(server)
     if export.state == REPLICATING:
         server.reach(_KEYS_SENT)
