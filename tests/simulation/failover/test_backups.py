@@ -81,3 +81,14 @@ def test_a_node_that_writes_no_snapshots_leaves_the_backup_in_its_place(simulate
     start(system)
     assert primary.storage.files()["dump.rdb"] == backup
     assert any("dump.rdb was not loaded" in line for line in primary.log())
+
+
+def test_flushall_in_the_append_only_file_writes_no_snapshot_at_a_start(simulate):
+    """A request during the load would cause that snapshot before the node has looked for a backup."""
+    system = simulate(attrs.evolve(BOTH_FILES, sentinels=0))
+    primary, _ = system.nodes
+    back_up_and_flush(system, primary)
+    stop(system, primary)
+    snapshot = primary.storage.files()["dump.rdb"]
+    start(system)
+    assert primary.storage.files()["dump.rdb"] == snapshot

@@ -5,7 +5,7 @@ stop-writes-on-bgsave-error is on, writes are refused until one succeeds. (Redis
 """
 
 from trivet_node.persistence.aof import ON
-from trivet_node.server.state import Server
+from trivet_node.server.state import CHECK_LOADING, Server
 
 
 def save(server: Server) -> bool:
@@ -22,7 +22,8 @@ def schedule_replacement(server: Server) -> None:
     (Redis: flushAllDataAndResetRDB.)
     """
     stop_background_save(server)
-    if server.config.save:
+    # A FLUSHALL from the append-only file has had its snapshot. The one on disk may be a backup by now.
+    if server.config.save and server.checks & CHECK_LOADING == 0:
         server.snapshots.must_be_replaced = True
 
 
