@@ -399,10 +399,11 @@ def _report_snapshots(server: Server, state: ClusterState, reported_offset: int)
     """After its primary has failed, a replica announces the offset that it loads. Replicas with less wait for it."""
     myself, link = state.myself, server.replication.primary_link
     primary = state.primary_of(myself)
-    is_loading = server.replication.has_arrived_snapshot()
+    is_loading = link is not None and link.is_loading
     is_automatic = not state.follows_record and state.manual_failover.until_ms == NEVER
     if link is not None and primary is not None and primary.is_failing() and is_automatic:
-        if is_loading:
+        if server.replication.has_arrived_snapshot():
+            is_loading = True
             myself.offset = link.arrived_offset
             state.todo |= ANNOUNCE if myself.offset != reported_offset else 0
         for other in state.replicas_of(primary):

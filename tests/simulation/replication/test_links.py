@@ -19,6 +19,7 @@ from tests.simulation.operating import (
 )
 from trivet_deploy.selftest.system import Deployment
 from trivet_deploy.simulation.disk import SimulatedDisk
+from trivet_node.shell.received_snapshot import ReceivedSnapshot
 from trivet_wire.connection import encode_request
 
 TIMEOUT_MS = 5000
@@ -286,3 +287,14 @@ def test_a_replica_that_continues_gets_the_writes_of_that_moment_before_their_re
     operator.begin(exchange())
     system.expect(lambda: followers, "the reply")
     assert sent_to[:1] == followers
+
+
+def test_a_cluster_hides_a_replica_only_when_it_reports_that_it_loads(simulate, monkeypatch):
+    system = simulate(Deployment(shards=1, settings={"repl-backlog-size": 16384}))
+    primary, replica = system.nodes
+    monkeypatch.setattr(ReceivedSnapshot, "sync", lambda self: replica.host.sleep(3))
+    demand(system, replica, "CONFIG", "SET", "key-load-delay", 1_000_000)
+    writes = [("SET", f"{{a}}{number}", "x" * 100_000) for number in range(4)]
+    pipeline(system, primary, ("MULTI",), ("CLIENT", "KILL", "TYPE", "replica"), *writes, ("EXEC",))
+    system.expect(lambda: primary.state.nodes[replica.state.myself.id].is_loading, "the announcement")
+    assert system.info(replica)["loading"] == "1"
