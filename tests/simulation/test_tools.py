@@ -121,3 +121,22 @@ def test_the_procedures_give_the_same_run_in_each_process():
     )
     assert "has handed over its slots" in first
     assert first == second
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_a_node_joins_although_it_has_forgotten_its_first_handshake(simulate, is_repeated):
+    """A node that restarts before it has saved its new peers is a member that knows no other."""
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async"))
+    tools, primary = Tools(system.operator), system.nodes[0]
+    node = started(system, system.shards[0])
+    if is_repeated:
+        system.call(node, "CLUSTER", "MEET", primary.address, primary.port)
+        system.world.run(2000)
+        assert system.call(node, "CLUSTER", "RESET", "SOFT") == b"OK"
+    else:
+        heal = system.world.cut([node], system.nodes)
+        for delay_ms, action in ((300, node.lose_power), (400, node.start), (500, heal)):
+            system.world.after(delay_ms, action)
+    system.operator.complete(tools.add_node(node, primary, replica_of=primary))
+    system.wait_until_whole()
+    assert node.state.myself.primary_id == primary.state.myself.id

@@ -48,18 +48,26 @@ async def join(
 ) -> None:
     """Introduce a node to the cluster, and wait until all but the `absent` ones know it. Raises ClusterProblem."""
     server = cluster.connection(address)
-    member = view.primaries[0]
-    knows_members = any(node.id in view.nodes and not node.is_myself for node in await ask_cluster_nodes(server))
-    if not (knows_members and node_id in view.nodes):
+    member = next((node for node in view.primaries if node.id != node_id), view.primaries[0])
+
+    async def meet() -> None:
         target, *_ = await meeting_addresses(cluster.connection(member.address))
         await server.call("CLUSTER", "MEET", target.host, target.port, member.bus_port)
+
+    knows_members = any(node.id in view.nodes and not node.is_myself for node in await ask_cluster_nodes(server))
+    if not (knows_members and node_id in view.nodes):
+        await meet()
 
     async def missing() -> str:
         # Ask each time: the former node at this address counts as usable until the members notice its end.
         listed = await ask_cluster_nodes(cluster.connection(member.address))
         members = [node for node in listed if node.is_usable and node.id not in absent]
-        known = {node.id for node in await ask_cluster_nodes(server) if node.is_usable}
+        own_list = await ask_cluster_nodes(server)
+        known = {node.id for node in own_list if node.is_usable}
         if not known.issuperset(node.id for node in members):
+            if len(own_list) == 1:
+                # Its handshake has timed out, or a restart has ended it.
+                await meet()
             return f"{address} does not know all nodes yet"
         for each in members:
             nodes = await ask_cluster_nodes(cluster.connection(each.address))

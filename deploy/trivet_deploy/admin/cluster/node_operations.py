@@ -36,6 +36,7 @@ def add_node(
         return plan_rebalancing(view.owners, costs, weights_of(view, {}), [require_receiver(view, shard)])
 
     async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView, str]:
+        cluster.newcomer = address
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
         primary_id = "" if replica_of is None else view.primary_of(view.find(replica_of).id)
         node = await _find_new(cluster, view, address)
@@ -70,6 +71,7 @@ def replace_node(entry: Address, node: str, address: Address, find_sentinels: Fi
     """Let the empty node at `address` take the place of `node`, which is an address or an ID."""
 
     async def survey(cluster: Cluster) -> tuple[ClusterView, NodeView, NodeView, str]:
+        cluster.newcomer = address
         view = await cluster.settled_view(PLAN_TIMEOUT_S)
         leaver = await membership.find_member(cluster, view, node)
         successor = await _find_new(cluster, view, address)

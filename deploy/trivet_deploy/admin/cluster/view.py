@@ -104,6 +104,8 @@ class Cluster:
         self.options = options
         self.notify = notify
         self.entry = entry
+        # The node that is being added. After an interrupted attempt, it can be a member that knows no other.
+        self.newcomer: Address | None = None
         self.migrate_timeout_ms = MIGRATE_TIMEOUT_MS
         # The most keys of one MIGRATE.
         self.keys_at_once = KEYS_AT_ONCE
@@ -177,6 +179,8 @@ class Cluster:
             (migrations,) = await server.call_all([("CLUSTER", "GETSLOTMIGRATIONS")])
         except (*UNREACHABLE, ErrorReply, ConnectionRejected) as error:
             raise connection_problem(primary.address, error) from error
+        if primary.address == self.newcomer and not primary.slots and len(nodes) == 1:
+            return
         if (owners := _owners(nodes)) != view.owners:
             slot = next(slot for slot, owner in enumerate(owners) if owner != view.owners[slot])
             raise Unsettled(
