@@ -33,6 +33,8 @@ OWN_DATA: Final = b"own-data="
 KEEPS_DATA: Final = b"keeps-data"
 # The answer to that of a primary that has started empty, and has had other data for too long to give them up.
 KEEP_DATA: Final = b"NOMASTERLINK Can't SYNC: this master has started without the data that the replica has"
+# In place of OWN_DATA: a sentinel has sent the replica here, and its keys are those of an earlier primary of the group.
+EARLIER_DATA: Final = b"earlier-data"
 # The answer of a restarted primary that copies the data of a replica first.
 TAKES_NEWER_DATA: Final = b"NOMASTERLINK Can't SYNC while taking newer data from a replica"
 

@@ -37,6 +37,11 @@ class EmptyStart:
         self.served: set[str] = set()
         # Keyspace.dirty when it has copied a replica's data; -1 before.
         self.dirty_after_copy: int = -1
+        # Its last attempt was for the data of an earlier primary. They give way to its own.
+        self.has_substitute: bool = False
+
+    def has_own_data(self) -> bool:
+        return self.has_copied() and not self.has_substitute
 
     def has_copied(self) -> bool:
         return self.dirty_after_copy >= 0

@@ -39,9 +39,10 @@ class Replica:
         self.wants_stream: bool = True
         # The replica can receive a snapshot of unknown length, which ends with a mark.
         self.accepts_eof: bool = False
-        # See OWN_DATA and KEEPS_DATA in handshake.py.
+        # See OWN_DATA, KEEPS_DATA and EARLIER_DATA in handshake.py.
         self.own_ids: list[bytes] = []
         self.keeps_data: bool = False
+        self.has_earlier_data: bool = False
         # Its handshake has told it whether this node leads the in-sync set, and that has not changed since.
         self.knows_who_leads: bool = False
         self.asked_ms: int = 0

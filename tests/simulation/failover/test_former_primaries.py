@@ -36,3 +36,31 @@ def test_its_data_do_not_spread_through_a_successor_that_has_lost_its_disk(simul
     old.start()
     system.wait_until_whole()
     assert [system.call(node, "GET", KEY) for node in (old, new, other)] == [b"value"] * 3
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_an_emptied_successor_takes_its_data_until_a_replica_brings_newer_ones(simulate, replicas):
+    system = simulate(Deployment(replicas=replicas, mode="async"))
+    old, *rest = system.nodes
+    demand(system, old, "SET", KEY, "first")
+    system.world.run(500)
+    system.world.cut([old], system.others(old))
+    # So the former primary has the greatest offset.
+    demand(system, old, "SET", "unsent", "x" * 10_000)
+    system.expect(lambda: any(node.is_primary for node in rest), "a failover")
+    *others, new = sorted(rest, key=lambda node: node.is_primary)
+    old.lose_power()
+    demand(system, new, "SET", KEY, "second")
+    system.world.run(2000)
+    for node in rest:
+        node.kill()
+    new.storage.wipe()
+    new.lines.remove(f"replicaof {old.address} {old.port}")
+    system.heal(without=frozenset(others))
+    system.world.run(5000)
+    assert [system.call(node, "GET", KEY) for node in (old, new)] == [b"first"] * 2
+    demand(system, new, "SET", "early", "write")
+    system.heal()
+    system.world.run(5000)
+    system.wait_until_whole()
+    assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"second" if others else b"first"}

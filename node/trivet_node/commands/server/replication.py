@@ -17,6 +17,7 @@ from trivet_node.command import (
 )
 from trivet_node.commands.arguments import integer, integer_in, parse_timeout_ms
 from trivet_node.replication.handshake import (
+    EARLIER_DATA,
     FAILOVER,
     KEEPS_DATA,
     OWN_DATA,
@@ -291,6 +292,8 @@ def _add_capability(replica: Replica, word: bytes) -> None:
         replica.accepts_eof = True
     elif word == KEEPS_DATA:
         replica.keeps_data = True
+    elif word == EARLIER_DATA:
+        replica.has_earlier_data = True
     elif word.startswith(OWN_DATA):
         replica.own_ids = word[len(OWN_DATA) :].split(b",")
 

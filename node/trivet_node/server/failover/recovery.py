@@ -16,6 +16,8 @@ A primary that has lost all its files looks new, so it serves at once. Only othe
     mention_own_data()   a replica says in its handshake that its keys have come from this address
     save_only_copy()     this node takes them as above. If it has served other data for long, the replica keeps them
 
+The data of an earlier primary are better than none. This node takes them too, until a replica brings its own.
+
 The ID and the offset in the files on disk tell which history the old data belongs to. No other node decides anything,
 so this works with and without sentinels. In a cluster, the replica takes over instead (cluster/confirmation.py).
 """
@@ -26,7 +28,7 @@ from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
 from trivet_node.command import CommandError
 from trivet_node.metrics.clock import is_wait_over
 from trivet_node.persistence.aux_fields import HistoryPoint
-from trivet_node.replication.handshake import KEEP_DATA, KEEPS_DATA, OWN_DATA, TAKES_NEWER_DATA, Handshake
+from trivet_node.replication.handshake import EARLIER_DATA, KEEP_DATA, KEEPS_DATA, OWN_DATA, TAKES_NEWER_DATA, Handshake
 from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLinkState
 from trivet_node.replication.recovery import INACTIVE, TAKES_DATA, WAITS_FOR_REPLICAS, EmptyStart, Offer, Recovery
 from trivet_node.replication.replicas import Replica
@@ -79,7 +81,7 @@ def expect_replicas(server: Server) -> None:
     start = server.replication.empty_start
     if start is None or start.attempts != 0 or is_under_way(server) or server.synchronous.in_sync.members():
         return
-    if server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS:
+    if _is_young(server, start):
         begin(server)
 
 
@@ -88,31 +90,43 @@ def mention_own_data(server: Server, handshake: Handshake) -> None:
     link = server.role.link
     if link is None or server.cluster is not None or server.synchronous.in_sync.members():
         return
-    if server.replication.source == link.name() and not server.replication.divergence and server.keyspace.size() != 0:
+    if server.replication.divergence or server.keyspace.size() == 0:
+        return
+    if server.replication.source == link.name():
         history = server.replication.history
         earlier = [name for name, _ in history.earlier_ids()[-_OWN_IDS_MAX:]]
         handshake.add_capability(OWN_DATA + b",".join([history.id, *earlier]))
         if link.keeps_only_copy:
             handshake.add_capability(KEEPS_DATA)
+    elif server.role.cause is Cause.REPLICAOF and not server.replication.is_given_up:
+        handshake.add_capability(EARLIER_DATA)
 
 
 def save_only_copy(server: Server, replica: Replica, replication_id: bytes, next_offset: int) -> None:
     """Raise CommandError if the replica has data that this primary had before it started empty."""
     history, start = server.replication.history, server.replication.empty_start
-    if not replica.own_ids or server.cluster is not None or server.synchronous.in_sync.members():
+    if server.cluster is not None or server.synchronous.in_sync.members():
         return
-    if any(history.can_continue(name, next_offset) for name in replica.own_ids):
+    has_substitute = start is not None and start.has_substitute
+    if not has_substitute and any(history.can_continue(name, next_offset) for name in replica.own_ids):
         return
     offer = Offer(replica.host(), replica.listening_port, replication_id.lower(), next_offset)
     if start is not None and offer.name() not in start.served and server.config.replica_recovery_wait != 0:
-        if offer.port != 0 and server.role.is_primary and _may_give_up_data(server, start, offer):
+        if replica.own_ids:
+            is_wanted = _may_give_up_data(server, start, offer)
+        else:
+            is_wanted = replica.has_earlier_data and start.attempts == 0 and _is_young(server, start)
+        if offer.port != 0 and server.role.is_primary and is_wanted:
             start.attempts += 1
+            if has_substitute:
+                start.dirty_after_copy = -1
+            start.has_substitute = not replica.own_ids
             server.log.warning(f"This primary has started without data, and replica {offer.name()} has its former data")
             # As with torn data, only a full synchronization helps.
             begin(server, HistoryPoint(offer.replication_id, 0, 0))
             _take(server, server.replication.recovery, offer)
             raise CommandError(TAKES_NEWER_DATA)
-        if promotion.keeps_files(server) and not start.has_copied():
+        if replica.own_ids and promotion.keeps_files(server) and not start.has_own_data():
             raise CommandError(KEEP_DATA)
     # This node may have restarted since it has first given that answer.
     if replica.keeps_data and not any(history.can_continue(name, 0) for name in replica.own_ids):
@@ -123,12 +137,15 @@ def _may_give_up_data(server: Server, start: EmptyStart, offer: Offer) -> bool:
     """After a copy, only a later point of the same history replaces it, and only as long as nothing was written."""
     if start.attempts >= _EMPTY_START_ATTEMPTS_MAX:
         return False
-    if start.has_copied():
+    if start.has_own_data():
         history = server.replication.history
         is_later = offer.replication_id == history.previous_id and offer.next_offset > history.previous_end
         return is_later and start.dirty_after_copy == int(server.keyspace.dirty)
-    is_young = server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
-    return is_young or server.keyspace.size() == 0
+    return _is_young(server, start) or server.keyspace.size() == 0
+
+
+def _is_young(server: Server, start: EmptyStart) -> bool:
+    return server.stopwatch.clock.monotonic_ms() - start.started_ms < _EMPTY_START_MS
 
 
 def keep_only_copy(server: Server) -> None:
