@@ -8,7 +8,7 @@ import itertools
 import pytest
 
 from tests.simulation.mends import Mend, returning
-from trivet_deploy.selftest.seeds.plan import plan_of
+from trivet_deploy.selftest.seeds.plan import plan_without_work
 from trivet_deploy.selftest.seeds.run import run_plan
 from trivet_node.receipts.sessions import Session
 from trivet_node.server.execution import receipts
@@ -41,7 +41,9 @@ RULES = {
 @pytest.mark.parametrize("rule", RULES)
 def test_a_seed_fails_without_the_rule_and_passes_with_it(monkeypatch, rule):
     first, omission = RULES[rule]
-    plans = (plan for plan in map(plan_of, itertools.count(first)) if plan.has_sessions and omission.concerns(plan))
+    plans = (
+        plan for plan in map(plan_without_work, itertools.count(first)) if plan.has_sessions and omission.concerns(plan)
+    )
     with monkeypatch.context() as patch:
         omission.take_out(patch)
         outcomes = map(run_plan, itertools.islice(plans, TRIES))

@@ -197,10 +197,14 @@ class Plan:
 
 
 def plan_of(seed: int) -> Plan:
+    return _add_work(plan_without_work(seed), Random(f"{seed} work"))
+
+
+def plan_without_work(seed: int) -> Plan:
     plan, random = plan_without_sessions(seed), Random(f"{seed} sessions")
     if plan.shape.mode == "sync" and random.random() < 2 / 3:
         plan = _add_sessions(plan, random)
-    return _add_work(plan, Random(f"{seed} work"))
+    return plan
 
 
 def plan_without_sessions(seed: int) -> Plan:
