@@ -63,6 +63,8 @@ def commands(page):
 
 def unknown_word(words):
     """Return the first subcommand or flag after `trivet` that does not exist, or None."""
+    # The rest is the command line of another program.
+    words = words[: words.index("--")] if "--" in words else words
     flags = [word.partition("=")[0] for word in words if re.fullmatch(r"--?[a-z][\w-]*(=.*)?", word)]
     if words[0] in ("node", "sentinel"):
         return next((flag for flag in flags if flag[2:] not in SETTINGS and flag not in SERVER_FLAGS), None)

@@ -332,6 +332,7 @@ def test_a_plain_primary_gets_tls_and_other_ports_with_its_data(place: Place) ->
         assert client.sentinel_masters()["mymaster"]["port"] == primary.tls_port
 
 
+@pytest.mark.needs("redis-server")
 def test_a_plain_primary_with_a_password_on_free_ports(place: Place, tmp_path: Path) -> None:
     plain = [*TRIVET, "up", "--no-cluster", "--port", "0", "--sentinel-port", "0", "--dir", str(place.folder)]
     result = started([*plain, "--password", "a 'secret", "--detach"])

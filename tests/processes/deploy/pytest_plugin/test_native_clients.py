@@ -113,6 +113,7 @@ def test_glide_is_redirected(tmp_path, monkeypatch, real, *, packages, tests, op
 def test_an_unknown_version_of_glide_is_refused(tmp_path, real):
     project = PytestProject(tmp_path)
     (project.folder / "glide_shared").mkdir()
+    (project.folder / "glide_shared/__init__.py").touch()
     (project.folder / "glide_shared/config.py").write_text("class BaseClientConfiguration: pass")
     tests = "from glide_shared.config import *\ndef test_it(): BaseClientConfiguration()"
     assert "cannot redirect this version of valkey-glide" in project.run(tests, f"--trivet-at=localhost:{real}")
