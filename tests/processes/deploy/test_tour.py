@@ -52,6 +52,7 @@ def test_the_simulation_finds_nothing(tmp_path):
     Shell(tmp_path).run(simulate)
 
 
+@pytest.mark.needs("redis-server")
 def test_a_command_can_be_added(tmp_path):
     for name in (*SOURCES, "docs", "tests"):
         shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
