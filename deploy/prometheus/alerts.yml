@@ -51,6 +51,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The proxy {{ $labels.proxy }} does not answer, so its applications have no store. Start it again."
+      - alert: TrivetProxyBlind
+        expr: trivet_proxy_answering_sentinels == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No sentinel answers the proxy {{ $labels.proxy }}, so it cannot follow a failover. PROXY INFO has the reason."
+      - alert: TrivetProxyLostSentinels
+        expr: 0 < trivet_proxy_answering_sentinels < trivet_proxy_known_sentinels
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only {{ $value }} of its sentinels answer the proxy {{ $labels.proxy }}. PROXY INFO has the reason."
       - alert: TrivetProxyGaveUp
         expr: increase(trivet_proxy_unknown_outcomes_total[5m]) > 0 or increase(trivet_proxy_hold_timeouts_total[5m]) > 0
         labels: {severity: warning}

@@ -106,14 +106,13 @@ def test_new_certificates(site: Site) -> None:
 
 def test_the_documented_commands_change_the_password(site: Site) -> None:
     require_redis_server()
-    first, second = examples("docs/security.md", "sh", "Change the password")
+    functions, _, first, second = examples("docs/security.md", "sh", "Change the password")
     old, new = site.password, "a 'new\" $one"
     sentinels = " ".join(str(sentinel.address) for sentinel in site.plan.sentinels)
-    variables = {"OLD": old, "NEW": new, "NODE": str(site.address), "SENTINELS": sentinels}
+    variables = {"OLD": old, "NEW": new, "NODE": str(site.address), "SENTINELS": sentinels, "NAME": "trivet"}
     with site.writes():
-        site.follow(first, {}, **variables)
+        site.follow(functions + first, {}, **variables)
         site.password = new
-        functions = first.partition("export")[0]
         site.follow(functions + second, {}, **variables)
         check = [str(call(server.port, "AUTH", old))[:9] for server in site.plan.servers]
         assert set(check) == {"WRONGPASS"}

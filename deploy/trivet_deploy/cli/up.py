@@ -310,6 +310,7 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
             reconfigure(folder, former, state.plan)
             if adopt_copy(folder, state.plan):
                 echo("the files of all nodes are copies: the cluster continues with their data")
+        before = _without_outdated_proxies((former or state).plan, state.plan, before)
         cluster = launch(folder, state, die_with_parent=not detach, mode=mode)
     for old, new in zip((former or state).plan.own_servers, state.plan.own_servers, strict=False):
         if old.port != new.port:
@@ -335,6 +336,15 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
             stop(cluster.plan, started if before else started | _running_in(folder))
     if before:
         echo(f"it was running already; {_changes(list(started), paused)}")
+
+
+def _without_outdated_proxies(
+    former: ClusterPlan, plan: ClusterPlan, running: dict[str, ProcessId]
+) -> dict[str, ProcessId]:
+    """End the proxies if the password has changed, because they read it only at their start. Return what still runs."""
+    names = {proxy.name for proxy in plan.proxies if former.options.password != plan.options.password}
+    stop(plan, {name: process for name, process in running.items() if name in names})
+    return {name: process for name, process in running.items() if name not in names}
 
 
 def _running_in(folder: Path) -> dict[str, ProcessId]:

@@ -19,6 +19,8 @@ class Proxy:
         self.version: str = version
         self.primary_name: str = primary_name
         self.primary: Address | None = None
+        # The result of PrimaryChoice.info(), which the driver keeps current.
+        self.sentinel_fields: dict[str, str] = {}
         self.now_ms: int = now_ms
         self._started_ms: int = now_ms
         self.hold_timeout_ms: int = 30_000
@@ -67,4 +69,5 @@ class Proxy:
             "total_hold_timeouts": self.hold_timeouts,
             "uptime_in_seconds": (self.now_ms - self._started_ms) // MS_PER_S,
         }
+        fields.update(self.sentinel_fields)
         return to_bytes("# Proxy\r\n" + "".join([f"{name}:{value}\r\n" for name, value in fields.items()]))

@@ -50,7 +50,8 @@ class ProxyDriver:
         self.proxy.hold_timeout_ms = config.hold_timeout
         self.proxy.requests_max_bytes = config.client_query_buffer_limit
         self.proxy.reply_max_bytes = config.reply_buffer_limit
-        self._choice = PrimaryChoice(len(config.sentinels))
+        self._choice = PrimaryChoice(config.sentinels)
+        self.proxy.sentinel_fields = self._choice.info()
         self._reactor = Reactor(host, self.proxy, config, self._wake)
         self._needs_ticks = host.event()
         self._connectors = 0
@@ -95,6 +96,7 @@ class ProxyDriver:
             self._reactor.tick()
 
     def _follow(self) -> None:
+        self.proxy.sentinel_fields = self._choice.info()
         primary, former = self._choice.address, self.proxy.primary
         if primary is None or primary == former:
             return

@@ -5,14 +5,15 @@ from collections.abc import Callable
 from typing import Final
 
 from trivet_proxy.config.settings import Config
-from trivet_proxy.machine.primary import PrimaryChoice
+from trivet_proxy.machine.primary import OK, PrimaryChoice
 from trivet_wire.addresses import Address
-from trivet_wire.config_text import to_bytes
-from trivet_wire.connection import Connection
+from trivet_wire.config_text import to_bytes, to_text
+from trivet_wire.connection import Connection, Reply
 from trivet_wire.failures import unwrap_group
 from trivet_wire.host.host import Host
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
+from trivet_wire.host.tls import HandshakeError
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, checked
 
@@ -21,6 +22,15 @@ _RETRY_S: Final = 0.2
 _TIMEOUT_S: Final = 2.0
 _EVENTS: Final = ("+switch-master", "+promoted-slave")
 _FAILURES: Final = (OSError, TooSlowError, ErrorReply)
+# A sentinel's status in PROXY INFO, by the beginning of its error. Anyone may read that, so it has no text of a server.
+_REFUSALS: Final = {
+    "NOAUTH": "login_refused",
+    "WRONGPASS": "login_refused",
+    "ERR AUTH": "login_refused",
+    "DENIED": "login_refused",
+    "NOPERM": "no_permission",
+    "ERR No such master": "unknown_name",
+}
 
 
 class SentinelWatcher:
@@ -43,7 +53,8 @@ class SentinelWatcher:
         self._choice = choice
         self._on_report = on_report
         self._has_news = host.event()
-        self._problem = ""
+        self._status = OK
+        self._rival = ""
 
     async def run(self) -> None:
         while True:
@@ -51,16 +62,17 @@ class SentinelWatcher:
                 with unwrap_group(*_FAILURES):
                     await self._watch()
             except _FAILURES as error:
-                self._note_problem(str(error) or "no answer in time")
-            self._choice.tried(self._address, self._host.monotonic_ms())
+                self._note_failure(error)
             self._on_report()
             await self._host.sleep(_RETRY_S)
 
-    def _note_problem(self, problem: str) -> None:
-        if not self._problem:
-            name = self._config.primary_name
+    def _note_failure(self, error: Exception) -> None:
+        status = _status_after(error)
+        if status != self._status:
+            name, problem = self._config.primary_name, str(error) or "no answer in time"
             self._host.log("warning", f"Sentinel {self._address} does not name the primary of {name}: {problem}")
-        self._problem = problem
+        self._status = status
+        self._choice.failed(self._address, status, self._host.monotonic_ms())
 
     async def _watch(self) -> None:
         async with await self._connect() as asking, await self._connect() as listening:
@@ -101,13 +113,35 @@ class SentinelWatcher:
         name = to_bytes(self._config.primary_name)
         fields = checked(await connection.call("SENTINEL", "MASTER", name))
         named = checked(await connection.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name))
+        # Only the first choice depends on this. A user with few rights may get an error.
+        replicas = await connection.call("SENTINEL", "REPLICAS", name) if self._choice.address is None else []
         try:
+            rival = "" if isinstance(replicas, ErrorReply) else _rival_among(replicas)
             epoch = int(as_dict(fields)[b"config-epoch"])
             primary = Address(named[0].decode(), int(named[1]))
         except (LookupError, TypeError, ValueError, AttributeError) as error:
             raise ErrorReply("its reply is not that of a sentinel") from error
-        if self._problem:
-            self._problem = ""
+        if self._status != OK:
+            self._status = OK
             self._host.log("notice", f"Sentinel {self._address} answers again")
-        self._choice.report(self._address, primary, epoch, self._host.monotonic_ms())
+        if rival and rival != self._rival:
+            doubt = f"names {primary}, but {rival} is a primary, too. Waiting for a majority of the sentinels"
+            self._host.log("warning", f"Sentinel {self._address} {doubt}")
+        self._rival = rival
+        self._choice.report(self._address, primary, epoch, self._host.monotonic_ms(), sees_rival=bool(rival))
         self._on_report()
+
+
+def _rival_among(replicas: Reply) -> str:
+    """Return the name of a live replica that calls itself a primary, or an empty text."""
+    for fields in map(as_dict, replicas):
+        if fields.get(b"role-reported") == b"master" and b"s_down" not in fields[b"flags"]:
+            return to_text(fields[b"name"])
+    return ""
+
+
+def _status_after(error: Exception) -> str:
+    if isinstance(error, ErrorReply):
+        return next((status for start, status in _REFUSALS.items() if str(error).startswith(start)), "bad_reply")
+    is_of_tls = isinstance(error, (ssl.SSLError, HandshakeError)) and not isinstance(error, ssl.SSLEOFError)
+    return "tls_failed" if is_of_tls else "unreachable"

@@ -13,7 +13,7 @@ from prometheus_client.metrics_core import Metric
 from trivet_deploy.admin.monitoring.health.rules import RULES, check
 from trivet_deploy.admin.monitoring.load import operation_counts
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample
-from trivet_deploy.admin.queries.proxy_view import primary_of
+from trivet_deploy.admin.queries.proxy_view import primary_of, sentinels_of
 from trivet_wire.units import US_PER_S
 
 # The ends of the histogram's buckets in microseconds: every second one of LATENCY HISTOGRAM, except the shortest.
@@ -90,6 +90,8 @@ _PROXY_GAUGES: Final = (
     _Field("proxy_uptime_seconds", "Time since the proxy started.", "uptime_in_seconds"),
     _Field("proxy_connected_clients", "Connections of clients to the proxy.", "connected_clients"),
     _Field("proxy_held_clients", "Clients whose requests wait for a primary.", "held_clients"),
+    _Field("proxy_known_sentinels", "Sentinels in the proxy's settings.", "known_sentinels"),
+    _Field("proxy_answering_sentinels", "Sentinels that tell the proxy the primary.", "answering_sentinels"),
 )
 _PROXY_COUNTERS: Final = (
     _Field("proxy_connections", "Connections that the proxy has accepted.", "total_connections_received"),
@@ -230,11 +232,15 @@ def _sentinel_families(sample: FleetSample) -> Iterator[Metric]:
 def _proxy_families(sample: FleetSample) -> Iterator[Metric]:
     up = _gauge("proxy_up", "Whether the proxy answers.", "proxy")
     primary = _gauge("proxy_primary", "1 for the primary to which the proxy sends requests.", "proxy", "primary")
+    lost = _gauge("proxy_lost_sentinel", "1 for a sentinel that the proxy cannot ask.", "proxy", "sentinel", "reason")
     for proxy in sample.proxies:
         up.add_metric([str(proxy.address)], not proxy.problem)
         if address := primary_of(proxy.info):
             primary.add_metric([str(proxy.address), address], 1)
-    yield from (up, primary)
+        for sentinel, status in sentinels_of(proxy.info).items():
+            if status != "ok":
+                lost.add_metric([str(proxy.address), sentinel, status], 1)
+    yield from (up, primary, lost)
     for create, fields in ((_gauge, _PROXY_GAUGES), (_counter, _PROXY_COUNTERS)):
         for field in fields:
             family = create(field.name, field.help, "proxy")

@@ -50,6 +50,10 @@ class ServerConnection:
         (reply,) = await self.call_all([arguments])
         return checked(reply)
 
+    async def call_without_login(self, *arguments: Argument) -> Reply:
+        """As call(), but on a connection of its own, on which this is the first command."""
+        return checked(await self.runtime.call_without_login(self.address, self._options, arguments, self._timeout_s))
+
     async def call_all(self, requests: Sequence[Sequence[Argument]]) -> list[Reply]:
         """Return the replies to several commands, errors included. Raises one of UNREACHABLE if one is missing."""
         replies: list[Reply] = []

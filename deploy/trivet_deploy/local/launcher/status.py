@@ -10,7 +10,7 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
-from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
+from trivet_deploy.admin.queries.proxy_view import ask_proxy, lost_sentinels, primary_of
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_addresses, sync_state
 from trivet_deploy.admin.queries.waits import ReportedWait, waits_of_node, waits_of_sentinel
@@ -71,7 +71,7 @@ async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[Serve
 
 async def have_password(plan: ClusterPlan, running: Collection[str]) -> bool:
     """Return whether all running members and sentinels require a password, and accept that of `plan`."""
-    servers = [(server.name, server.address) for server in plan.servers if server.name in running]
+    servers = [(server.name, server.address) for server in (*plan.nodes, *plan.sentinels) if server.name in running]
     async with server_connections(servers, plan.options.client_options()) as asked:
         try:
             for server in asked:
@@ -171,10 +171,10 @@ async def _plain_node(server: ServerConnection) -> tuple[str, str, str]:
 
 async def _proxy(server: ServerConnection) -> tuple[str, str, str]:
     fields = await ask_proxy(server)
-    if not (primary := primary_of(fields)):
-        return "proxy", "-", "knows no primary"
-    held = int(fields["held_clients"])
-    return "proxy", f"for {primary}", f"holds {held} of its clients" if held else OK
+    primary, held = primary_of(fields), int(fields["held_clients"])
+    problem = "knows no primary" if not primary else f"holds {held} of its clients" if held else ""
+    state = ", ".join(filter(None, (problem, lost_sentinels(fields)))) or OK
+    return "proxy", f"for {primary}" if primary else "-", state
 
 
 async def _sentinel(server: ServerConnection) -> tuple[str, str, str]:

@@ -26,6 +26,7 @@ NODE_UP = 'trivet_node_up{instance="e", node="a"}'
 CRITICAL = 'trivet_problems{instance="e", rule="disk", severity="critical"}'
 WARNING = 'trivet_problems{instance="e", rule="lag", severity="warning"}'
 ROLE = 'trivet_node_role{instance="e", node="a", role="primary"}'
+KNOWN, ANSWERING = "trivet_proxy_known_sentinels", "trivet_proxy_answering_sentinels"
 HEALTHY = {UP: "1+0x10", NODE_UP: "1+0x10", CRITICAL: "0+0x10", WARNING: "0+0x10"}
 # For each alert: series that fire it within ten minutes, and similar ones that must never fire anything.
 CASES = {
@@ -41,6 +42,8 @@ CASES = {
         {"trivet_rejected_connections_total": "7+0x10"},
     ),
     "TrivetProxyDown": ({"trivet_proxy_up": "1 0+0x9"}, {"trivet_proxy_up": "1 0 1+0x8"}),
+    "TrivetProxyBlind": ({KNOWN: "3+0x10", ANSWERING: "3 0+0x9"}, {KNOWN: "3+0x10", ANSWERING: "3 0 3+0x8"}),
+    "TrivetProxyLostSentinels": ({KNOWN: "3+0x10", ANSWERING: "3 2+0x9"}, {KNOWN: "3+0x10", ANSWERING: "2 2 2 3+0x7"}),
     "TrivetProxyGaveUp": (
         {"trivet_proxy_hold_timeouts_total": "0+1x10"},
         {"trivet_proxy_hold_timeouts_total": "7+0x10"},

@@ -1,0 +1,73 @@
+"""What a proxy says about sentinels that it cannot ask, and whom it follows if only one answers."""
+
+import contextlib
+
+import pytest
+
+from tests.support.certificates import Certificates
+from tests.support.documented_rules import documented_rules
+from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
+from tests.support.proxies import start_proxy, start_sentinel_of
+from trivet_deploy.admin.queries.proxy_view import lost_sentinels, sentinels_of
+
+PATIENCE_S = 60
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+def wait_for_states(proxy, *states):
+    wait_until(lambda: tuple(sentinels_of(proxy.info()).values()) == states, PATIENCE_S, f"the states are {states}")
+
+
+@pytest.mark.long
+def test_each_lost_sentinel_has_its_reason(tmp_path, stack):
+    node = stack.enter_context(start_trivet_node(tmp_path, "--user", "sam", "on", ">s", "+@all"))
+    rules = " ".join(documented_rules("`sentinel-user` of a proxy, on the sentinels"))
+    users = [f"user sam on >s {rules}", "user sam on >other +@all", "user sam on >s +ping"]
+    servers = [stack.enter_context(start_sentinel_of(tmp_path, node.port, user)) for user in users]
+    servers += [stack.enter_context(start_sentinel(tmp_path, users[0])), node]
+    ports = [*(each.port for each in servers), free_port()]
+    proxy = stack.enter_context(start_proxy(tmp_path, ports, "--sentinel-user", "sam", "--sentinel-pass", "s"))
+    wait_for_states(proxy, "ok", "login_refused", "no_permission", "unknown_name", "bad_reply", "unreachable")
+    assert proxy.call("PING", timeout_s=PATIENCE_S) == b"PONG"
+    assert servers[0].call("ACL", "LOG") == []
+    servers[1].call("ACL", "SETUSER", "sam", ">s")
+    wait_until(lambda: proxy.info()["answering_sentinels"] == "2", PATIENCE_S, "the second sentinel is back")
+
+
+@pytest.mark.long
+def test_a_sentinel_of_another_authority(tmp_path, stack):
+    port = free_port()
+    words = Certificates(tmp_path / "new").options(port)
+    lines = [f"{name[2:]} {value}" for name, value in zip(words[::2], words[1::2], strict=True)]
+    stack.enter_context(start_sentinel(tmp_path, *lines))
+    options = [*Certificates(tmp_path / "old").options(0), "--tls-replication", "yes"]
+    wait_for_states(stack.enter_context(start_proxy(tmp_path, [port], *options)), "tls_failed")
+
+
+@pytest.mark.long
+def test_a_lone_sentinel_that_has_missed_a_failover_is_not_followed(tmp_path, stack):
+    old, new = (stack.enter_context(start_trivet_node(tmp_path)) for _ in range(2))
+    new.call("SET", "which", "new")
+    # Without the right to REPLICAOF, the stale sentinel cannot end the doubt by demoting the new primary.
+    new.call("ACL", "SETUSER", "default", "-replicaof", "-slaveof")
+    known = f"sentinel known-replica mymaster {HOST} {new.port}"
+    stale = stack.enter_context(start_sentinel_of(tmp_path, old.port, known))
+    current = stack.enter_context(start_sentinel_of(tmp_path, new.port, "sentinel config-epoch mymaster 5"))
+    current.kill()
+    proxy = stack.enter_context(start_proxy(tmp_path, [stale.port, current.port, free_port()]))
+    line = stack.enter_context(proxy.connect())
+    line.write("GET which")
+    wait_until(lambda: int(proxy.info()["uptime_in_seconds"]) >= 5, PATIENCE_S, "the wait for a majority is over")
+    assert proxy.info()["primary_address"] == ""
+    assert "is a primary, too" in proxy.log()
+    current.start()
+    assert next(line.replies) == b"new"
+
+
+def test_a_proxy_of_0_5_has_lost_no_sentinel():
+    assert lost_sentinels({"proxy_version": "0.5.0", "primary_address": f"{HOST}:1", "held_clients": "0"}) == ""
