@@ -72,6 +72,7 @@ _SHOWING_DATA: Final = frozenset(
         "exec",
         "wait",
         "waitaof",
+        "receipts|since",
         "function|list",
         "function|dump",
         "cluster|countkeysinslot",

@@ -420,7 +420,7 @@ class Engine:
         if server.held_replies.is_on or server.config.replication_mode == "sync":
             # Leases must be renewed, and a promotion waits for their end.
             return True
-        has_timeouts = len(server.blocking) > 0 or len(server.sessions) > 0
+        has_timeouts = len(server.blocking) > 0 or len(server.sessions) > 0 or len(server.bookmarks.clients) > 0
         return has_timeouts or server.keyspace.has_expiry_times() or server.config.maxmemory_clients != 0
 
     def resume_released(self) -> None:

@@ -5,6 +5,8 @@ http_requests    recognizes HTTP requests at the port of a server
 replies          encodes replies and requests
 decimals         converts between doubles and their texts
 pushes           encodes messages to subscribers
+bookmarks        encodes the pushes from which a client continues after a break
+waits            the timeouts of requests that block
 help             encodes the replies to CONTAINER HELP
 server_info      the fields of INFO server that nodes and sentinels share
 errors           the texts of errors

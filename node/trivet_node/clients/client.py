@@ -124,6 +124,10 @@ class Client:
         self.tracking: Tracking | None = None
         # None without a session: see RECEIPTS.
         self.numbering: Numbering | None = None
+        # RECEIPTS BOOKMARKS; the offset of the latest bookmark, and the position in `reply` after one for messages.
+        self.wants_bookmarks: bool = False
+        self.bookmark_offset: int = 0
+        self.bookmarked_output: i64 = 0
 
     def set_user(self, user: User | None) -> None:
         """Make the client a user's, and apply the present rules of that user."""

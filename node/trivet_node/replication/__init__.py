@@ -4,6 +4,7 @@
     role.py             whether the node is a primary or a replica, and why
     history.py          replication IDs and offsets
     backlog.py          the latest bytes of the stream, for partial synchronizations
+    digest.py           which keys and channels a part of the stream concerns
     propagation.py      collects the effects of commands for the stream
     replicas.py         on a primary: its replicas
     primary_link.py     on a replica: the link to its primary

@@ -5,6 +5,7 @@ from typing import final
 from trivet_node.changes import Changes
 from trivet_node.clients.client import Client
 from trivet_node.replication.backlog import Backlog
+from trivet_node.replication.digest import Digest
 from trivet_node.replication.failover import Failover
 from trivet_node.replication.history import History
 from trivet_node.replication.primary_link import PrimaryLinkState
@@ -22,6 +23,9 @@ class Replication:
         self.role: Role = role
         self.history: History = History(replication_id)
         self.backlog: Backlog | None = None
+        # Of the end of the backlog, for clients that continue from a bookmark.
+        self.digest: Digest | None = None
+        self.digest_used_ms: int = 0
         self.replicas: Replicas = Replicas(changes)
         # The clients with the flag WITHHELD: see server/output.py.
         self.withheld: list[Client] = []
@@ -86,7 +90,7 @@ class Replication:
         return self.backlog
 
     def drop_backlog(self) -> None:
-        self.backlog = None
+        self.backlog = self.digest = None
         self._changes.report()
 
     def selected_database(self) -> int:

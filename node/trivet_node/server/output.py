@@ -9,12 +9,15 @@ absence     Without it, a primary of a cluster that was stopped during a burst w
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, WITHHELD, Client
 from trivet_node.server.cluster import holds_writes, owns_slots, send_publication
 from trivet_node.server.persistence import aof
+from trivet_node.server.replication import bookmarks
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.output_commit import end_burst, sort_output
 
 
 def prepare(server: Server) -> None:
     """Store the writes, and add the clients whose output may leave now to Server.pending."""
+    if server.bookmarks.clients:
+        bookmarks.end_burst(server)
     if server.aof.buffer:
         aof.flush(server)
     held = server.held_replies

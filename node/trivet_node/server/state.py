@@ -9,6 +9,7 @@ from mypy_extensions import i64
 from trivet_node.changes import Changes
 from trivet_node.clients import limits
 from trivet_node.clients.blocking import BlockedClients
+from trivet_node.clients.bookmarks import Bookmarks
 from trivet_node.clients.client import CLOSE_NOW, HAS_REFUSALS, PENDING, PRIMARY, TRACKING, UNAUTHENTICATED, Client
 from trivet_node.clients.pause import Pauses
 from trivet_node.clients.pubsub import PubSub
@@ -125,6 +126,7 @@ class Server:
         self.pubsub: PubSub = PubSub()
         # The IDs of the clients that watch a key.
         self.watchers: set[int] = set()
+        self.bookmarks: Bookmarks = Bookmarks()
         self.stats: Stats = Stats()
         self.debug: DebugSwitches = DebugSwitches()
         self.stopwatch: Stopwatch = Stopwatch(clock or Clock())
@@ -273,6 +275,7 @@ class Server:
         self.blocking.forget(client)
         self.stop_tracking(client)
         self.leave_session(client)
+        self.bookmarks.forget(client)
         self.monitoring.remove_monitor(client)
         self.clients.pop(client.id, None)
         self._remove_replication_link(client)
@@ -405,6 +408,7 @@ class Server:
         if for_file:
             self._append_to_aof(for_file)
         if is_primary:
+            self.bookmarks.incomplete_until = self.replication.history.offset
             if for_stream:
                 self.feed_stream(for_stream)
             self.aof.record_point(self.aof_point(False))

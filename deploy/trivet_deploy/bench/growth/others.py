@@ -139,7 +139,9 @@ CASES_BY_SCENE: Final[dict[scenes.Scene, tuple[Case, ...]]] = {
 }
 
 _REASONS: Final = {
-    "It concerns a session, and no key.": "receipts|open receipts|ack receipts|resume receipts|close receipts|help",
+    "It concerns a session, and no key.": (
+        "receipts|open receipts|ack receipts|resume receipts|close receipts|bookmarks receipts|since receipts|help"
+    ),
     "It ends the connection or the server, or turns the connection into a feed.": "quit shutdown monitor sync psync",
     "It needs a second server.": (
         "migrate failover cluster|meet cluster|forget cluster|replicate cluster|failover cluster|migrateslots "

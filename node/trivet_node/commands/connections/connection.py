@@ -95,6 +95,8 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.database = server.keyspace.database(0)
     client.reply.protocol = RESP2
     client.name = b""
+    client.wants_bookmarks = False
+    server.bookmarks.forget(client)
     server.reset_authentication(client)
     client.reply.unmute()
     client.reply.simple(b"RESET")

@@ -23,6 +23,7 @@ from trivet_node.command import (
 from trivet_node.commands.documentation import help_
 from trivet_node.server import cluster
 from trivet_node.server.connections.pubsub import confirm, deliver, deliver_to_shard, leave_subscriber_state
+from trivet_node.server.replication import bookmarks
 from trivet_node.server.state import CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.pushes import HELLO_CHANNEL
@@ -32,11 +33,13 @@ _HELLO: Final = HELLO_CHANNEL.encode()
 
 def subscribe(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SUBSCRIBE channel [channel ...]."""
+    bookmarks.push_messages(server, client)
     _subscribe(client, server.pubsub.channels, client.channels, b"subscribe", arguments[1:])
 
 
 def psubscribe(server: Server, client: Client, arguments: list[bytes]) -> None:
     """PSUBSCRIBE pattern [pattern ...]."""
+    bookmarks.push_messages(server, client)
     _subscribe(client, server.pubsub.patterns, client.patterns, b"psubscribe", arguments[1:])
 
 
@@ -44,21 +47,25 @@ def ssubscribe(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SSUBSCRIBE shardchannel [shardchannel ...]."""
     if server.call_depth > 1:
         raise CommandError(b"ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
+    bookmarks.push_messages(server, client)
     _subscribe(client, server.pubsub.shard_channels, client.shard_channels, b"ssubscribe", arguments[1:])
 
 
 def unsubscribe(server: Server, client: Client, arguments: list[bytes]) -> None:
     """UNSUBSCRIBE [channel ...]."""
+    bookmarks.push_messages(server, client)
     _unsubscribe(client, server.pubsub.channels, client.channels, b"unsubscribe", arguments[1:])
 
 
 def punsubscribe(server: Server, client: Client, arguments: list[bytes]) -> None:
     """PUNSUBSCRIBE [pattern ...]."""
+    bookmarks.push_messages(server, client)
     _unsubscribe(client, server.pubsub.patterns, client.patterns, b"punsubscribe", arguments[1:])
 
 
 def sunsubscribe(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SUNSUBSCRIBE [shardchannel ...]."""
+    bookmarks.push_messages(server, client)
     _unsubscribe(client, server.pubsub.shard_channels, client.shard_channels, b"sunsubscribe", arguments[1:])
 
 

@@ -1,4 +1,4 @@
-"""RECEIPTS OPEN, ACK, RESUME and CLOSE: requests that run exactly once. Only Trivet has them (docs/specification.md).
+"""RECEIPTS: requests that run exactly once, and bookmarks. Only Trivet has these commands (docs/specification.md).
 
 They have the flag NO_AUTH, so that a user with few rights needs no rule for them. The handlers require a login.
 """
@@ -23,35 +23,44 @@ from trivet_node.command import (
 )
 from trivet_node.commands.documentation import help_
 from trivet_node.server.execution import receipts
-from trivet_node.server.state import Server
+from trivet_node.server.replication import bookmarks
+from trivet_node.server.state import CHECK_PAUSED, Server
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
+from trivet_wire.bookmarks import MESSAGES, WATCH
 
 ACKNOWLEDGE: Final = "receipts|ack"
 
 # The ID of a session is a secret.
 _FLAGS: Final = NOSCRIPT | NO_MULTI | NO_AUTH | FAST | SKIP_MONITOR | SKIP_SLOWLOG
 _NUMBER_MAX: Final = 2**60
+_PROCESS_DIGITS: Final = 12
 
 
 def open_(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """RECEIPTS OPEN [SYNC] [ORDERED]."""
-    options = _options(arguments[2:], [b"SYNC", b"ORDERED"])
+    """RECEIPTS OPEN [SYNC] [ORDERED] [NOWAIT]."""
+    options = _options(arguments[2:], [b"SYNC", b"ORDERED", b"NOWAIT"])
     _require_login(client)
     if b"SYNC" in options and server.config.replication_mode != "sync":
         raise CommandError(b"NOSYNC This node does not use synchronous replication")
     _require_new_session(server, client)
-    client.reply.bulk(receipts.open_session(server, client, b"ORDERED" in options))
+    if server.checks & CHECK_PAUSED != 0 and b"NOWAIT" in options:
+        client.reply.null()
+    else:
+        client.reply.bulk(receipts.open_session(server, client, b"ORDERED" in options))
 
 
 def resume(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """RECEIPTS RESUME id received sent [ORDERED]."""
-    options = _options(arguments[5:], [b"ORDERED"])
+    """RECEIPTS RESUME id received sent [ORDERED] [NOWAIT]."""
+    options = _options(arguments[5:], [b"ORDERED", b"NOWAIT"])
     received, sent = _number(arguments[3]), _number(arguments[4])
     if received > sent:
         raise CommandError(b"ERR received must not be greater than sent")
     _require_login(client)
     _require_new_session(server, client)
+    if server.checks & CHECK_PAUSED != 0 and b"NOWAIT" in options:
+        client.reply.null()
+        return
     session = receipts.resume_session(server, client, arguments[2], sent, b"ORDERED" in options)
     found = session.receipts_after(received)
     reply = client.reply
@@ -80,6 +89,38 @@ def close(server: Server, client: Client, arguments: list[bytes]) -> None:
     if client.numbering is not None:
         receipts.close_session(server, client, client.numbering)
     client.reply.ok()
+
+
+def send_bookmarks(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """RECEIPTS BOOKMARKS. It needs no login, because it shows nothing that a client could use."""
+    if client.flags & (PRIMARY | REPLICA) != 0:
+        raise CommandError(b"ERR This connection cannot have bookmarks")
+    if server.role.is_replica:
+        raise CommandError(errors.READ_ONLY)
+    client.wants_bookmarks = True
+    client.reply.bulk_array([server.run_id[:_PROCESS_DIGITS].encode(), server.config.replication_mode.encode()])
+
+
+def since(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """RECEIPTS SINCE WATCH|MESSAGES bookmark."""
+    _require_login(client)
+    if not client.wants_bookmarks:
+        raise CommandError(b"ERR This connection has not sent RECEIPTS BOOKMARKS")
+    kind = arguments[2].lower()
+    reply = client.reply
+    if kind == WATCH:
+        bookmarks.continue_watch(server, client, arguments[3])
+        reply.bulk(bookmarks.watch_bookmark(server, client))
+    elif kind == MESSAGES:
+        missed = bookmarks.missed_messages(server, client, arguments[3])
+        reply.array(2)
+        reply.bulk(bookmarks.messages_bookmark(server, client))
+        reply.array(len(missed))
+        for message in missed:
+            reply.bulk_array(message)
+            server.limit_output(client)
+    else:
+        raise CommandError(errors.SYNTAX)
 
 
 def _options(words: list[bytes], known: list[bytes]) -> list[bytes]:
@@ -115,6 +156,8 @@ COMMANDS: Final[tuple[Command, ...]] = (
         Command("receipts|resume", -5, resume, _FLAGS | MAY_REPLICATE, "connection"),
         Command(ACKNOWLEDGE, 3, acknowledge, _FLAGS | LOADING | STALE | ALLOW_BUSY, "connection"),
         Command("receipts|close", 2, close, _FLAGS | MAY_REPLICATE, "connection"),
+        Command("receipts|bookmarks", 2, send_bookmarks, _FLAGS | STALE | ALLOW_BUSY, "connection"),
+        Command("receipts|since", 4, since, _FLAGS & ~FAST, "connection"),
         Command("receipts|help", 2, help_, LOADING | STALE, "connection"),
     ),
 )

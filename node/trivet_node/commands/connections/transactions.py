@@ -21,6 +21,7 @@ from trivet_node.command import (
 )
 from trivet_node.server.connections import acl
 from trivet_node.server.execution.execute import call_observed
+from trivet_node.server.replication import bookmarks
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
@@ -110,6 +111,7 @@ def watch(server: Server, client: Client, arguments: list[bytes]) -> None:
         for key in arguments[1:]:
             client.database.watch(key, client.watch)
         server.watchers.add(client.id)
+    bookmarks.push_watch(server, client)
     client.reply.ok()
 
 

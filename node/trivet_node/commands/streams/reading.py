@@ -22,10 +22,11 @@ from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.state import Server
 from trivet_node.values.stream_idle import has_idle
-from trivet_node.values.stream_ids import LARGEST_ID, SMALLEST_ID
+from trivet_node.values.stream_ids import LARGEST_ID, SMALLEST_ID, id_text
 from trivet_node.values.streams import EntryCursor, Stream
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
+from trivet_wire.bookmarks import IDS, encode_bookmark
 from trivet_wire.replies import RESP2, ReplyBuffer
 
 # The parsed form of `>`. As in Redis, a client may also give the largest ID.
@@ -251,6 +252,9 @@ def _finish(server: Server, client: Client, found: _StreamsReply, request: _Requ
         found.finish()
     elif request.waits and may_block(server):
         server.blocking.block_on_keys(_StreamWait(client, request))
+        if client.wants_bookmarks and b"$" in request.texts:
+            ids = [b"+" if last_read == _LAST_ENTRY else id_text(last_read) for last_read in request.after]
+            client.reply.push_encoded(encode_bookmark(IDS, b" ".join(ids)))
     else:
         client.reply.null_array()
 

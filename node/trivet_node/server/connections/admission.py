@@ -30,6 +30,7 @@ from trivet_node.command import (
     MAY_REPLICATE,
     NO_AUTH,
     NO_MULTI,
+    PUBSUB,
     READONLY,
     STALE,
     WRITE,
@@ -213,6 +214,9 @@ def is_dataless(client: Client, command: Command, arguments: list[bytes]) -> boo
     """Return whether a request neither changes nor shows data. The greetings of sentinels count as such."""
     if command.name == "exec":
         return not client.watch.keys and all(queued.command.is_dataless for queued in client.queued)
+    if client.wants_bookmarks and command.flags & PUBSUB != 0 and command.is_dataless:
+        # The reply has a bookmark, which each possible successor must know.
+        return False
     return command.is_dataless or (command.name == "publish" and arguments[1] == HELLO_CHANNEL.encode())
 
 
@@ -255,7 +259,7 @@ def _refused_while_busy(server: Server, flags: i64) -> bytes | None:
 def _refused_while_subscribed(client: Client, command: Command) -> bytes | None:
     if client.flags & SUBSCRIBED == 0 or client.reply.protocol != RESP2 or command.name in _SUBSCRIBER_COMMANDS:
         return None
-    return errors.not_while_subscribed(command.name)
+    return None if command.name == "receipts|since" else errors.not_while_subscribed(command.name)
 
 
 def _refused_to_replica(client: Client, flags: i64) -> bytes | None:

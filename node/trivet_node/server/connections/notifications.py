@@ -8,10 +8,12 @@ subscribers of this node receive the messages. While nothing is enabled, an even
 (Redis: "Redis keyspace notifications", notify.c.)
 """
 
+import re
 from typing import Final, final
 
 from mypy_extensions import i64
 
+from trivet_node.clients.client import Client
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.listener import KeyspaceListener
 from trivet_node.server.connections.pubsub import deliver
@@ -51,12 +53,26 @@ _CLASSES: Final[dict[str, int]] = {
     "A": GENERIC | STRING | LIST | SET | HASH | ZSET | EXPIRED | EVICTED | STREAM | MODULE,
 }
 _CHANNELS: Final = KEYSPACE | KEYEVENT
+_PREFIXES: Final = (b"__keyspace@", b"__keyevent@")
+_WILDCARD: Final = re.compile(rb"[*?[\\]")
 
 
 def notify(server: Server, kind: i64, event: bytes, key: bytes, database: Database) -> None:
     """Publish that `event` happened to `key`, if its class `kind` is enabled."""
     if server.event_classes & kind != 0:
         _publish(server, event, key, database.index)
+
+
+def may_receive_events(client: Client) -> bool:
+    """Return whether one of the client's subscriptions can match the channel of an event."""
+    if any(channel.startswith(_PREFIXES) for channel in client.channels):
+        return True
+    starts = [_WILDCARD.split(pattern, maxsplit=1) for pattern in client.patterns]
+    return any(
+        start[0].startswith(prefix) or (len(start) > 1 and prefix.startswith(start[0]))
+        for start in starts
+        for prefix in _PREFIXES
+    )
 
 
 def update_event_classes(server: Server) -> None:

@@ -78,13 +78,23 @@ def must_postpone(server: Server, client: Client, command: Command, arguments: l
         return True
     if kind == NOTHING or (kind == DATA and client.flags & PRIMARY != 0):
         return False
-    is_inquiry = command.name == "cluster|syncslots" and arguments[2] == b"OUTCOME"
-    if is_inquiry or (command.name == "publish" and arguments[1] == HELLO_CHANNEL.encode()):
+    if _adds_nothing_to_stream(command, arguments):
         return False
     paused_flags = WRITE | MAY_REPLICATE | (READONLY if kind == DATA else 0)
     return effective_flags(server, client, command, arguments) & paused_flags != 0 or (
         server.keyspace.replicates_expiry and _may_meet_expired(server, client, command, arguments)
     )
+
+
+def _adds_nothing_to_stream(command: Command, arguments: list[bytes]) -> bool:
+    """Return whether a request writes nothing during a pause, although its command has the flags of a write."""
+    if command.name == "publish":
+        return arguments[1] == HELLO_CHANNEL.encode()
+    if command.name == "cluster|syncslots":
+        return arguments[2] == b"OUTCOME"
+    if command.name in ("receipts|open", "receipts|resume"):
+        return arguments[-1].upper() == b"NOWAIT"
+    return command.name == "receipts|close"
 
 
 def _may_meet_expired(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bool:

@@ -85,8 +85,10 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
 
 
 def close_session(server: Server, client: Client, numbering: Numbering) -> None:
+    """End the client's session. During a pause the stream must not grow, so the session ends later, by its age."""
     server.leave_session(client)
-    _publish(server, Session(numbering.session_id, b"").record_without_receipts(0, CLOSED))
+    if server.checks & CHECK_PAUSED == 0:
+        _publish(server, Session(numbering.session_id, b"").record_without_receipts(0, CLOSED))
 
 
 def store(server: Server, client: Client, numbering: Numbering) -> None:
@@ -123,7 +125,7 @@ def load(server: Server, aux_fields: dict[bytes, bytes]) -> None:
 
 def closes_instead(server: Server, client: Client, error: bytes) -> bool:
     """Close a client with the option ORDERED, if a later request could overtake a refused one. Return whether it is."""
-    is_ordered = client.numbering is not None and client.numbering.is_ordered
+    is_ordered = client.wants_bookmarks or (client.numbering is not None and client.numbering.is_ordered)
     if not is_ordered or not error.startswith((b"MASTERDOWN ", b"LOADING ", b"READONLY ")):
         return False
     server.close_client(client, CLOSE_AFTER_REPLY)

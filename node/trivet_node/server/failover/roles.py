@@ -21,7 +21,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.role import Cause
 from trivet_node.server.execution import receipts
 from trivet_node.server.persistence import aof
-from trivet_node.server.replication import divergence
+from trivet_node.server.replication import bookmarks, divergence
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import output_commit
 from trivet_node.server.synchronous.machine.in_sync_set import State
@@ -56,6 +56,7 @@ def become_replica(server: Server, host: str, port: int, cause: Cause, shard_id:
     was_primary = server.role.is_primary
     output_commit.step_down(server)
     receipts.step_down(server)
+    bookmarks.step_down(server)
     _disconnect_primary(server)
     _close_blocked_clients(server)
     server.role.change(PrimaryLinkState(host, port), cause, shard_id)

@@ -12,6 +12,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, SNAPSHOT_UNDER_WAY, WAITS_FOR_SNAPSHOT, Replica
 from trivet_node.server.failover import failover, recovery
 from trivet_node.server.persistence import aof
+from trivet_node.server.replication import bookmarks
 from trivet_node.server.replication.replica import send_acknowledgement
 from trivet_node.server.replication.sync import start_snapshot_if_needed
 from trivet_node.server.replication.wait import unblock_satisfied_waits
@@ -30,6 +31,7 @@ def tick(server: Server) -> None:
     failover.check_progress(server)
     recovery.tick(server)
     unblock_satisfied_waits(server)
+    bookmarks.tick(server)
     link = replication.primary_link
     if link is not None and server.aof.synced_offset(replication.history.offset) > link.synced_offset:
         send_acknowledgement(server, link)
@@ -122,6 +124,8 @@ def _free_unused_backlog(server: Server, now_ms: int) -> None:
     if server.role.is_replica or replication.replicas.connected or server.held_replies.is_on:
         return
     if replication.backlog is None or ttl_s == 0 or abs(now_ms - replication.no_replicas_since_ms) <= ttl_s * MS_PER_S:
+        return
+    if server.bookmarks.clients:
         return
     # Writes are no longer counted, so no replica may continue this history.
     replication.history.start_new(new_replication_id(server.random))

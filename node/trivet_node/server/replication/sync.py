@@ -18,7 +18,6 @@ from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, REPLICA, Cl
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.aux_fields import snapshot_aux_fields
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
-from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.replicas import (
     ONLINE,
     RECEIVES_SNAPSHOT,
@@ -27,8 +26,8 @@ from trivet_node.replication.replicas import (
     Replica,
 )
 from trivet_node.server.failover import recovery
-from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.snapshots import must_save_history, save_if_due
+from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.replication.sentinels import report_change
 from trivet_node.server.replication.wait import unblock_satisfied_waits
 from trivet_node.server.state import CHECK_GOOD_REPLICAS, Server
@@ -234,15 +233,11 @@ def _start_full_sync(server: Server, replica: Replica) -> None:
     # Only a replica that wants the stream has the writes since the snapshot began.
     others = [other for other in others if other.wants_stream or not replica.wants_stream]
     replication.replicas.add(replica, WAITS_FOR_SNAPSHOT)
-    if replication.backlog is None:
-        # Earlier writes were not counted. With the old ID, a replica's old offset could match by mistake.
-        replication.history.start_new(new_replication_id(server.random))
-        replication.create_backlog(server.config.repl_backlog_size)
+    if count_offsets(server):
         server.log.notice(
             f"Replication backlog created, my new replication IDs are '{replication.history.id.decode()}' and "
             f"'{replication.history.previous_id.decode()}'",
         )
-        aof.record_point(server)
         server.snapshots.history_started()
         save_if_due(server)
     if not replica.wants_keys:

@@ -26,11 +26,11 @@ from trivet_node.clients.client import (
     SUBSCRIBED,
     Client,
 )
-from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.connections import pause
 from trivet_node.server.persistence import aof
+from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.state import Server
 from trivet_wire.pushes import HELLO_CHANNEL
@@ -48,7 +48,7 @@ def serve(server: Server, awaited: list[str], timeout_ms: int) -> None:
     held = server.held_replies
     was_serving = held.is_serving
     _switch_on(server)
-    _count_offsets(server)
+    count_offsets(server)
     held.serve(awaited, timeout_ms, server.stopwatch.clock.monotonic_ms())
     if not was_serving:
         pause.release_clients(server)
@@ -189,15 +189,6 @@ def _switch_on(server: Server) -> None:
     if not server.held_replies.is_on:
         _settle_output(server)
         server.held_replies.switch_on(server.replication.history.offset, server.stopwatch.clock.monotonic_ms())
-
-
-def _count_offsets(server: Server) -> None:
-    replication = server.replication
-    if replication.backlog is None:
-        # Earlier writes were not counted. With the old ID, a replica's old offset could match by mistake.
-        replication.history.start_new(new_replication_id(server.random))
-        replication.create_backlog(server.config.repl_backlog_size)
-        aof.record_point(server)
 
 
 def _advance(server: Server) -> None:

@@ -1,0 +1,214 @@
+"""Bookmarks let a watch or a subscription continue on another connection, also at another primary.
+
+A bookmark names a position in the replication stream: `replication ID:offset:selected database:state`. Up to there, the
+client has all its messages, or its watch has the given state. To continue, the node reads in its backlog what has
+happened since (replication/digest.py). docs/specification.md has the protocol, and the rules B1 to B5.
+
+    push_watch() push_messages()         before the reply to WATCH, and to each change of the subscriptions
+    end_burst()                          after messages, and before the backlog forgets a client's bookmark
+    tick()                               whenever the stream has grown, so that a new replica's backlog has it, too
+    continue_watch() missed_messages()   RECEIPTS SINCE
+    step_down()                          this primary becomes a replica
+"""
+
+from typing import Final, final
+
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSING, SUBSCRIBED, Client
+from trivet_node.command import CommandError
+from trivet_node.replication.digest import CHANGED, UNKNOWN, Digest
+from trivet_node.server.connections.notifications import KEY_MISS, may_receive_events
+from trivet_node.server.replication.offsets import count_offsets
+from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
+from trivet_node.values.strings import parse_integer
+from trivet_wire.bookmarks import MESSAGES, WATCH, encode_bookmark
+from trivet_wire.glob import glob_match
+
+_INVALID: Final = b"ERR This is no bookmark of the connection's watched keys or subscriptions"
+_OTHER_HISTORY: Final = b"NOHISTORY This node lacks writes that precede the bookmark"
+_TOO_OLD: Final = b"NOHISTORY The replication backlog does not reach back to the bookmark (repl-backlog-size)"
+_UNKNOWN_CHANGES: Final = b"NOHISTORY The replication stream does not tell what has happened since the bookmark"
+_EVENTS: Final = b"NOHISTORY Keyspace events since the bookmark are lost, or are switched off on this node"
+
+# The state of a watch is this, or one digit for each key: whether it exists.
+_BROKEN: Final = b"broken"
+_EXISTS: Final = 49
+_RENEWED_EACH_TICK: Final = 200
+# A bookmark is renewed between two ticks when the stream has grown by this part of the backlog.
+_BACKLOG_SHARE: Final = 8
+_DIGEST_KEPT_MS: Final = 2000
+
+
+@final
+class _Bookmark:
+    """A bookmark from a client. Raises CommandError."""
+
+    def __init__(self, text: bytes) -> None:
+        parts = text.split(b":")
+        offset = parse_integer(parts[1]) if len(parts) == 4 else None
+        database = parse_integer(parts[2]) if len(parts) == 4 else None
+        if offset is None or database is None or offset < 0:
+            raise CommandError(_INVALID)
+        self.history_id: bytes = parts[0]
+        self.offset: int = offset
+        self.database: int = database
+        self.state: bytes = parts[3]
+
+
+def push_watch(server: Server, client: Client) -> None:
+    if client.wants_bookmarks:
+        client.reply.push_encoded(encode_bookmark(WATCH, watch_bookmark(server, client)))
+
+
+def push_messages(server: Server, client: Client) -> None:
+    """Do nothing in a cluster, whose stream has no messages, and inside EXEC, where a push would split the reply."""
+    if client.wants_bookmarks and server.cluster is None and server.call_depth <= 1:
+        client.reply.push_encoded(encode_bookmark(MESSAGES, messages_bookmark(server, client)))
+        client.bookmarked_output = client.reply.position()
+
+
+def watch_bookmark(server: Server, client: Client) -> bytes:
+    if client.watch.broken:
+        return _bookmark(server, client, _BROKEN)
+    digits: list[bytes] = []
+    for (index, key), was_expired in client.watch.keys.items():
+        digits.append(b"0" if was_expired or not server.keyspace.database(index).table.seek(key) else b"1")
+    return _bookmark(server, client, b"".join(digits))
+
+
+def messages_bookmark(server: Server, client: Client) -> bytes:
+    return _bookmark(server, client, b"%d" % server.event_classes)
+
+
+def end_burst(server: Server) -> None:
+    bookmarks = server.bookmarks
+    for client in server.pending:
+        is_marked = client.reply.position() == client.bookmarked_output
+        if client.wants_bookmarks and client.flags & SUBSCRIBED != 0 and not is_marked:
+            bookmarks.overdue.append(client)
+    if not _is_stream_complete(server):
+        bookmarks.overdue = list(dict.fromkeys(bookmarks.overdue))
+        return
+    for client in bookmarks.overdue:
+        _renew(server, client)
+    bookmarks.overdue.clear()
+    _renew_older(server, server.replication.history.offset - server.config.repl_backlog_size // _BACKLOG_SHARE)
+
+
+def tick(server: Server) -> None:
+    replication = server.replication
+    if abs(int(server.keyspace.now_ms) - replication.digest_used_ms) > _DIGEST_KEPT_MS:
+        replication.digest = None
+    server.bookmarks.budget = _RENEWED_EACH_TICK
+    if _is_stream_complete(server):
+        _renew_older(server, replication.history.offset)
+
+
+def step_down(server: Server) -> None:
+    """Close the clients that get bookmarks. A replica would let them wait for the next one in vain."""
+    server.replication.digest = None
+    server.bookmarks.incomplete_until = -1
+    for client in server.clients.values():
+        if client.wants_bookmarks and client is not server.caller:
+            server.close_client(client, CLOSE_AFTER_REPLY)
+        client.wants_bookmarks = False
+    server.bookmarks.clients.clear()
+    server.bookmarks.overdue.clear()
+
+
+def continue_watch(server: Server, client: Client, text: bytes) -> None:
+    """Break the client's watch if one of its keys has changed since the bookmark. Raises CommandError."""
+    bookmark, watch = _Bookmark(text), client.watch
+    if bookmark.state == _BROKEN or watch.broken:
+        watch.broken = True
+        return
+    if len(bookmark.state) < len(watch.keys):
+        raise CommandError(_INVALID)
+    digest = _digest_since(server, bookmark)
+    changes: set[int] = set()
+    for place, digit in zip(list(watch.keys), bookmark.state, strict=False):
+        changes.add(digest.change_of(place[0], place[1], digit == _EXISTS, bookmark.offset))
+        if digit == _EXISTS:
+            # If the key has expired meanwhile, EXEC must notice that.
+            watch.keys[place] = False
+    if CHANGED in changes:
+        watch.broken = True
+    elif UNKNOWN in changes:
+        raise CommandError(_UNKNOWN_CHANGES)
+
+
+def missed_messages(server: Server, client: Client, text: bytes) -> list[list[bytes]]:
+    """Return the messages that the client's subscriptions would have got since the bookmark. Raises CommandError."""
+    bookmark = _Bookmark(text)
+    former_events = parse_integer(bookmark.state)
+    if former_events is None or server.cluster is not None:
+        raise CommandError(_INVALID)
+    digest = _digest_since(server, bookmark)
+    events = int(server.event_classes)
+    if former_events | events != 0 and may_receive_events(client):
+        has_happened = digest.written_at > bookmark.offset or (former_events | events) & KEY_MISS != 0
+        if has_happened or former_events & ~events != 0:
+            raise CommandError(_EVENTS)
+    found: list[list[bytes]] = []
+    for command, channel, message in digest.messages_after(bookmark.offset):
+        if command.lower() == b"spublish":
+            if channel in client.shard_channels:
+                found.append([b"smessage", channel, message])
+        else:
+            if channel in client.channels:
+                found.append([b"message", channel, message])
+            found += [[b"pmessage", each, channel, message] for each in client.patterns if glob_match(each, channel)]
+        PROGRESS.step()
+    return found
+
+
+def _bookmark(server: Server, client: Client, state: bytes) -> bytes:
+    history = server.replication.history
+    count_offsets(server)
+    server.bookmarks.note(client, history.offset)
+    return b"%b:%d:%d:%b" % (history.resume_id(), history.offset, server.propagation.selected, state)
+
+
+def _is_stream_complete(server: Server) -> bool:
+    """Return whether the stream has all that has happened. A long command lets output leave before it does."""
+    return server.call_depth == 0 and not server.propagation.has_effects()
+
+
+def _renew_older(server: Server, offset: int) -> None:
+    bookmarks = server.bookmarks
+    while bookmarks.clients and bookmarks.budget > 0 and bookmarks.oldest().bookmark_offset < offset:
+        bookmarks.budget -= 1
+        _renew(server, bookmarks.oldest())
+
+
+def _renew(server: Server, client: Client) -> None:
+    """Send the client its bookmarks. Without a watch and subscriptions, it gets no further ones."""
+    server.bookmarks.forget(client)
+    if client.flags & CLOSING != 0 or client.id not in server.clients:
+        return
+    if client.watch.keys:
+        push_watch(server, client)
+    if client.flags & SUBSCRIBED != 0:
+        push_messages(server, client)
+    if len(client.reply) != 0:
+        server.mark_pending(client)
+
+
+def _digest_since(server: Server, bookmark: _Bookmark) -> Digest:
+    """Return a digest of all that follows the bookmark, and perhaps more. Raises CommandError."""
+    replication = server.replication
+    backlog, offset = replication.backlog, bookmark.offset
+    if not replication.history.can_continue(bookmark.history_id, offset + 1):
+        raise CommandError(_OTHER_HISTORY)
+    if backlog is None or not backlog.has(offset + 1):
+        raise CommandError(_TOO_OLD)
+    if offset <= server.bookmarks.incomplete_until:
+        raise CommandError(_UNKNOWN_CHANGES)
+    digest = replication.digest
+    # Another client may have invented the bookmark at which that digest begins.
+    if digest is None or not digest.has_boundary(offset, bookmark.database) or not backlog.has(digest.begin + 1):
+        digest = Digest(offset, bookmark.database)
+    if not digest.extend(backlog.since(digest.end + 1), server.propagated_commands):
+        raise CommandError(_INVALID)
+    replication.digest, replication.digest_used_ms = digest, int(server.keyspace.now_ms)
+    return digest
