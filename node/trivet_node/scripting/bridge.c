@@ -223,8 +223,8 @@ static const char *push_value(lua_State *L, const char *at, const char *end)
 #define SCRIPT_CLOCK CLOCK_MONOTONIC
 #endif
 
-/* The time in milliseconds when a script was last interrupted. Its address is the key of the function for it in Lua's
-   registry. */
+/* The time in milliseconds when a script was last interrupted, or -1 after interrupt_soon(). Its address is the key of the
+   function for it in Lua's registry. */
 static long long interrupted_ms;
 
 static long long clock_ms(void)
@@ -259,6 +259,11 @@ static void check_clock(lua_State *L, void *activation)
 void watch_thread(lua_State *thread)
 {
     lua_sethook(thread, check_clock, LUA_MASKCOUNT, 1);
+}
+
+void interrupt_soon(void)
+{
+    interrupted_ms = -1;
 }
 
 int end_slow_call(lua_State *L)

@@ -49,6 +49,9 @@ int end_slow_call(lua_State *L);
 /* Makes the hook interrupt a coroutine. (bridge.c) */
 void watch_thread(lua_State *thread);
 
+/* Makes the hook interrupt the script within some instructions, even if the clock has not moved. (bridge.c) */
+void interrupt_soon(void);
+
 /* Lets the hook run, and raises the error of a script that must stop. Lua may collect garbage meanwhile. */
 void give_way(lua_State *L);
 

@@ -1,11 +1,14 @@
 /* Keeps small blocks that Lua has freed for its next allocations.
 
    Lua's collector frees hundreds of blocks at a time, which is too many for the caches of malloc(). The blocks come from
-   lupa's allocator, so `lua-memory-limit` counts them, also while they wait here. */
+   lupa's allocator, so `lua-memory-limit` counts them, also while they wait here.
+
+   The allocator also has the script interrupted as it grows, so that memory.py collects garbage before the limit is
+   reached. The clock alone is too coarse for that: a script can allocate many megabytes between two of its steps. */
 
 #include <stdlib.h>
 
-#include "lua_api.h"
+#include "library.h"
 
 #ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/asan_interface.h>
@@ -16,6 +19,8 @@
 
 #define BLOCK_MAX_BYTES 320
 #define KEPT_MAX_BYTES (256 * 1024)
+/* Far less than half of the smallest lua-memory-limit, which is the distance between the two checks of memory.py. */
+#define UNCHECKED_MAX_BYTES (1024 * 1024)
 
 typedef struct Block {
     struct Block *next;
@@ -28,6 +33,8 @@ typedef struct {
     /* The last block that lua_close() frees. */
     void *main_thread;
     size_t kept_bytes;
+    /* What Lua has allocated since the last interrupt_soon(). */
+    size_t unchecked_bytes;
     /* A list for each size. */
     Block *kept[BLOCK_MAX_BYTES + 1];
 } Pool;
@@ -60,6 +67,15 @@ static void keep(Pool *pool, Block *block, size_t size)
     ASAN_POISON_MEMORY_REGION(block, size);
 }
 
+static void count_growth(Pool *pool, size_t size)
+{
+    pool->unchecked_bytes += size;
+    if (pool->unchecked_bytes > UNCHECKED_MAX_BYTES) {
+        pool->unchecked_bytes = 0;
+        interrupt_soon();
+    }
+}
+
 static void *allocate(void *argument, void *block, size_t old_size, size_t size)
 {
     Pool *pool = argument;
@@ -71,6 +87,8 @@ static void *allocate(void *argument, void *block, size_t old_size, size_t size)
         free(pool);
         return NULL;
     }
+    if (size > old_size)
+        count_growth(pool, size - old_size);
     if (block == NULL || size != 0 || old_size < sizeof(Block) || old_size > BLOCK_MAX_BYTES)
         return pool->allocate(pool->account, block, old_size, size);
     keep(pool, block, old_size);

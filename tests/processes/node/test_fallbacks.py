@@ -2,15 +2,13 @@
 
 import subprocess
 import sys
-import sysconfig
 from importlib.util import find_spec
 
 import pytest
 from lupa.lua51 import LuaRuntime
 
+from tests.support.preludes import build_bridge, command
 from tests.support.processes import ServerProcess, free_port, start_server, start_trivet_node
-from tests.support.programs import require
-from tests.support.tools import ROOT
 from trivet_wire.build import IS_COMPILED
 from trivet_wire.process import linux
 
@@ -42,10 +40,6 @@ def has_loadlib():
     return LuaRuntime().eval("select(3, package.loadlib('/no/such/file', 'f'))") != "absent"
 
 
-def command(prelude, package="trivet_node"):
-    return [sys.executable, "-c", f"import runpy, sys\n{prelude}\nrunpy.run_module({package!r}, run_name='__main__')"]
-
-
 def fallbacks(server, request=("INFO", "server")):
     """Return the names in INFO, which must be those in the log."""
     value = server.call(*request).decode().partition("trivet_fallbacks:")[2].split()[0]
@@ -56,13 +50,7 @@ def fallbacks(server, request=("INFO", "server")):
 
 @pytest.fixture(scope="module")
 def with_bridge(tmp_path_factory):
-    """Code that gives an interpreted node the C forms, too."""
-    require("gcc")
-    directory = tmp_path_factory.mktemp("bridge")
-    sources = ROOT.glob("node/trivet_node/scripting/*.c")
-    options = ["-shared", "-fPIC", "-I", sysconfig.get_path("include"), "-o", directory / "bridge.so"]
-    subprocess.run(["gcc", *options, *sources], check=True)
-    return f"import trivet_node.scripting as scripting; scripting.__path__.insert(0, {str(directory)!r})"
+    return build_bridge(tmp_path_factory.mktemp("bridge"))
 
 
 @pytest.mark.parametrize("prelude", ["", WITHOUT_LOADLIB], ids=["installed", "without loadlib"])
