@@ -1,10 +1,10 @@
-"""Receipts survive a restart, and redis-server ignores them in the stream and in files (rule X8)."""
+"""Receipts and scripts survive a restart, and redis-server ignores them in the stream and in files (X8, X11)."""
 
 import pytest
 
 from tests.support.cluster_processes import is_ok, start_node
 from tests.support.processes import start_redis_server, start_trivet_node, wait_until
-from tests.support.receipts import write_in_session
+from tests.support.receipts import load_in_session, write_in_session
 from tests.support.servers import caught_up, info, replicate
 
 
@@ -14,12 +14,14 @@ def test_files_keep_receipts_and_redis_loads_them(tmp_path, store):
     options += ("--aof-use-rdb-preamble", "no" if store == "rewritten as commands" else "yes")
     with start_trivet_node(tmp_path, *options) as node:
         session = write_in_session(node)
+        sha = load_in_session(node)
         node.call("BGREWRITEAOF" if store.startswith("rewritten") else "SAVE")
         wait_until(lambda: info(node, "persistence")["aof_rewrite_in_progress"] == "0", 30, "the rewrite ends")
         node.call("INCR", "b")
         node.kill()
     with start_trivet_node(tmp_path, *options) as node:
         assert node.call("RECEIPTS", "RESUME", session, 0, 3) == [2, [b":1\r\n", b":2\r\n"]]
+        assert node.call("EVALSHA", sha, 0) == 7
     with start_redis_server(tmp_path, *options) as other:
         assert other.call("GET", "a") == b"2"
 
@@ -49,11 +51,14 @@ def test_a_full_synchronization_has_the_receipts_and_redis_follows(tmp_path):
         start_redis_server(tmp_path / "c") as other,
     ):
         session = write_in_session(primary)
+        shas = [load_in_session(primary)]
         for each in (replica, other):
             replicate(each, primary.port)
         write_in_session(primary)
+        shas.append(load_in_session(primary, 8))
         wait_until(lambda: caught_up(primary, replica, other), 30, "the replicas have all writes")
         assert other.call("GET", "a") == b"4"
         assert info(other, "stats")["unexpected_error_replies"] == "0"
         replica.call("REPLICAOF", "NO", "ONE")
         assert replica.call("RECEIPTS", "RESUME", session, 1, 2) == [2, [b":2\r\n"]]
+        assert [replica.call("EVALSHA", sha, 0) for sha in shas] == [7, 8]

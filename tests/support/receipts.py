@@ -32,3 +32,10 @@ def write_in_session(node, second_key="a"):
     with socket.create_connection(node.address, 30) as connection:
         connection.sendall(f"RECEIPTS OPEN\r\nINCR a\r\nINCR {second_key}\r\n".encode())
         return read_replies(connection, 3)[0]
+
+
+def load_in_session(node, result=7):
+    """Load a script that returns `result` in a new session, and return its SHA-1."""
+    with socket.create_connection(node.address, 30) as connection:
+        connection.sendall(f"RECEIPTS OPEN\r\nSCRIPT LOAD 'return {result}'\r\n".encode())
+        return read_replies(connection, 2)[1]

@@ -11,7 +11,7 @@ from trivet_node.keyspace.databases import end_snapshot, start_snapshot
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.keyspace.snapshots import KeyspaceSnapshot
 from trivet_node.persistence.rdb_sink import plain_frame
-from trivet_node.receipts.records import Record, encode_ping
+from trivet_node.receipts.records import encode_ping
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -38,8 +38,8 @@ _ENTRIES_ADDED_MAX: Final = 2**63 - 1
 class AofWriter:
     """Writes the keys that `keyspace` has now. They may change at once. `libraries` has the code of function libraries.
 
-    `annotation` comes first: the time, or nothing. `records` are those of the sessions. close() must be called, unless
-    chunks() or frames() is read to its end.
+    `annotation` comes first: the time, or nothing. `pings` are the records of sessions, and then the shared scripts.
+    close() must be called, unless chunks() or frames() is read to its end.
     """
 
     def __init__(
@@ -47,7 +47,7 @@ class AofWriter:
         keyspace: Keyspace,
         libraries: Sequence[bytes] = (),
         annotation: bytes = b"",
-        records: Sequence[Record] = (),
+        pings: Sequence[bytes] = (),
     ) -> None:
         self.keys_written: int = 0
         self.snapshot: KeyspaceSnapshot = start_snapshot(keyspace)
@@ -55,7 +55,7 @@ class AofWriter:
         self._keyspace: Keyspace = keyspace
         self._libraries: Sequence[bytes] = libraries
         self._annotation: bytes = annotation
-        self._records: Sequence[Record] = records
+        self._pings: Sequence[bytes] = pings
 
     def close(self) -> None:
         """End the snapshot."""
@@ -84,8 +84,8 @@ class AofWriter:
 
     def _requests(self) -> Iterator[bytes]:
         """Yield the encoded commands, those with a long string in pieces."""
-        for record in self._records:
-            yield encode_ping(record.encoded)
+        for ping in self._pings:
+            yield encode_ping(ping)
         for code in self._libraries:
             yield encode_command([b"FUNCTION", b"LOAD", code])
         for database in self.snapshot.databases:

@@ -5,19 +5,14 @@ evicted, the least recently used one first. Those of SCRIPT LOAD stay. (Valkey: 
 """
 
 import hashlib
-from typing import Final, final
+from typing import final
 
 from trivet_node.scripting.errors import ScriptError
 from trivet_node.scripting.gateway import Gateway
 from trivet_node.scripting.libraries import LibraryLoader, LibrarySet
 from trivet_node.scripting.lua_state import Body, LuaState
+from trivet_node.scripting.shared import EVICTABLE_MAX, EVICTABLE_PART, SCRIPT_BYTES, SharedScripts
 from trivet_node.scripting.shebang import UNDECLARED, script_flags, without_first_line
-
-# Approximate memory of a cached script besides its text.
-_SCRIPT_BYTES: Final = 100
-_EVICTABLE_MAX: Final = 500
-# The texts of evictable scripts take at most this part of lua-memory-limit. Compiled, they can be 15 times as large.
-_EVICTABLE_PART: Final = 32
 
 
 @final
@@ -29,7 +24,7 @@ class Script:
         self.text: bytes = text
         self.body: Body = body
         self.flags: int = flags
-        self.size_bytes: int = len(text) + _SCRIPT_BYTES
+        self.size_bytes: int = len(text) + SCRIPT_BYTES
         self.is_evictable: bool = False
 
 
@@ -41,6 +36,7 @@ class ScriptRegistry:
         # By SHA-1 of the text, in hexadecimal digits and lower case.
         self.scripts: dict[bytes, Script] = {}
         self._script_bytes: int = 0
+        self.shared: SharedScripts = SharedScripts()
         self.libraries: LibrarySet = LibrarySet()
         # The server sets it before the first script runs.
         self.gateway: Gateway | None = None
@@ -110,16 +106,21 @@ class ScriptRegistry:
     def evict(self, memory_limit_bytes: int) -> int:
         """Evict scripts while they are too many or too large, but not the latest one. Return their number."""
         count = 0
-        while len(self._evictable) > _EVICTABLE_MAX or (
-            len(self._evictable) > 1 and self._evictable_bytes > memory_limit_bytes // _EVICTABLE_PART
+        while len(self._evictable) > EVICTABLE_MAX or (
+            len(self._evictable) > 1 and self._evictable_bytes > memory_limit_bytes // EVICTABLE_PART
         ):
-            oldest = next(iter(self._evictable.values()))
-            self._end_evictable(oldest)
-            del self.scripts[oldest.sha]
-            self._found = None
-            self._script_bytes -= oldest.size_bytes
+            self.remove(next(iter(self._evictable)))
             count += 1
         return count
+
+    def remove(self, sha: bytes) -> None:
+        """Remove a script from the cache, if it is there."""
+        script = self.scripts.pop(sha, None)
+        if script is not None:
+            if script.is_evictable:
+                self._end_evictable(script)
+            self._found = None
+            self._script_bytes -= script.size_bytes
 
     def _end_evictable(self, script: Script) -> None:
         script.is_evictable = False
@@ -129,13 +130,10 @@ class ScriptRegistry:
     def declared_flags(self, command: str, arguments: list[bytes]) -> int:
         """Return the flags of the script or function that a request runs; UNDECLARED if it has none."""
         if command in ("eval", "eval_ro"):
-            try:
-                return script_flags(arguments[1])
-            except ScriptError:
-                return UNDECLARED
+            return _flags_of(arguments[1])
         if command in ("evalsha", "evalsha_ro"):
             script = self.find(arguments[1])
-            return UNDECLARED if script is None else script.flags
+            return _flags_of(self.shared.find(arguments[1]) or b"") if script is None else script.flags
         if command in ("fcall", "fcall_ro"):
             function = self.libraries.function(arguments[1])
             return UNDECLARED if function is None else function.flags
@@ -164,12 +162,12 @@ class ScriptRegistry:
         return freed
 
     def script_bytes(self) -> int:
-        """Return the memory used by the cached scripts, without Lua's."""
-        return self._script_bytes
+        """Return the memory used by the cached and the shared scripts, without Lua's."""
+        return self._script_bytes + self.shared.size_bytes
 
     def library_bytes(self) -> int:
         """Return the memory used by the libraries, without Lua's."""
-        return sum([len(code) + _SCRIPT_BYTES for code in self.libraries.codes()])
+        return sum([len(code) + SCRIPT_BYTES for code in self.libraries.codes()])
 
     def lua_memory_bytes(self) -> tuple[int, int]:
         """Return the memory of the Lua state for scripts, and of the one for libraries."""
@@ -177,3 +175,10 @@ class ScriptRegistry:
             0 if self._script_state is None else self._script_state.memory_bytes(),
             0 if self._loader is None else self._loader.lua_state.memory_bytes(),
         )
+
+
+def _flags_of(text: bytes) -> int:
+    try:
+        return script_flags(text)
+    except ScriptError:
+        return UNDECLARED

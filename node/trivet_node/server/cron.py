@@ -22,6 +22,7 @@ from trivet_node.server.memory.client_eviction import evict_clients
 from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.snapshots import save_if_due
 from trivet_node.server.replication import cron as replication_cron
+from trivet_node.server.scripting import sharing
 from trivet_node.server.state import CHECK_PAUSED, Server
 from trivet_node.server.synchronous import driver as synchronous
 
@@ -64,6 +65,7 @@ def tick(server: Server, now_ms: int) -> bool:
         evict_clients(server)
     more = eviction.tick(server) or more
     more = receipts.tick(server) or more
+    sharing.tick(server)
     server.stats.sample(now_ms)
     replication_cron.tick(server)
     synchronous.advance(server)

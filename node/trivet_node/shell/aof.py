@@ -278,7 +278,8 @@ class AofFiles(AofControl):
         if server.config.aof_use_rdb_preamble:
             return self._saver.new_writer(is_aof_base=True, in_frames=in_frames)
         annotation = time_annotation(int(server.keyspace.now_ms)) if server.config.aof_timestamp_enabled else b""
-        return AofWriter(server.keyspace, server.scripts.libraries.codes(), annotation, server.sessions.records())
+        pings = [record.encoded for record in server.sessions.records()] + server.scripts.shared.changes()
+        return AofWriter(server.keyspace, server.scripts.libraries.codes(), annotation, pings)
 
     async def _separate(self, base: Path, snapshot: Path) -> None:
         """Replace a base that is a hard link to the snapshot by a copy: other programs overwrite snapshots in place.

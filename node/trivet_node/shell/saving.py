@@ -14,6 +14,7 @@ from trivet_node.persistence.aux_fields import snapshot_aux_fields
 from trivet_node.persistence.rdb_sink import end_frame
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.receipts.records import MARK
+from trivet_node.scripting.shared import SCRIPTS_MARK
 from trivet_node.server.state import Server
 from trivet_node.shell import snapshot_process
 from trivet_node.shell.background import BackgroundWork
@@ -77,6 +78,8 @@ class KeyspaceSaver:
         )
         if len(server.sessions) != 0:
             aux_fields.append((MARK, server.sessions.encode()))
+        if scripts := server.scripts.shared.encode():
+            aux_fields.append((SCRIPTS_MARK, scripts))
         config = server.config
         keeps_usage = config.maxmemory_policy.endswith(("-lru", "-lfu"))
         options = WriterOptions(config.rdbchecksum, config.rdbcompression, keeps_usage, in_frames)

@@ -11,6 +11,7 @@ from trivet_node.server.execution import receipts
 from trivet_node.server.failover import recovery, roles
 from trivet_node.server.persistence.aof import close_unchanged
 from trivet_node.server.persistence.aof_loading import AofError
+from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
@@ -135,4 +136,5 @@ async def _load_file(host: Host, server: Server, path: Path) -> RdbReader | None
         await load_keys(host, server, reader)
     server.scripts.libraries = load_libraries(server, reader)
     receipts.load(server, reader.aux_fields)
+    sharing.load(server, reader.aux_fields)
     return reader

@@ -17,6 +17,7 @@ from trivet_node.command import (
 from trivet_node.commands.arguments import integer
 from trivet_node.scripting.errors import ScriptError
 from trivet_node.scripting.registry import Script
+from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.running import ScriptCall, gateway_of, run_script
 from trivet_node.server.state import Server
 
@@ -48,13 +49,21 @@ def evaluate_sha_ro(server: Server, client: Client, arguments: list[bytes]) -> N
 
 def _evaluate(server: Server, client: Client, arguments: list[bytes], is_read_only: bool) -> None:
     key_count = _parse_key_count(arguments)
+    script = _cache(server, arguments[1], True)
+    if client.numbering is not None:
+        sharing.share(server, script)
+    run_script(server, ScriptCall(client, arguments, key_count, is_read_only), script)
+
+
+def _cache(server: Server, text: bytes, is_evictable: bool) -> Script:
+    """Cache a script that is about to run, and evict others. Raises CommandError."""
     try:
-        script = add_script(server, arguments[1], is_evictable=True)
+        script = add_script(server, text, is_evictable)
     except ScriptError as error:
         raise CommandError(error.text) from None
     server.scripts.mark_used(script)
     server.stats.scripts_evicted += server.scripts.evict(server.config.lua_memory_limit)
-    run_script(server, ScriptCall(client, arguments, key_count, is_read_only), script)
+    return script
 
 
 def add_script(server: Server, text: bytes, is_evictable: bool) -> Script:
@@ -75,8 +84,13 @@ def _evaluate_sha(server: Server, client: Client, arguments: list[bytes], is_rea
     key_count = _parse_key_count(arguments)
     script = server.scripts.find(arguments[1])
     if script is None:
-        raise CommandError(_NO_SCRIPT)
+        text = server.scripts.shared.find(arguments[1])
+        if text is None:
+            raise CommandError(_NO_SCRIPT)
+        script = _cache(server, text, not server.scripts.shared.is_loaded(arguments[1].lower()))
     server.scripts.mark_used(script)
+    if client.numbering is not None:
+        sharing.share(server, script)
     run_script(server, ScriptCall(client, arguments, key_count, is_read_only), script)
 
 

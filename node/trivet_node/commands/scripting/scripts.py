@@ -8,6 +8,7 @@ from trivet_node.commands.arguments import option
 from trivet_node.commands.documentation import help_
 from trivet_node.commands.scripting.eval import add_script
 from trivet_node.scripting.errors import ScriptError
+from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.state import Server
 from trivet_wire import errors
@@ -25,16 +26,20 @@ _FROM_PRIMARY: Final = (
 def load(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SCRIPT LOAD script."""
     try:
-        client.reply.bulk(add_script(server, arguments[2], is_evictable=False).sha)
+        script = add_script(server, arguments[2], is_evictable=False)
     except ScriptError as error:
         raise CommandError(error.text) from None
+    if client.numbering is not None:
+        sharing.share(server, script)
+    client.reply.bulk(script.sha)
 
 
 def exists(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SCRIPT EXISTS sha1 [sha1 ...]."""
     client.reply.array(len(arguments) - 2)
     for sha in arguments[2:]:
-        client.reply.integer(1 if server.scripts.find(sha) is not None else 0)
+        is_known = server.scripts.find(sha) is not None or server.scripts.shared.find(sha) is not None
+        client.reply.integer(1 if is_known else 0)
 
 
 def flush(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -42,6 +47,7 @@ def flush(server: Server, client: Client, arguments: list[bytes]) -> None:
     if len(arguments) > 3 or (len(arguments) == 3 and option(arguments[2]) not in (b"ASYNC", b"SYNC")):
         raise CommandError(b"ERR SCRIPT FLUSH only support SYNC|ASYNC option")
     server.keyspace.lazyfree.freed_bytes += server.scripts.flush_scripts()
+    sharing.flush(server, client)
     client.reply.ok()
 
 

@@ -213,11 +213,16 @@ def _refused_without_data(checks: i64, flags: i64) -> bytes | None:
 def is_dataless(client: Client, command: Command, arguments: list[bytes]) -> bool:
     """Return whether a request neither changes nor shows data. The greetings of sentinels count as such."""
     if command.name == "exec":
-        return not client.watch.keys and all(queued.command.is_dataless for queued in client.queued)
+        return not client.watch.keys and all(_is_dataless(client, queued.command) for queued in client.queued)
     if client.wants_bookmarks and command.flags & PUBSUB != 0 and command.is_dataless:
         # The reply has a bookmark, which each possible successor must know.
         return False
-    return command.is_dataless or (command.name == "publish" and arguments[1] == HELLO_CHANNEL.encode())
+    return _is_dataless(client, command) or (command.name == "publish" and arguments[1] == HELLO_CHANNEL.encode())
+
+
+def _is_dataless(client: Client, command: Command) -> bool:
+    """The scripts of a session count as data (rule X11)."""
+    return command.is_dataless and (client.numbering is None or command.name not in ("script|load", "script|flush"))
 
 
 def _refused_while_suspended(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bytes | None:

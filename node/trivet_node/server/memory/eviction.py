@@ -151,7 +151,7 @@ def _release_other_memory(server: Server) -> None:
 
 
 def _script_count(server: Server) -> i64:
-    return len(server.scripts.scripts) + len(server.scripts.libraries.libraries)
+    return len(server.scripts.scripts) + len(server.scripts.shared) + len(server.scripts.libraries.libraries)
 
 
 def _measure_scripts(server: Server) -> None:

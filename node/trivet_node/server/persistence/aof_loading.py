@@ -21,6 +21,7 @@ from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.receipts.records import MARK
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
+from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server
 from trivet_wire import errors
@@ -131,6 +132,7 @@ class AofLoader:
             return
         self._server.scripts.libraries = load_libraries(self._server, snapshot)
         receipts.load(self._server, snapshot.aux_fields)
+        sharing.load(self._server, snapshot.aux_fields)
         self.keys_loaded = snapshot.keys_loaded
         self.valid_bytes = snapshot.source.offset()
         self._commands = AofReader(self._read, self.valid_bytes, snapshot.source.take_buffered())

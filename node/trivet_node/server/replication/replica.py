@@ -24,6 +24,7 @@ from trivet_node.server.execution import receipts
 from trivet_node.server.failover.roles import disconnect_replicas
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import divergence
+from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server
 from trivet_wire import errors
@@ -63,6 +64,7 @@ def replace_dataset(
     replace_databases(server.keyspace, keyspace)
     server.scripts.libraries = libraries
     receipts.load(server, reader.aux_fields)
+    sharing.load(server, reader.aux_fields)
     server.replication.history.reset(replication_id, offset, earlier_ids(reader.aux_fields))
     # This node's own replicas need a full synchronization, too: the backlog does not lead to the new data.
     disconnect_replicas(server)
