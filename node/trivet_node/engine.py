@@ -58,6 +58,7 @@ from trivet_node.server.replication.replica import send_acknowledgement
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_CLUSTER,
+    CHECK_GOOD_REPLICAS,
     CHECK_MEMORY,
     CHECK_PAUSED,
     CHECK_SLOTS_HELD,
@@ -316,7 +317,7 @@ class Engine:
             return
         if (
             refused is None
-            and server.checks & (CHECK_PAUSED | CHECK_SLOTS_HELD | CHECK_SUSPENDED) != 0
+            and server.checks & (CHECK_PAUSED | CHECK_SLOTS_HELD | CHECK_SUSPENDED | CHECK_GOOD_REPLICAS) != 0
             and pause.must_postpone(server, client, command, arguments)
         ):
             pause.postpone(server, client, arguments)

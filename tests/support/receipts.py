@@ -19,6 +19,12 @@ def resume(node, session, received, sent):
     return node.connect().call("RECEIPTS", "RESUME", session, received, sent)
 
 
+def pass_time(node, milliseconds):
+    node.server.stopwatch.clock.time_us += milliseconds * 1000
+    while node.tick(milliseconds):
+        milliseconds = 0
+
+
 def loaded(file):
     node = TestNode()
     loader = AofLoader(node.server, "file", io.BytesIO(file).read)

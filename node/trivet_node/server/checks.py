@@ -50,6 +50,8 @@ def follow_changes(server: Server) -> None:
 def _derive(server: Server) -> None:
     """Update which checks commands must pass, whether commands are propagated, and how keys expire."""
     server.checks = server.checks & _NOT_DERIVED | _derived_checks(server)
+    if server.first_replicas_until_ms != 0 and _has_first_replicas(server):
+        server.first_replicas_until_ms = 0
     has_receivers = _has_receivers(server)
     server.propagation.set_needed(has_receivers)
     server.keyspace.report_expired = has_receivers
@@ -129,6 +131,14 @@ def _lacks_good_replicas(server: Server) -> bool:
     if config.min_replicas_to_write == 0 or config.min_replicas_max_lag == 0:
         return False
     return count_good_replicas(server) < config.min_replicas_to_write
+
+
+def _has_first_replicas(server: Server) -> bool:
+    """Return whether a new primary serves with enough replicas. Its in-sync set may still name nodes that are gone."""
+    config = server.config
+    connected = server.replication.replicas.count_good(config.min_replicas_max_lag, int(server.keyspace.now_ms))
+    is_serving = server.checks & (CHECK_GOOD_REPLICAS | CHECK_PAUSED | CHECK_SUSPENDED) == 0
+    return is_serving and connected >= config.min_replicas_to_write
 
 
 def _bit(check: i64, is_on: bool) -> i64:

@@ -12,7 +12,7 @@ from trivet_node.keyspace.memory import NO_LIMIT, SLACK_BYTES
 from trivet_node.metrics import latency
 from trivet_node.server import shutdown
 from trivet_node.server.cluster import continue_slot_migrations
-from trivet_node.server.connections import pause
+from trivet_node.server.connections import first_replicas, pause
 from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.blocking import redirect_blocked_clients, serve_due_keys, serve_ready_keys
 from trivet_node.server.execution.execute import propagate_expired
@@ -69,6 +69,8 @@ def tick(server: Server, now_ms: int) -> bool:
     server.stats.sample(now_ms)
     replication_cron.tick(server)
     synchronous.advance(server)
+    if first_replicas.tick(server):
+        pause.release_clients(server)
     handover.leave_failed_disk(server)
     shutdown.tick(server)
     return more

@@ -146,6 +146,9 @@ class Server:
         self.sessions: Sessions = Sessions()
         # The connections that have a session, by its ID.
         self.session_clients: dict[bytes, Client] = {}
+        # See connections/first_replicas.py: the end of the wait in monotonic time or 0, and whether a write waits.
+        self.first_replicas_until_ms: int = 0
+        self.has_writes_for_first_replicas: bool = False
         # The client whose request runs now. None also while a command runs on the fast path.
         self.caller: Client | None = None
         # None outside cluster mode.

@@ -7,6 +7,7 @@ from trivet_node.persistence.aux_fields import HistoryPoint, history_point
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.server.checks import set_check
+from trivet_node.server.connections import first_replicas
 from trivet_node.server.execution import receipts
 from trivet_node.server.failover import recovery, roles
 from trivet_node.server.persistence.aof import close_unchanged
@@ -61,6 +62,7 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)
         return False
+    first_replicas.begin(server)
     _guard_backup(host, server, path, is_loaded=reader is not None)
     if reader is not None:
         keys = f"keys loaded: {reader.keys_loaded}, keys expired: {reader.keys_expired}"

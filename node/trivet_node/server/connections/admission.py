@@ -39,7 +39,7 @@ from trivet_node.command import (
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.refusals import OVERTAKING, PASSING_ERRORS
 from trivet_node.scripting.shebang import ALLOW_OOM, ALLOW_STALE, NO_WRITES, UNDECLARED
-from trivet_node.server.connections import acl
+from trivet_node.server.connections import acl, first_replicas
 from trivet_node.server.state import (
     CHECK_AOF,
     CHECK_BUSY,
@@ -72,6 +72,9 @@ def refusal(server: Server, client: Client, command: Command, arguments: list[by
         # The client is only in a transaction, and no check is on: this is the common case of the slow path.
         return _refused_by_client_state(client, command)
     checks = server.checks if client.flags & PRIMARY == 0 else 0
+    if checks & CHECK_GOOD_REPLICAS != 0 and first_replicas.applies_to(server, client):
+        # pause.py postpones the write.
+        checks &= ~CHECK_GOOD_REPLICAS
     flags = effective_flags(server, client, command, arguments)
     return (
         _refused_by_client_state(client, command)
@@ -150,6 +153,14 @@ def effective_flags(server: Server, client: Client, command: Command, arguments:
             its_flags = _declared_flags(server, queued.command, queued.arguments)
             flags = (flags | its_flags) & (its_flags | ~(LOADING | STALE))
     return flags
+
+
+def may_write_keys(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bool:
+    """Return whether a request is a write, a script that can write, or the EXEC of any of these."""
+    if command.name == "exec":
+        return any(may_write_keys(server, client, queued.command, queued.arguments) for queued in client.queued)
+    flags = _declared_flags(server, command, arguments)
+    return flags & WRITE != 0 or (command.is_scripting and flags & MAY_REPLICATE != 0)
 
 
 def _declared_flags(server: Server, command: Command, arguments: list[bytes]) -> i64:

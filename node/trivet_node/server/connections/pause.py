@@ -21,7 +21,8 @@ from trivet_node.clients.client import MONITOR, PRIMARY, REPLICA, Client
 from trivet_node.clients.pause import DATA, EVERYTHING, NOTHING
 from trivet_node.command import MAY_REPLICATE, READONLY, WRITE, Command
 from trivet_node.keyspace.expiry import may_have_expired
-from trivet_node.server.connections.admission import effective_flags, is_dataless, keys_of
+from trivet_node.server.connections import first_replicas
+from trivet_node.server.connections.admission import effective_flags, is_dataless, keys_of, may_write_keys
 from trivet_node.server.state import CHECK_SUSPENDED, Server
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.slots import key_slot
@@ -72,6 +73,13 @@ def must_postpone(server: Server, client: Client, command: Command, arguments: l
         keys = keys_of(client, command, arguments)
         if keys and server.pauses.held_slots[key_slot(keys[0])] != 0:
             return True
+    if first_replicas.applies_to(server, client) and may_write_keys(server, client, command, arguments):
+        server.has_writes_for_first_replicas = True
+        return True
+    return _is_paused(server, client, command, arguments)
+
+
+def _is_paused(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bool:
     kind = server.pauses.kind
     is_suspended = server.checks & CHECK_SUSPENDED != 0 and client.flags & PRIMARY == 0
     if kind == EVERYTHING or (is_suspended and not is_dataless(client, command, arguments)):

@@ -19,6 +19,7 @@ from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.role import Cause
+from trivet_node.server.connections import first_replicas
 from trivet_node.server.execution import receipts
 from trivet_node.server.persistence import aof
 from trivet_node.server.replication import bookmarks, divergence
@@ -105,6 +106,7 @@ def become_primary(server: Server, cause: Cause) -> None:
     if server.synchronous.in_sync.state is not State.OFF:
         # server/synchronous/driver.py decides when this node serves.
         output_commit.suspend(server, "")
+    first_replicas.begin(server)
     _finish_change(server, PROMOTED)
 
 

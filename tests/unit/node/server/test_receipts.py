@@ -6,7 +6,7 @@ import random
 import pytest
 
 from tests.support.node import TestNode, parse_replies
-from tests.support.receipts import UNKNOWN, loaded, opened, resume
+from tests.support.receipts import UNKNOWN, loaded, opened, pass_time, resume
 from tests.support.replication import ReplicationLink, ReplicationNode
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW
 from trivet_node.persistence.aof_reader import RECEIPTS_MARK
@@ -28,12 +28,6 @@ def node():
 
 def names(stream):
     return [command[0].upper() for command in stream]
-
-
-def pass_time(node, milliseconds):
-    node.server.stopwatch.clock.time_us += milliseconds * 1000
-    while node.tick(milliseconds):
-        milliseconds = 0
 
 
 def replicated():
