@@ -39,6 +39,7 @@ from trivet_node.commands.table import COMMANDS
 from trivet_node.keyspace.keyspace import EXPIRE_HIDES, EXPIRE_WAITS
 from trivet_node.keyspace.prefetch import PREFETCHED_KEYS, Prefetcher, is_worth_prefetching
 from trivet_node.receipts.numbering import Numbering
+from trivet_node.receipts.references import LARGE_BYTES
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
@@ -46,7 +47,7 @@ from trivet_node.server.config import apply_at_start, rename_commands
 from trivet_node.server.connections import busy, pause
 from trivet_node.server.connections.acl import define_users
 from trivet_node.server.connections.admission import is_dataless, note_refusal, refusal
-from trivet_node.server.execution import numbered, receipts, tracking
+from trivet_node.server.execution import large_replies, numbered, receipts, tracking
 from trivet_node.server.execution.blocking import serve_ready_keys
 from trivet_node.server.execution.execute import abandon_command, call, call_observed, propagate_expired
 from trivet_node.server.memory.eviction import free_memory
@@ -270,7 +271,10 @@ class Engine:
             command.handler(server, client, arguments)
         else:
             changes = numbered.begin_request(server, client, numbering)
+            begin, queued = client.reply.position(), client.queued
             self._execute(client, command, arguments)
+            if client.reply.position() - begin >= LARGE_BYTES and command is not None and server.propagation.enabled:
+                large_replies.note(client, numbering, command, arguments, queued)
             numbered.end_request(server, client, numbering, changes)
             self._finish_request()
 

@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,7 +14,7 @@ from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, up
 from tests.releases.versions import RELEASES
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
-from tests.support.processes import HOST, call, wait_until
+from tests.support.processes import HOST, call, read_replies, wait_until
 from tests.support.receipts import write_in_session
 from tests.support.servers import caught_up, info
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -113,6 +114,23 @@ def test_a_session_outlasts_only_a_primary_whose_release_keeps_receipts(release,
         else:
             assert str(before).count(":1\\r\\n") == 2
             assert old.call(*resume) == before
+
+
+def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
+    if RELEASES.index(release.root.name) < RELEASES.index("0.5"):
+        return
+    with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
+        upgrade(new)
+        wait_until_follows(new, old)
+        fail_over(new, old)
+        wait_until_follows(old, new)
+        new.call("SET", "large", "x" * 5000)
+        with socket.create_connection(new.address, TIMEOUT_S) as connection:
+            connection.sendall(b"RECEIPTS OPEN\r\nGETEX large EX 900\r\nSCRIPT LOAD 'return 1'\r\n")
+            session = read_replies(connection, 3)[0]
+        wait_until(lambda: caught_up(new, old), TIMEOUT_S, "the release has the writes")
+        fail_over(old, new)
+        assert old.call("RECEIPTS", "RESUME", session, 0, 2)[1][0] == b"$5000\r\n%s\r\n" % (b"x" * 5000)
 
 
 def test_the_first_upgraded_primary_serves(release, tmp_path):

@@ -12,6 +12,7 @@ from librt.strings import BytesWriter, read_i32_le, write_i32_le
 from mypy_extensions import i32, i64
 
 from trivet_node.receipts.records import LENGTH_BYTES, OMITTED, Record, new_record
+from trivet_node.receipts.references import SOURCES_MAX, Source
 from trivet_node.receipts.refusals import Refusals
 from trivet_wire.replies import ReplyBuffer
 
@@ -53,6 +54,8 @@ class Numbering:
         # The number of the last write that is in no record; 0 if there is none.
         self.written: i64 = 0
         self.refusals: Refusals = Refusals()
+        # The keys whose large values may be in the replies that wait here.
+        self.sources: deque[Source] = deque(maxlen=SOURCES_MAX)
         self._acknowledged: i64 = number
         self._kept: deque[_Replies] = deque()
         # The replies that are not copied yet: their lengths, and their positions in the client's output.
@@ -96,6 +99,8 @@ class Numbering:
             self._acknowledged = received
             if len(self.refusals) != 0:
                 self.refusals.acknowledge(received)
+            while self.sources and self.sources[0].number <= int(received):
+                self.sources.popleft()
             while self._kept and self._kept[0].last <= received:
                 self.kept_bytes -= self._kept.popleft().memory_bytes()
 

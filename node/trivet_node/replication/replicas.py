@@ -43,6 +43,8 @@ class Replica:
         self.own_ids: list[bytes] = []
         self.keeps_data: bool = False
         self.has_earlier_data: bool = False
+        # See RECEIPT_REFERENCES in handshake.py.
+        self.reads_references: bool = False
         # Its handshake has told it whether this node leads the in-sync set, and that has not changed since.
         self.knows_who_leads: bool = False
         self.asked_ms: int = 0
@@ -69,6 +71,9 @@ class Replica:
 
     def state_name(self) -> str:
         return _STATE_NAMES[self.state]
+
+    def needs_full_records(self) -> bool:
+        return self.wants_stream and not self.reads_references
 
     def lag_s(self, now_ms: int) -> int:
         """Return the seconds since the replica's last acknowledgement."""

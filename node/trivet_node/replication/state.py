@@ -55,6 +55,8 @@ class Replication:
         self.stream_database: int = 0
         # When the last replica disconnected. The backlog is freed after repl-backlog-ttl.
         self.no_replicas_since_ms: int = 0
+        # When a replica that needs full records of receipts was last lost, in monotonic time.
+        self.old_replica_lost_ms: int | None = None
         self.last_cron_ms: int = 0
         self.last_ping_ms: int = now_ms
         # The offset at the last REPLCONF GETACK to all replicas.

@@ -447,6 +447,8 @@ class Server:
         if replica is not None:
             self.held_replies.acknowledgements.forget_link(replica)
             self.log.warning(f"Connection with replica {replica.name()} lost.")
+            if replica.needs_full_records():
+                replication.old_replica_lost_ms = self.stopwatch.clock.monotonic_ms()
             if not replication.replicas.connected:
                 replication.no_replicas_since_ms = int(self.keyspace.now_ms)
         primary_link = replication.primary_link

@@ -21,6 +21,7 @@ from trivet_node.replication.handshake import (
     FAILOVER,
     KEEPS_DATA,
     OWN_DATA,
+    RECEIPT_REFERENCES,
     RECOVERY,
     TAKES_NEWER_DATA,
     TORN,
@@ -290,6 +291,8 @@ def _add_capability(replica: Replica, word: bytes) -> None:
         replica.supports_psync2 = True
     elif word == b"eof":
         replica.accepts_eof = True
+    elif word == RECEIPT_REFERENCES:
+        replica.reads_references = True
     elif word == KEEPS_DATA:
         replica.keeps_data = True
     elif word == EARLIER_DATA:

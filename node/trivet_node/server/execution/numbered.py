@@ -14,8 +14,9 @@ from mypy_extensions import i64
 from trivet_node.clients.client import BLOCKED, CLOSE_AFTER_REPLY, Client
 from trivet_node.command import WRITE, Command
 from trivet_node.receipts.numbering import Numbering
+from trivet_node.receipts.references import LARGE_BYTES
 from trivet_node.server.connections.pause import PausedWait
-from trivet_node.server.execution import receipts
+from trivet_node.server.execution import large_replies, receipts
 from trivet_node.server.execution.execute import call
 from trivet_node.server.state import Server
 
@@ -23,9 +24,12 @@ from trivet_node.server.state import Server
 def call_plain(server: Server, client: Client, numbering: Numbering, command: Command, arguments: list[bytes]) -> bool:
     """Run a command that neither blocks nor propagates by itself. Return whether it has ended the run."""
     changes = _changes(server)
-    numbering.begin_request(client.reply.position())
+    begin = client.reply.position()
+    numbering.begin_request(begin)
     client.last_command = command
     call(server, client, command, arguments)
+    if client.reply.position() - begin >= LARGE_BYTES and server.propagation.enabled:
+        large_replies.note(client, numbering, command, arguments, client.queued)
     # The effects may be those of an earlier command of the run.
     has_effects = command.flags & WRITE != 0 and server.propagation.has_effects()
     numbering.end_request(client.reply.position(), has_effects or _changes(server) != changes)

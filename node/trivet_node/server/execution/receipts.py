@@ -16,7 +16,9 @@ from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, SESSION_END
 from trivet_node.command import CommandError
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.records import ALL_CLOSED, CLOSED, MARK, Record, decode, encode_ping
+from trivet_node.receipts.references import restore
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
+from trivet_node.server.execution import large_replies
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
@@ -98,7 +100,9 @@ def store(server: Server, client: Client, numbering: Numbering) -> None:
         return
     if numbering.written != 0:
         numbering.copy_replies(client.reply)
-        _add_record(server, numbering.take_record())
+        record = numbering.take_record()
+        server.sessions.apply(record, _now_ms(server))
+        _add_ping(server, large_replies.propagated_form(server, numbering, record))
         server.reach(_STORED)
     server.propagate(client)
 
@@ -115,7 +119,7 @@ def apply_record(server: Server, encoded: bytes) -> None:
     if record is None:
         server.sessions.clear()
     else:
-        server.sessions.apply(record, _now_ms(server))
+        server.sessions.apply(restore(record, server.keyspace, server.config.database_count()), _now_ms(server))
 
 
 def load(server: Server, aux_fields: dict[bytes, bytes]) -> None:

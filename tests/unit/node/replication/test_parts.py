@@ -138,7 +138,7 @@ def test_handshake_for_everything() -> None:
     assert requests == [
         encode_command([b"PING"]),
         encode_command([b"REPLCONF", b"listening-port", b"7001"]),
-        encode_command([b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]),
+        encode_command([b"REPLCONF", b"capa", b"eof", b"capa", b"psync2", b"capa", b"receipt-references"]),
         encode_command([b"REPLCONF", b"version", b"9.0.0"]),
         encode_command([b"PSYNC", b"?", b"-1"]),
     ]
