@@ -1,9 +1,11 @@
 """Receipts and scripts survive a restart, and redis-server ignores them in the stream and in files (X8, X11)."""
 
+import socket
+
 import pytest
 
 from tests.support.cluster_processes import is_ok, start_node
-from tests.support.processes import start_redis_server, start_trivet_node, wait_until
+from tests.support.processes import read_replies, start_redis_server, start_trivet_node, wait_until
 from tests.support.receipts import load_in_session, write_in_session
 from tests.support.servers import caught_up, info, replicate
 
@@ -24,6 +26,26 @@ def test_files_keep_receipts_and_redis_loads_them(tmp_path, store):
         assert node.call("EVALSHA", sha, 0) == 7
     with start_redis_server(tmp_path, *options) as other:
         assert other.call("GET", "a") == b"2"
+
+
+def test_a_deleted_token_leaves_the_files_while_its_session_is_connected(tmp_path):
+    options = ("--dir", str(tmp_path), "--appendonly", "yes", "--rdbcompression", "no", "--receipts-max-age", "1")
+    with start_trivet_node(tmp_path, *options) as node, socket.create_connection(node.address, 30) as connection:
+        connection.sendall(b"RECEIPTS OPEN\r\nSET token s3cret\r\nGETDEL token\r\n")
+        session = read_replies(connection, 3)[0]
+        node.call("FLUSHALL")
+
+        def is_gone():
+            node.call("SAVE")
+            return b"s3cret" not in (tmp_path / "dump.rdb").read_bytes()
+
+        wait_until(is_gone, 30, "the snapshot lacks the token")
+        node.call("BGREWRITEAOF")
+        wait_until(lambda: info(node, "persistence")["aof_rewrite_in_progress"] == "0", 30, "the rewrite ends")
+        node.kill()
+        node.start()
+        assert not any(b"s3cret" in file.read_bytes() for file in tmp_path.glob("appendonlydir/*"))
+        assert node.call("RECEIPTS", "RESUME", session, 2, 3) == [2, []]
 
 
 def test_redis_takes_a_run_of_writes_across_the_slots_of_a_cluster(tmp_path):

@@ -330,7 +330,7 @@ class Config:
     replica_replaced_files: int = setting(_NATURAL, 2)
     # Only in Trivet: see server/synchronous/machine/in_sync_set.py.
     replication_mode: str = setting(Choice("async", "sync"), "async")
-    # Only in Trivet: the limits of receipts. The last two are for sessions without a connection; the age is in seconds.
+    # Only in Trivet: the limits of receipts. The count is that of unconnected sessions; the age is in seconds.
     receipts_max_memory: int = setting(_BYTES, 64 * _MB)
     receipts_max_sessions: int = setting(_NATURAL, 100_000)
     receipts_max_age: int = setting(_POSITIVE, 300)

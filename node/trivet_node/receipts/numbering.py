@@ -104,6 +104,9 @@ class Numbering:
             while self._kept and self._kept[0].last <= received:
                 self.kept_bytes -= self._kept.popleft().memory_bytes()
 
+    def is_acknowledged(self, number: i64) -> bool:
+        return number <= self._acknowledged
+
     def copy_replies(self, output: ReplyBuffer) -> None:
         """Copy the replies that are only in the client's output."""
         if len(self._lengths) == 0:

@@ -43,6 +43,8 @@ class Record:
         self.acknowledged: i64 = numbers[0]
         self.last: i64 = numbers[1]
         self.count: i64 = numbers[2]
+        # When this node has applied it, in monotonic milliseconds.
+        self.stored_ms: int = 0
 
     def receipts(self) -> list[bytes | None]:
         """Return the replies, with None for each omitted one."""

@@ -57,6 +57,8 @@ class Sessions:
         self.dropped_records: i64 = 0
         self._by_id: OrderedDict[bytes, Session] = OrderedDict()
         self._with_receipts: OrderedDict[bytes, Session] = OrderedDict()
+        # The IDs that next_with_receipts() has not returned in this round.
+        self._rest_of_round: list[bytes] = []
 
     def __len__(self) -> int:
         return len(self._by_id)
@@ -73,6 +75,13 @@ class Sessions:
     def oldest(self) -> Session:
         return self._by_id[next(iter(self._by_id))]
 
+    def next_with_receipts(self, count: int) -> list[Session]:
+        """Return up to so many sessions that have receipts. Repeated calls return all of them, round after round."""
+        if not self._rest_of_round:
+            self._rest_of_round = list(self._with_receipts)
+        ids = [self._rest_of_round.pop() for _ in range(min(count, len(self._rest_of_round)))]
+        return [self._with_receipts[session_id] for session_id in ids if session_id in self._with_receipts]
+
     def touch(self, session: Session, now_ms: i64) -> None:
         session.used_ms = now_ms
         self._by_id.move_to_end(session.id)
@@ -88,9 +97,10 @@ class Sessions:
             session = self._by_id[record.session_id] = Session(record.session_id, record.user)
         self.touch(session, now_ms)
         has_gap = record.last - record.count != session.last
-        self._drop_receipts(session, session.last if has_gap else record.acknowledged)
+        self.drop_receipts(session, session.last if has_gap else record.acknowledged)
         session.last = record.last
         if record.count != 0:
+            record.stored_ms = int(now_ms)
             self._add_receipts(session, record)
         self.enforce_limits()
 
@@ -134,9 +144,9 @@ class Sessions:
 
     def _drop_oldest_record(self, session: Session) -> None:
         self.dropped_records += 1
-        self._drop_receipts(session, session.records[0].last)
+        self.drop_receipts(session, session.records[0].last)
 
-    def _drop_receipts(self, session: Session, last: i64) -> None:
+    def drop_receipts(self, session: Session, last: i64) -> None:
         """Drop the records that end with the request `last` or before it."""
         count: i64 = 0
         for record in session.records:
@@ -152,5 +162,5 @@ class Sessions:
                 del self._with_receipts[session.id]
 
     def _remove(self, session: Session) -> None:
-        self._drop_receipts(session, session.last)
+        self.drop_receipts(session, session.last)
         del self._by_id[session.id]

@@ -3,7 +3,7 @@
 open_session() resume_session() close_session()    the commands RECEIPTS
 store()                                            propagate a client's writes together with their receipts
 apply_record() load()                              receipts from the primary or from a file
-tick()                                             end the sessions that nobody resumes
+tick()                                             end old receipts, and the sessions that nobody resumes
 closes_instead()                                   the option ORDERED
 step_down() end_all()                              this primary becomes a replica, or is reset
 """
@@ -18,7 +18,7 @@ from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.records import ALL_CLOSED, CLOSED, MARK, Record, decode, encode_ping
 from trivet_node.receipts.references import restore
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
-from trivet_node.server.execution import large_replies
+from trivet_node.server.execution import large_replies, old_receipts
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
@@ -161,12 +161,13 @@ def end_all(server: Server) -> None:
 
 
 def tick(server: Server) -> bool:
-    """End the sessions without a connection that are too old or too many. Return whether more may be due."""
+    """End old receipts, and the unconnected sessions that are too old or too many. Return whether more may be due."""
     sessions = server.sessions
     now_ms = _now_ms(server)
     if server.role.is_replica or server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0:
         sessions.serves_since_ms = now_ms
         return False
+    old_receipts.tick(server, int(now_ms))
     for _ in range(min(len(sessions), _ENDED_EACH_TICK)):
         age_ms = now_ms - max(sessions.oldest().used_ms, sessions.serves_since_ms)
         if age_ms < server.config.receipts_max_age * MS_PER_S and not _has_too_many(server):
