@@ -14,6 +14,8 @@ from tests.support.servers import caught_up, info, replicate
 def test_files_keep_receipts_and_redis_loads_them(tmp_path, store):
     options = ("--dir", str(tmp_path), "--appendonly", "no" if store == "snapshot" else "yes")
     options += ("--aof-use-rdb-preamble", "no" if store == "rewritten as commands" else "yes")
+    # With `everysec`, a write waits for a running fsync, and the kill could lose it.
+    options += ("--appendfsync", "always")
     with start_trivet_node(tmp_path, *options) as node:
         session = write_in_session(node)
         sha = load_in_session(node)
