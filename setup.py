@@ -55,6 +55,7 @@ GROUPS = {
         "sentinel/trivet_proxy/machine/[!_]*.py",
         "sentinel/trivet_proxy/shell/peer.py",
         "sentinel/trivet_proxy/shell/reactor.py",
+        "sentinel/trivet_proxy/shell/wanted.py",
     ],
 }
 # These modules stay interpreted: compiling them takes long, and does not speed up the requests of applications.

@@ -16,4 +16,5 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     proxy         `trivet proxy` beside HAProxy      recipes       locks and rate limits
     hit_rates     compares eviction                  errors        the error of a measurement
     libraries     the work of real libraries         sandbox       the functions of scripts
+    proxy_crowd   a failover of a proxy with TLS and many blocked clients
 """

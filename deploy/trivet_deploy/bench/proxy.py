@@ -15,12 +15,10 @@ from rich.console import Console
 from trivet_deploy.bench.cases import Case
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.measure import Sample, measure
-from trivet_deploy.bench.servers import Server, node_command, running, wait_for
+from trivet_deploy.bench.servers import Server, node_command, running, running_command
 from trivet_deploy.bench.summary import summarize
 from trivet_deploy.bench.tables import speed_table
 from trivet_deploy.calls import replies_from
-from trivet_deploy.local.supervisor.owner import supervisor
-from trivet_deploy.local.supervisor.programs import COMMAND, Program
 from trivet_deploy.network import LOOPBACK, free_port
 from trivet_wire.connection import encode_request
 from trivet_wire.process.open_files import raise_open_files_limit
@@ -118,8 +116,8 @@ def _proxy(python: str, node: Server, folder: Path) -> Iterator[Server]:
     path.write_text(f"port {sentinel_port}\nbind {LOOPBACK}\nsentinel monitor mymaster {LOOPBACK} {node.port} 1\n")
     options = ["--port", str(port), "--sentinels", f"{LOOPBACK}:{sentinel_port}"]
     with (
-        _process("sentinel", [python, "-m", "trivet_sentinel", str(path)], sentinel_port, folder),
-        _process(PROXY, [python, "-m", "trivet_proxy", *options], port, folder) as proxy,
+        running_command("sentinel", [python, "-m", "trivet_sentinel", str(path)], sentinel_port, folder),
+        running_command(PROXY, [python, "-m", "trivet_proxy", *options], port, folder) as proxy,
     ):
         yield proxy
 
@@ -131,24 +129,5 @@ def _haproxy(node: Server, folder: Path) -> Iterator[Server]:
         raise BenchError("haproxy is not installed: the benchmark compares the proxy with it")
     port, path = free_port(), folder / "haproxy.cfg"
     path.write_text(_HAPROXY_CONFIG.format(host=LOOPBACK, port=port, node_port=node.port))
-    with _process(HAPROXY, [program, "-db", "-f", str(path)], port, folder) as haproxy:
+    with running_command(HAPROXY, [program, "-db", "-f", str(path)], port, folder) as haproxy:
         yield haproxy
-
-
-@contextmanager
-def _process(name: str, command: list[str], port: int, folder: Path) -> Iterator[Server]:
-    process = supervisor().spawn(Program(name, COMMAND, tuple(command), folder / f"{name}.log", Path.cwd()))
-    server = Server(name, port, process.pid, ("-p", str(port)))
-
-    def answers() -> bool:
-        try:
-            return bool(server.call("PING"))
-        except OSError:
-            return False
-
-    try:
-        wait_for(answers, f"{name} to start on port {port}")
-        yield server
-    finally:
-        process.kill()
-        process.wait()

@@ -115,6 +115,26 @@ def running(
         yield attrs.evolve(server, replica=replica)
 
 
+@contextmanager
+def running_command(name: str, command: list[str], port: int, folder: Path) -> Iterator[Server]:
+    """Run a program that answers PING on `port`, until the `with` block ends. Raises BenchError."""
+    process = supervisor().spawn(Program(name, COMMAND, tuple(command), folder / f"{name}.log", Path.cwd()))
+    server = Server(name, port, process.pid, ("-p", str(port)))
+
+    def answers() -> bool:
+        try:
+            return bool(server.call("PING"))
+        except (OSError, ErrorReply):
+            return False
+
+    try:
+        wait_for(answers, f"{name} to start on port {port}")
+        yield server
+    finally:
+        process.kill()
+        process.wait()
+
+
 def _has_applied(replica: Server, offset: int) -> bool:
     info = replica.info("replication")
     return info["master_link_status"] == "up" and int(info["slave_repl_offset"]) >= offset

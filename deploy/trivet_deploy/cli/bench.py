@@ -17,6 +17,7 @@ import click
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
+from trivet_deploy.bench import proxy_crowd
 from trivet_deploy.bench.cases import FULL_CACHE, Case, leading_cases, standard_cases
 from trivet_deploy.bench.clients import bench_clients
 from trivet_deploy.bench.delays import WORKS, Work, measure_delays
@@ -83,7 +84,11 @@ class _Program:
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--clients", is_flag=True, help="Compare the CPU time of trivet_client with other client libraries.")
 @click.option("--embedded", is_flag=True, help="Measure the start and the commands of embedded servers, and fakeredis.")
-@click.option("--proxy", is_flag=True, help="Compare trivet proxy with HAProxy, and let it hold many connections.")
+@click.option(
+    "--proxy",
+    is_flag=True,
+    help="Compare trivet proxy with HAProxy, and let it hold many connections. --only failover times failovers.",
+)
 @click.option("--sandbox", is_flag=True, help="Compare the CPU time of every function that scripts can call.")
 @click.option("--large", is_flag=True, help="Measure the start, the idle cost and failovers of large clusters.")
 @click.option("--nodes", default=REAL_SIZES, show_default=True, metavar="N,...", help="With --large: the real sizes.")
@@ -275,6 +280,8 @@ def _bench_peaks(options: Options, programs: list[_Program], console: Console) -
 
 
 def _bench_proxy(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    if options.only == proxy_crowd.NAME:
+        return proxy_crowd.bench_crowd(options.python, options.rounds, proxy_crowd.BLOCKED, console)
     return bench_proxy(options.python, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
 
 

@@ -21,6 +21,8 @@ _TICK_S: Final = 0.02
 _CONNECT_TIMEOUT_S: Final = 2.0
 # Thousands of links at once would overflow the primary's queue of new connections.
 _CONNECTORS_MAX: Final = 64
+# A client that is served already waits for all running handshakes at each request, here and on the primary.
+_TLS_CONNECTORS_MAX: Final = 16
 
 
 async def run_proxy(
@@ -55,6 +57,7 @@ class ProxyDriver:
         self._reactor = Reactor(host, self.proxy, config, self._wake)
         self._needs_ticks = host.event()
         self._connectors = 0
+        self._connectors_max = _CONNECTORS_MAX if tls is None else _TLS_CONNECTORS_MAX
         self._connecting: list[CancelScope] = []
         self._is_unreachable = False
         self._nursery: Nursery
@@ -109,7 +112,7 @@ class ProxyDriver:
 
     def _wake(self) -> None:
         self._needs_ticks.set()
-        for _ in range(min(len(self._reactor.wanted), _CONNECTORS_MAX - self._connectors)):
+        for _ in range(min(len(self._reactor.wanted), self._connectors_max - self._connectors)):
             self._connectors += 1
             self._reactor.lingers = False
             self._nursery.start_soon(self._make_links)
@@ -117,7 +120,7 @@ class ProxyDriver:
     async def _make_links(self) -> None:
         reactor = self._reactor
         while reactor.wanted:
-            pair, attempt = reactor.wanted.popleft()
+            pair, attempt = reactor.wanted.take()
             if attempt == pair.attempt:
                 reactor.add_link(pair, attempt, await self._connect())
         self._connectors -= 1

@@ -9,7 +9,6 @@ are the exception. The node would close the link of a slow one, and the proxy wo
 
 import contextlib
 import socket
-from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, final
 
@@ -21,6 +20,7 @@ from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.relay import Relay
 from trivet_proxy.machine.state import CONNECTING, WANTED
 from trivet_proxy.shell.peer import Peer
+from trivet_proxy.shell.wanted import WantedLinks, line_of
 from trivet_wire import errors
 from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.host.host import Host
@@ -57,7 +57,7 @@ class Reactor:
 
     def __init__(self, host: Host, proxy: Proxy, config: Config, wake: Callable[[], None]) -> None:
         self.poller: Any = host.open_poller()
-        self.wanted: deque[tuple[Pair, int]] = deque()
+        self.wanted: WantedLinks[tuple[Pair, int]] = WantedLinks()
         # False while other tasks make links.
         self.lingers: bool = True
         self._host: Host = host
@@ -206,10 +206,7 @@ class Reactor:
             self._drop_link(pair)
         if relay.link == WANTED:
             relay.link = CONNECTING
-            if relay.state.is_subscribed:
-                self.wanted.appendleft((pair, pair.attempt))
-            else:
-                self.wanted.append((pair, pair.attempt))
+            self.wanted.add(line_of(relay), (pair, pair.attempt))
         if relay.is_closed and client.unsent_bytes == 0:
             self._abandon(pair)
         else:

@@ -12,6 +12,7 @@ from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire import fallbacks
 from trivet_wire.host.sockets import ListenError
 from trivet_wire.host.tls import TlsError, client_context
+from trivet_wire.host.tls_sessions import ResumingContext
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
@@ -60,7 +61,9 @@ def _run_process(config: Config) -> int:
     # In the background the process has a new ID.
     host = SystemHost()
     try:
-        driver = ProxyDriver(host, config, client_context(config.tls) if config.tls_replication else None)
+        driver = ProxyDriver(
+            host, config, client_context(config.tls, ResumingContext) if config.tls_replication else None
+        )
         sockets = listen_without_tls(host, config)
         sockets += listen_with_tls(host, config.bind, config.tls_port, config.tcp_backlog, config.tls)
     except (TlsError, ListenError) as error:

@@ -78,13 +78,13 @@ def bus_context(settings: TlsSettings) -> ssl.SSLContext:
     return server_context(attrs.evolve(settings, auth_clients="yes"))
 
 
-def client_context(settings: TlsSettings) -> ssl.SSLContext:
+def client_context(settings: TlsSettings, kind: type[ssl.SSLContext] = ssl.SSLContext) -> ssl.SSLContext:
     """Return the context for links to other servers. Their certificates are checked, their names are not.
 
     A client certificate is used only if its key file is set, too. So CONFIG SET can set them one by one.
     Raises TlsError.
     """
-    context = _context(ssl.PROTOCOL_TLS_CLIENT, settings)
+    context = _context(ssl.PROTOCOL_TLS_CLIENT, settings, kind)
     if settings.client_cert_file and settings.client_key_file:
         password = settings.client_key_file_pass
         _load_certificate(context, "client-", settings.client_cert_file, settings.client_key_file, password)
@@ -93,8 +93,8 @@ def client_context(settings: TlsSettings) -> ssl.SSLContext:
     return context
 
 
-def _context(protocol: int, settings: TlsSettings) -> ssl.SSLContext:
-    context = ssl.SSLContext(protocol)
+def _context(protocol: int, settings: TlsSettings, kind: type[ssl.SSLContext] = ssl.SSLContext) -> ssl.SSLContext:
+    context = kind(protocol)
     context.check_hostname = False
     context.sslsocket_class = TlsSocket
     context.options |= ssl.OP_NO_RENEGOTIATION

@@ -19,6 +19,7 @@ from trivet_deploy.bench.hit_rates import measure_hit_rates
 from trivet_deploy.bench.measure import Sample, measure, prepare
 from trivet_deploy.bench.memory import KINDS, Kind, measure_growth
 from trivet_deploy.bench.proxy import HAPROXY, bench_proxy
+from trivet_deploy.bench.proxy_crowd import bench_crowd
 from trivet_deploy.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
 from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
 from trivet_deploy.bench.sandbox import CALLS, bench_sandbox, result_script_for, script_for
@@ -75,6 +76,12 @@ def test_the_proxy_is_compared_with_haproxy_and_holds_its_connections() -> None:
     figures = bench_proxy(sys.executable, 1, 0.004, "", Console(quiet=True))
     assert [row["peer"] for row in figures["summary"]] == [HAPROXY] * 4
     assert figures["connections"]["recovery_s"] > 0
+
+
+@pytest.mark.release
+def test_failovers_of_the_proxy_are_timed() -> None:
+    figures = bench_crowd(sys.executable, 2, 20, Console(quiet=True))
+    assert [sample["wait_s"] > 0 for sample in figures["failovers"]] == [True, True]
 
 
 def test_each_case_is_compared_with_its_fastest_peer() -> None:
