@@ -1,6 +1,8 @@
 """The relays of a proxy before a real engine, without sockets and in virtual time."""
 
-from tests.support.node import TestNode, parse_replies
+from tests.support.node import parse_replies
+from tests.support.replication import ReplicationNode, synchronized
+from trivet_node.server import output
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.relay import Relay
 from trivet_proxy.machine.state import UP, WANTED
@@ -23,8 +25,9 @@ class Scene:
     The primary answers the commands in `errors` with these bytes. If it `is_frozen`, it only accepts links.
     """
 
-    def __init__(self, budget=-1, errors=()):
-        self.node, self.budget, self.errors = TestNode(), budget, dict(errors)
+    def __init__(self, budget=-1, errors=(), **settings):
+        self.node, self.budget, self.errors = ReplicationNode("a", **settings), budget, dict(errors)
+        self.settings, self.replication, self.on_budget = settings, None, self.break_links
         self.is_frozen = False
         self.proxy = Proxy("1", "mymaster", 0)
         self.proxy.follow(Address("127.0.0.1", 1))
@@ -39,10 +42,46 @@ class Scene:
             if client.relay.link == UP:
                 client.relay.broken()
 
-    def wait(self, milliseconds):
-        """Move the clock, and tick as the driver does."""
-        self.proxy.now_ms += milliseconds
+    def add_replica(self):
+        """From now on, no output leaves before a replica has the writes, as with synchronous replication."""
+        replica = ReplicationNode(chr(ord(self.node.name) + 1), **self.settings)
+        replica.advance(self.node.keyspace.now_ms - replica.keyspace.now_ms)
+        self.replication = synchronized(replica, self.node)
+
+    def fail_over(self):
+        """Promote the replica. The proxy has no primary until recover()."""
+        self.replication.pump()
+        self.replication.cut()
+        self.node, self.replication = self.replication.replica, None
+        self.node.run("REPLICAOF NO ONE")
+        self.interrupt()
+
+    def interrupt(self):
+        """Break all links, and leave the proxy without a primary until recover()."""
+        self.proxy.primary = None
+        self.break_links()
+
+    def recover(self):
+        self.proxy.follow(Address("127.0.0.1", ord(self.node.name)))
         for client in self.clients:
+            if not client.relay.is_closed:
+                client.relay.primary_changed()
+        self.settle()
+
+    def end_burst(self):
+        output.prepare(self.node.server)
+        self.node.remove_closed_clients()
+        if self.replication is not None:
+            self.replication.pump()
+
+    def wait(self, milliseconds):
+        """Move the clock, and tick as the drivers do."""
+        self.proxy.now_ms += milliseconds
+        self.node.tick(milliseconds)
+        if self.replication is not None:
+            self.replication.replica.advance(milliseconds)
+        for client in self.clients:
+            client.relay.check_lateness()
             if client.relay.id in self.proxy.timed:
                 client.relay.tick()
         self.settle()
@@ -51,7 +90,7 @@ class Scene:
         while sum(client.exchange() for client in self.clients):
             if self.budget == 0:
                 self.budget = -1
-                self.break_links()
+                self.on_budget()
 
     def passed(self, data):
         if self.budget >= 0:
@@ -75,9 +114,9 @@ class Client:
     def read(self):
         """Return what the client has received once nothing moves any more."""
         self.scene.settle()
-        output = b"".join(self.relay.to_client)
+        data = b"".join(self.relay.to_client)
         self.relay.to_client.clear()
-        return parse_replies(output)
+        return parse_replies(data)
 
     def exchange(self):
         """Carry out what the relay asks for. Return whether anything has happened."""
@@ -86,16 +125,18 @@ class Client:
             relay.drops_link = False
             if self.link is not None:
                 self._forward()
-                scene.node.disconnect(self.link)
+                self.link.engine.server.remove_client(self.link.client)
             self.link = None
         if relay.link == WANTED:
             self.link = scene.node.connect()
             relay.connected()
             return True
-        if relay.link != UP or scene.is_frozen:
+        if relay.link != UP or scene.is_frozen or not relay.reads_link():
             return False
         has_requests = bool(relay.to_primary)
-        replies = scene.passed(self.link.read_bytes() + self._forward())
+        replies = self.link.read_bytes() + self._forward()
+        scene.end_burst()
+        replies = scene.passed(replies + self.link.read_bytes())
         if replies:
             relay.from_primary(replies)
         return has_requests or bool(replies)

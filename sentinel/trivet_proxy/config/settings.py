@@ -19,7 +19,7 @@ class ConfigError(Exception):
 
 @attrs.define
 class Config:
-    """Each field is the setting with that name. `hold_timeout` is in milliseconds, and `tcp_keepalive` in seconds."""
+    """Each field is the setting with that name. `hold_timeout` is in milliseconds, and the other times in seconds."""
 
     port: int = 6379
     bind: list[str] = attrs.field(factory=lambda: ["127.0.0.1", "-::1"])
@@ -29,6 +29,7 @@ class Config:
     sentinel_user: str = ""
     sentinel_pass: str = ""
     hold_timeout: int = 30_000
+    shutdown_timeout: int = 10
     maxclients: int = 10_000
     client_query_buffer_limit: int = 2**30
     reply_buffer_limit: int = 2**30
@@ -87,7 +88,7 @@ SETTINGS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(["primary-name", "sentinel-user", "sentinel-pass", "logfile", "pidfile"], str),
     **dict.fromkeys(["protected-mode", "tls-replication", "daemonize"], _yes_or_no),
     **dict.fromkeys(["hold-timeout", "maxclients"], _number(1)),
-    **dict.fromkeys(["tcp-backlog", "tcp-keepalive"], _number(0, 2**31 - 1)),
+    **dict.fromkeys(["shutdown-timeout", "tcp-backlog", "tcp-keepalive"], _number(0, 2**31 - 1)),
     **dict.fromkeys(["client-query-buffer-limit", "reply-buffer-limit", "subscriber-buffer-limit"], _size),
     "loglevel": _one_of("debug", "verbose", "notice", "warning", "nothing"),
     "supervised": _one_of("no", "upstart", "systemd", "auto"),

@@ -13,6 +13,10 @@ TOO_MANY_BREAKS: Final = b"ERR The primary closes the connection at this request
 CLIENT_LEFT: Final = b"ERR The client has closed its side while the proxy held the request. The request has not run."
 REQUESTS_TOO_LARGE: Final = b"ERR The requests exceed client-query-buffer-limit of the proxy. The request has not run."
 REPLY_TOO_LARGE: Final = b"ERR The request has run, but its reply exceeds reply-buffer-limit of the proxy."
+LOST_WATCH: Final = (
+    b"EXECABORT Transaction discarded because of: the proxy has lost its connection to the primary, and cannot tell "
+    b"whether the watched keys have changed."
+)
 NOT_AUTHENTICATED: Final = b"ERR Protocol error: unauthenticated bulk length"
 PROTECTED_MODE: Final = (
     b"DENIED The proxy is running in protected mode, and the default user of the primary has no password. In this mode "
@@ -28,6 +32,15 @@ REPLICA_ROLE: Final = b"$4\r\nrole\r\n$7\r\nreplica\r\n"
 
 def error(text: bytes) -> bytes:
     return b"-" + text + b"\r\n"
+
+
+def failing_over(number: int) -> bytes:
+    """Return a push with its number, the seconds until the failover, and the list of the shards."""
+    return b'>4\r\n$12\r\nFAILING_OVER\r\n:%d\r\n:2\r\n$5\r\n["1"]\r\n' % number
+
+
+def failed_over(number: int) -> bytes:
+    return b'>3\r\n$11\r\nFAILED_OVER\r\n:%d\r\n$5\r\n["1"]\r\n' % number
 
 
 def refusal(batch: Batch) -> bytes:

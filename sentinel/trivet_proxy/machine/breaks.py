@@ -3,15 +3,18 @@
 from collections import deque
 from typing import Final
 
+from mypy_extensions import i64
+
 from trivet_proxy.machine import answers
-from trivet_proxy.machine.commands import BLOCKING
-from trivet_proxy.machine.delivery import deliver
-from trivet_proxy.machine.outcomes import can_repeat, may_block
-from trivet_proxy.machine.replies import ERROR, ReplyScanner
+from trivet_proxy.machine.bookmarks import OF_MESSAGES
+from trivet_proxy.machine.delivery import deliver_frame
+from trivet_proxy.machine.outcomes import may_block
+from trivet_proxy.machine.replies import ERROR
 from trivet_proxy.machine.state import UP, RelayState
 
 # A request can be the cause of a break, for example by exceeding a limit of the node.
 BREAKS_MAX: Final = 16
+NO_BOOKMARKS: Final = "the primary is Redis, Valkey or an older Trivet"
 
 
 def break_link(relay: RelayState) -> None:
@@ -21,6 +24,7 @@ def break_link(relay: RelayState) -> None:
         if relay.hold.failures == 0:
             invalidate_keys(relay)
     relay.session.detach(sum([batch.count - batch.answered for batch in relay.in_flight]))
+    obstacle = _obstacle(relay)
     if relay.is_flying():
         relay.in_doubt, relay.in_flight = relay.in_flight, deque()
         relay.breaks += 1
@@ -29,11 +33,25 @@ def break_link(relay: RelayState) -> None:
     relay.hold.note_failure()
     if relay.has_left:
         relay.fail(answers.CLIENT_LEFT)
-    elif not relay.state.can_be_restored():
-        relay.warn("a new link cannot restore CLIENT TRACKING with REDIRECT")
+    elif obstacle is not None:
+        relay.warn(f"a new link cannot continue {obstacle}")
         relay.close()
+    elif relay.state.is_subscribed and not relay.bookmarks.text:
+        relay.lose_messages(NO_BOOKMARKS)
     elif not relay.session.id:
         _repeat(relay, has_receipts=False)
+
+
+def _obstacle(relay: RelayState) -> str | None:
+    """Return what would differ on a new link, in a way that the client could not notice."""
+    if relay.state.is_monitor:
+        return "MONITOR"
+    if relay.state.redirects_tracking():
+        return "CLIENT TRACKING with REDIRECT"
+    wait = relay.in_flight[0].wait if relay.in_flight else None
+    if wait is not None and wait.reads_from_end() and not relay.bookmarks.are_sent:
+        return f"XREAD with $, because {NO_BOOKMARKS}"
+    return None
 
 
 def invalidate_keys(relay: RelayState) -> None:
@@ -56,8 +74,7 @@ def take_receipts(relay: RelayState, reply: bytes) -> None:
             relay.give_up()
             return
         relay.proxy.receipts_used += 1
-        scanner = ReplyScanner()
-        deliver(relay, scanner.whole(receipt), scanner.count, scanner.has_push)
+        _deliver_receipt(relay, receipt)
     relay.in_flight, relay.in_doubt = relay.in_doubt, relay.in_flight
     relay.session.attach()
     _repeat(relay, has_receipts=True)
@@ -65,6 +82,17 @@ def take_receipts(relay: RelayState, reply: bytes) -> None:
         # The old link has run something that this one lacks, such as a SELECT in a transaction. The next gets it.
         break_link(relay)
         relay.hold.retry_at_ms = 0
+
+
+def _deliver_receipt(relay: RelayState, receipt: bytes) -> None:
+    """A subscriber has got the messages in it already, among those that it had missed."""
+    position: i64 = 0
+    while position < len(receipt) and relay.link == UP:
+        start = position
+        position = relay.scanner.end_of(receipt, start, 1)
+        frame = receipt[start:position]
+        if not relay.state.is_message(frame) and not frame.startswith(OF_MESSAGES):
+            deliver_frame(relay, frame)
 
 
 def _restored(relay: RelayState) -> tuple[list[bytes], int]:
@@ -75,10 +103,9 @@ def _restored(relay: RelayState) -> tuple[list[bytes], int]:
 def _repeat(relay: RelayState, has_receipts: bool) -> None:
     """Make the requests in doubt the next to send, unless one of them may have run."""
     in_doubt, transaction = relay.in_doubt, relay.transaction
-    if not can_repeat(in_doubt, transaction, has_receipts):
+    if relay.may_have_run(has_receipts):
         relay.give_up()
         return
-    transaction.has_lost_watch = transaction.is_watching
     if not in_doubt:
         return
     if in_doubt[0].answered != 0:
@@ -86,7 +113,7 @@ def _repeat(relay: RelayState, has_receipts: bool) -> None:
         relay.kept_bytes -= len(answered.data)
         if transaction.is_open:
             transaction.add(answered)
-    is_hopeless = relay.breaks >= BREAKS_MAX and not may_block(in_doubt, BLOCKING)
+    is_hopeless = relay.breaks >= BREAKS_MAX and not may_block(in_doubt)
     relay.proxy.repeated_requests += sum([batch.count for batch in in_doubt])
     relay.unsent.extendleft(reversed(in_doubt))
     in_doubt.clear()

@@ -8,6 +8,7 @@ from trivet_proxy.machine.requests import Batch, batch_of
 
 _SUBSCRIBERS: Final = (b"subscribe", b"psubscribe", b"ssubscribe")
 _RESP2_MESSAGES: Final = (b"*3\r\n$7\r\nmessage\r\n", b"*4\r\n$8\r\npmessage\r\n", b"*3\r\n$8\r\nsmessage\r\n")
+_RESP3_MESSAGES: Final = (b">3\r\n$7\r\nmessage\r\n", b">4\r\n$8\r\npmessage\r\n", b">3\r\n$8\r\nsmessage\r\n")
 _CONFIRMATIONS: Final = tuple(
     b">3\r\n$%d\r\n%b\r\n" % (len(name), name)
     for name in (*_SUBSCRIBERS, b"unsubscribe", b"punsubscribe", b"sunsubscribe")
@@ -15,6 +16,7 @@ _CONFIRMATIONS: Final = tuple(
 # The subcommands of CLIENT of which only the latest call counts.
 _CLIENT_SETTINGS: Final = (b"setname", b"no-evict", b"no-touch")
 _INVALIDATION_CHANNEL: Final = b"__redis__:invalidate"
+_INVALIDATION: Final = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n"
 _PLUS: Final = 43
 
 
@@ -25,6 +27,8 @@ class ClientState:
         self.is_resp3: bool = False
         self.is_monitor: bool = False
         self.is_subscribed: bool = False
+        self.wants_notifications: bool = False
+        self.database: bytes = b"0"
         # CLIENT TRACKING ON adds prefixes, so each call counts.
         self.tracking: list[list[bytes]] = []
         self._login: list[bytes] = []
@@ -40,7 +44,7 @@ class ClientState:
         elif name == b"hello":
             self._apply_hello(arguments)
         elif name == b"select":
-            self._settings[name] = arguments
+            self.database = arguments[1]
         elif name == b"monitor":
             self.is_monitor = True
         elif name == b"client":
@@ -105,19 +109,31 @@ class ClientState:
             return frame[1:2].isdigit()
         return self.is_subscribed and not self.is_resp3 and frame.startswith(_RESP2_MESSAGES)
 
-    def can_be_restored(self) -> bool:
-        """Return False if invalidations are redirected: that names a connection by an ID, which a break changes."""
-        if not self.is_resp3 and _INVALIDATION_CHANNEL in self._subscriptions.get(b"subscribe", {}):
+    def is_message(self, frame: bytes) -> bool:
+        """Return whether a frame is a published message, which a bookmark follows."""
+        if not self.is_subscribed:
             return False
-        return not any(word.lower() == b"redirect" for request in self.tracking for word in request)
+        if self.is_resp3:
+            return frame.startswith(_RESP3_MESSAGES)
+        return frame.startswith(_RESP2_MESSAGES) and not frame.startswith(_INVALIDATION)
+
+    def redirects_tracking(self) -> bool:
+        """Return whether it sends or gets redirected invalidations. They depend on the ID of a link."""
+        if not self.is_resp3 and _INVALIDATION_CHANNEL in self._subscriptions.get(b"subscribe", {}):
+            return True
+        return any(word.lower() == b"redirect" for request in self.tracking for word in request)
 
     def restoration(self) -> list[Batch]:
-        """Return the requests that bring a new connection into this state. Each has one reply."""
+        """Return the requests that bring a new connection into this state, without the subscriptions."""
         requests = [self._login] if self._login else []
         if self.is_resp3:
             requests.append([b"HELLO", b"3"])
+        if self.database != b"0":
+            requests.append([b"SELECT", self.database])
         requests += [*self._settings.values(), *self.tracking]
-        if self.is_monitor:
-            requests.append([b"MONITOR"])
-        requests += [[command, name] for command, names in self._subscriptions.items() for name in names]
+        return [batch_of(OWN_RESTORE, request) for request in requests]
+
+    def resubscription(self) -> list[Batch]:
+        """Return the requests that give a new connection the subscriptions. Each has one reply."""
+        requests = [[command, name] for command, names in self._subscriptions.items() for name in names]
         return [batch_of(OWN_RESTORE, request) for request in requests]

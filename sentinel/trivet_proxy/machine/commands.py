@@ -4,6 +4,8 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from trivet_wire import waits
+
 # These kinds are pipelined.
 PLAIN: Final = 0
 MULTI: Final = 1
@@ -22,22 +24,28 @@ SUBSCRIPTION: Final = 11
 MONITOR: Final = 12
 # The proxy answers these itself.
 REPLY_MODE: Final = 13
-PROXY: Final = 14
-REFUSED: Final = 15
-RESET: Final = 16
-QUIT: Final = 17
-HTTP: Final = 18
-MALFORMED: Final = 19
+NOTIFICATIONS: Final = 14
+PROXY: Final = 15
+REFUSED: Final = 16
+RESET: Final = 17
+QUIT: Final = 18
+HTTP: Final = 19
+MALFORMED: Final = 20
 # The proxy's own requests. Their replies never reach the client.
-OWN_PROBE: Final = 20
-OWN_RESTORE: Final = 21
-OWN_OPEN: Final = 22
-OWN_RESUME: Final = 23
-OWN_CLOSE: Final = 24
-OWN_ROLE: Final = 25
-OWN_SCRIPTS: Final = 26
-OWN_MULTI: Final = 27
-OWN_REPLAY: Final = 28
+OWN_PROBE: Final = 21
+OWN_BOOKMARKS: Final = 22
+OWN_RESTORE: Final = 23
+OWN_EVENTS: Final = 24
+OWN_MESSAGES_SINCE: Final = 25
+OWN_OPEN: Final = 26
+OWN_RESUME: Final = 27
+OWN_CLOSE: Final = 28
+OWN_ROLE: Final = 29
+OWN_SCRIPTS: Final = 30
+OWN_WATCH: Final = 31
+OWN_WATCH_SINCE: Final = 32
+OWN_MULTI: Final = 33
+OWN_REPLAY: Final = 34
 
 
 def _names(text: str) -> list[bytes]:
@@ -65,10 +73,12 @@ _KINDS: Final = _kinds(
         # It changes another server before it has a receipt.
         (ADMIN, "migrate"),
         (PLAIN, "function eval eval_ro"),
+        (PLAIN, b" ".join(waits.NAMES).decode()),
         (LOGIN, "auth"),
         (SUBSCRIPTION, "subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe"),
         (MONITOR, "monitor"),
         (REPLY_MODE, "client|reply"),
+        (NOTIFICATIONS, "client|maint_notifications"),
         (PROXY, "proxy"),
         (REFUSED, "receipts sync psync replconf"),
         (RESET, "reset"),
@@ -92,9 +102,6 @@ READS: Final = frozenset(
     )
 )
 EVALS: Final = frozenset(_names("eval eval_ro"))
-# The commands that can wait for other clients: to take an element, and all. Those of streams need the option BLOCK.
-TAKING: Final = frozenset(_names("blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin xreadgroup"))
-BLOCKING: Final = TAKING | frozenset(_names("wait waitaof xread"))
 
 
 def fingerprint(length: i64, first: i64, last: i64) -> i64:

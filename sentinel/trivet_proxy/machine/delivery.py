@@ -2,21 +2,22 @@
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import commands
+from trivet_proxy.machine import commands, doubts, notifications
+from trivet_proxy.machine.bookmarks import OF_IDS, OF_WATCH, text_in
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.replies import ERROR, PUSH
 from trivet_proxy.machine.requests import Batch
 from trivet_proxy.machine.state import UP, RelayState
 
 
-def deliver(relay: RelayState, frames: bytes, count: i64, has_push: bool) -> None:
-    """Handle `count` whole frames. No request of the proxy itself is in flight."""
+def deliver(relay: RelayState, frames: bytes, count: i64) -> None:
+    """Handle `count` whole frames, of which none is a push or a message. No request of the proxy is in flight."""
     scanner = relay.scanner
     position: i64 = 0
     while count > 0 and relay.link == UP:
         batch: Batch | None = relay.in_flight[0] if relay.in_flight else None
         start = position
-        if batch is not None and batch.kind == PLAIN and not has_push and not relay.state.only_listens():
+        if batch is not None and batch.kind == PLAIN and not relay.state.is_monitor:
             taken = batch.count - batch.answered
             if count <= taken:
                 _take_plain(relay, batch, frames[start:] if start != 0 else frames, count)
@@ -27,11 +28,19 @@ def deliver(relay: RelayState, frames: bytes, count: i64, has_push: bool) -> Non
         else:
             position = scanner.end_of(frames, start, 1)
             count -= 1
-            _take_frame(relay, batch, frames[start:position])
+            deliver_frame(relay, frames[start:position])
 
 
-def _take_frame(relay: RelayState, batch: Batch | None, frame: bytes) -> None:
-    if relay.state.is_unasked(frame):
+def deliver_frame(relay: RelayState, frame: bytes) -> None:
+    """Handle any frame that is no reply to a request of the proxy."""
+    batch: Batch | None = relay.in_flight[0] if relay.in_flight else None
+    if frame.startswith(OF_WATCH):
+        if not relay.transaction.is_behind:
+            relay.transaction.bookmark = text_in(frame, OF_WATCH)
+    elif frame.startswith(OF_IDS):
+        if batch is not None and batch.wait is not None:
+            batch.wait.fix_ids(text_in(frame, OF_IDS))
+    elif relay.state.is_unasked(frame):
         relay.to_client.append(frame)
     elif batch is None:
         # A refusal of the connection, or a push that only looks like a confirmation.
@@ -57,6 +66,7 @@ def _take_plain(relay: RelayState, batch: Batch, frames: bytes, count: i64) -> N
         transaction.note_plain(len(frames), count)
     else:
         relay.caching = None
+    relay.has_unawaited_replies = batch.wait is None or not batch.wait.waits_for_replicas or transaction.is_open
     if relay.count_replies(batch, count) and transaction.is_open:
         transaction.add(batch)
 
@@ -64,6 +74,7 @@ def _take_plain(relay: RelayState, batch: Batch, frames: bytes, count: i64) -> N
 def _take_confirmation(relay: RelayState, batch: Batch, frame: bytes) -> None:
     relay.confirmations.append(frame)
     if len(relay.confirmations) >= relay.state.confirmations(batch.arguments):
+        relay.end_announcement()
         relay.to_client += relay.confirmations
         relay.confirmations = []
         relay.count_replies(batch, 1)
@@ -78,7 +89,11 @@ def _take_special(relay: RelayState, batch: Batch, reply: bytes) -> None:
         _apply_queued(relay, reply)
     elif batch.kind >= commands.SETTING and not transaction.is_open:
         _apply(relay, batch, reply)
-    transaction.note(batch, reply)
+    if batch.kind == commands.EXEC:
+        relay.has_unawaited_replies = True
+    elif batch.kind >= commands.SETTING and not transaction.is_open:
+        notifications.note_hello(relay, batch, reply)
+    transaction.note(batch, reply, relay.state.database)
     if not transaction.is_open and batch.kind != commands.CACHING:
         relay.caching = None
 
@@ -99,8 +114,10 @@ def _apply(relay: RelayState, batch: Batch, reply: bytes) -> None:
     relay.is_admitted = True
     relay.state.apply(batch.arguments)
     relay.proxy.scripts.apply(relay.state.user, batch.arguments)
+    relay.proxy.events.apply(relay.state.user, relay.bookmarks.process, batch.arguments)
+    doubts.note_id(relay, batch.arguments, reply)
     if batch.kind == commands.CACHING:
         relay.caching = batch
     elif batch.kind == commands.LOGIN:
         relay.session.forget()
-        relay.is_ready = relay.has_waited = False
+        relay.is_ready = relay.has_set_events = relay.has_waited = False

@@ -1,25 +1,29 @@
 """The proxy's own requests on a new link. The client is held until the last of these steps has ended:
 
-1. For a client from outside, check that the primary demands a password (protected mode).
-2. Restore user, protocol, database and subscriptions.
-3. Resume the session, and settle the requests in doubt. Or open a session, before the first request on data.
-4. Wait a moment for the subscribers of this proxy, so that they miss few messages. Load the user's scripts.
-5. Queue the requests of an open transaction again.
+1. For a client from outside, check that the primary demands a password (protected mode). Ask for bookmarks.
+2. Restore user, protocol and database.
+3. Switch keyspace events on, if the user has done that at an earlier primary.
+4. Subscribe again, and give the client the messages that it has missed.
+5. Resume the session, and settle the requests in doubt. Or open a session, before the first request on data. While
+   writes are paused, a node gives no session, and reads go without one.
+6. Wait a moment for the subscribers of this proxy, so that PUBLISH counts them. Load the user's scripts.
+7. Continue the watch, and queue the requests of an open transaction again.
 """
 
 from typing import Final
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import answers, commands
-from trivet_proxy.machine.breaks import break_link, invalidate_keys, take_receipts
-from trivet_proxy.machine.delivery import deliver
-from trivet_proxy.machine.replies import ERROR
+from trivet_proxy.machine import answers, commands, doubts
+from trivet_proxy.machine.breaks import NO_BOOKMARKS, break_link, invalidate_keys, take_receipts
+from trivet_proxy.machine.replies import ERROR, NULLS, text_of
 from trivet_proxy.machine.requests import Batch, batch_of
 from trivet_proxy.machine.state import DOWN, STRANGER_MAX_BYTES, UP, WANTED, RelayState
-from trivet_wire.config_text import to_text
+from trivet_wire.config_text import to_bytes, to_text
 
 SUBSCRIBERS_FIRST_MS: Final = 300
+# A longer pipeline is not searched for writes.
+_READS_MAX: Final = 1000
 
 
 def begin(relay: RelayState) -> None:
@@ -28,6 +32,7 @@ def begin(relay: RelayState) -> None:
     relay.generation = relay.proxy.scripts.generation
     if relay.is_outsider:
         relay.send_own(batch_of(commands.OWN_PROBE, [b"PING"]))
+    relay.send_own(relay.bookmarks.ask())
     for batch in relay.state.restoration():
         relay.send_own(batch)
 
@@ -37,12 +42,12 @@ def prepare(relay: RelayState) -> bool:
     if relay.link != UP:
         _ask_for_link(relay)
         return False
-    relay.proxy.resubscribing.discard(relay.id)
-    session = relay.session
-    if session.id and not session.is_attached:
-        relay.send_own(session.resume())
+    if not _set_events(relay) or not _subscribe_again(relay):
         return False
+    session = relay.session
     uses_data = _uses_data(relay)
+    if (uses_data or len(session.id) != 0) and not _attach_session(relay):
+        return False
     if uses_data and not _prepare_for_data(relay):
         return False
     if relay.hold.failures != 0:
@@ -50,7 +55,9 @@ def prepare(relay: RelayState) -> bool:
         invalidate_keys(relay)
     relay.hold.failures = 0
     relay.hold.end()
-    relay.is_ready = uses_data and relay.is_admitted
+    relay.is_ready = uses_data and relay.is_admitted and not session.is_deferred
+    if relay.unsent:
+        session.is_deferred = False
     if uses_data and not relay.is_admitted:
         # The primary may stop demanding a password, so the next request asks for a session again.
         session.is_declined = False
@@ -61,20 +68,77 @@ def prepare(relay: RelayState) -> bool:
 
 def _ask_for_link(relay: RelayState) -> None:
     proxy = relay.proxy
-    if not (relay.unsent or relay.in_doubt or relay.state.listens() or relay.size() > STRANGER_MAX_BYTES):
+    # A bookmark leaves the backlog after a while, so a watch does not wait for the client's next request.
+    needs_link = relay.state.listens() or _has_watch(relay) or relay.size() > STRANGER_MAX_BYTES
+    if not (relay.unsent or relay.in_doubt or needs_link):
         relay.hold.end()
         return
     relay.hold.begin()
-    if relay.state.is_subscribed:
+    if relay.state.is_subscribed or _reads_from_end(relay):
         proxy.resubscribing.add(relay.id)
     if relay.link == DOWN and proxy.primary is not None and proxy.now_ms >= relay.hold.retry_at_ms:
         relay.link = WANTED
 
 
+def _has_watch(relay: RelayState) -> bool:
+    return len(relay.transaction.watches) != 0 and not relay.transaction.has_lost_watch
+
+
+def _reads_from_end(relay: RelayState) -> bool:
+    """Return whether the next request is an XREAD that would miss the entries that others add before it arrives."""
+    first = relay.first_waiting()
+    return first is not None and first.wait is not None and first.wait.reads_from_end()
+
+
+def _set_events(relay: RelayState) -> bool:
+    """Take step 3. Return whether it has ended."""
+    batch = None if relay.has_set_events else relay.proxy.events.request(relay.state.user, relay.bookmarks.process)
+    relay.has_set_events = True
+    if batch is not None:
+        relay.send_own(batch)
+    return batch is None
+
+
+def _subscribe_again(relay: RelayState) -> bool:
+    """Take step 4. Return whether it has ended."""
+    if not relay.bookmarks.is_behind:
+        if not _reads_from_end(relay):
+            relay.proxy.resubscribing.discard(relay.id)
+        return True
+    for batch in relay.state.resubscription():
+        relay.send_own(batch)
+    relay.send_own(relay.bookmarks.ask_for_missed())
+    return False
+
+
+def _attach_session(relay: RelayState) -> bool:
+    """Take step 5. Return whether it has ended."""
+    session = relay.session
+    if session.is_attached or session.is_declined:
+        return True
+    may_defer = relay.bookmarks.are_sent and _needs_no_receipt(relay)
+    if may_defer and session.is_deferred:
+        return True
+    session.is_deferred = False
+    relay.send_own(session.attachment(may_defer))
+    return False
+
+
+def _needs_no_receipt(relay: RelayState) -> bool:
+    if relay.in_doubt or relay.transaction.is_open or relay.caching is not None:
+        return False
+    if not relay.unsent:
+        return True
+    batch = relay.unsent[0]
+    if batch.kind == commands.PLAIN:
+        return batch.count <= _READS_MAX and commands.READS.issuperset(batch.names())
+    return batch.kind not in (commands.MULTI, commands.CACHING)
+
+
 def _uses_data(relay: RelayState) -> bool:
     if relay.state.only_listens():
         return False
-    if relay.transaction.is_open or relay.caching is not None:
+    if relay.transaction.is_open or relay.caching is not None or _has_watch(relay):
         return True
     if not relay.unsent:
         return relay.splitter.partial_bytes > STRANGER_MAX_BYTES
@@ -83,13 +147,12 @@ def _uses_data(relay: RelayState) -> bool:
 
 
 def _prepare_for_data(relay: RelayState) -> bool:
-    if not relay.session.is_attached and not relay.session.is_declined:
-        relay.send_own(relay.session.open())
-        return False
     if not relay.has_waited and relay.is_admitted and not _wait_for_others(relay):
         return False
     if not relay.has_replayed:
         relay.has_replayed = True
+        if _has_watch(relay):
+            _watch_again(relay)
         if relay.hold.failures != 0 and relay.caching is not None:
             relay.send_own(batch_of(commands.OWN_REPLAY, relay.caching.arguments))
         if relay.transaction.is_open:
@@ -98,8 +161,18 @@ def _prepare_for_data(relay: RelayState) -> bool:
     return not relay.is_alone
 
 
+def _watch_again(relay: RelayState) -> None:
+    transaction = relay.transaction
+    if not relay.bookmarks.are_sent or not transaction.bookmark:
+        _lose_watch(relay, NO_BOOKMARKS)
+        return
+    transaction.is_behind = True
+    for batch in transaction.watch_again(relay.state.database):
+        relay.send_own(batch)
+
+
 def _wait_for_others(relay: RelayState) -> bool:
-    """Take step 4. Return whether it has ended."""
+    """Take step 6. Return whether it has ended."""
     proxy, user = relay.proxy, relay.state.user
     if relay.waits_until_ms is None:
         relay.waits_until_ms = proxy.now_ms + SUBSCRIBERS_FIRST_MS
@@ -108,57 +181,93 @@ def _wait_for_others(relay: RelayState) -> bool:
         if batch is not None:
             relay.generation = proxy.scripts.generation
             relay.send_own(batch)
-    elif not proxy.resubscribing or proxy.now_ms >= relay.waits_until_ms:
+    elif not proxy.resubscribing or relay.id in proxy.resubscribing or proxy.now_ms >= relay.waits_until_ms:
         relay.has_waited = True
         return True
     relay.hold.begin()
     return False
 
 
-def take_replies(relay: RelayState, frames: bytes, count: i64) -> None:
-    """Handle `count` whole frames that have arrived while the proxy's own requests are in flight."""
-    position: i64 = 0
-    while count > 0 and relay.link == UP:
-        start = position
-        position = relay.scanner.end_of(frames, start, 1)
-        count -= 1
-        frame = frames[start:position]
-        if relay.in_flight and not relay.state.is_unasked(frame):
-            _take_reply(relay, relay.in_flight[0], frame)
-        else:
-            deliver(relay, frame, 1, True)
-
-
-def _take_reply(relay: RelayState, batch: Batch, reply: bytes) -> None:
+def take_reply(relay: RelayState, batch: Batch, reply: bytes) -> None:
+    """Handle a reply to a request of the proxy itself."""
     kind = batch.kind
     is_error = reply[0] == ERROR
     if reply.startswith(answers.REFUSALS):
         _fail(relay, "it", reply)
-        return
-    if kind == commands.OWN_PROBE and not reply.startswith(b"-NOAUTH"):
+    elif kind == commands.OWN_PROBE and not reply.startswith(b"-NOAUTH"):
         relay.fail(answers.PROTECTED_MODE)
-        return
-    if (
+    elif (
         reply.startswith(answers.TRANSIENT_ERRORS)
         or (kind == commands.OWN_CLOSE and is_error)
         or (kind == commands.OWN_ROLE and answers.REPLICA_ROLE in reply)
     ):
         break_link(relay)
-        return
-    is_done = relay.count_replies(batch, 1)
-    if kind in (commands.OWN_RESTORE, commands.OWN_MULTI) and is_error:
+    elif kind in (commands.OWN_RESTORE, commands.OWN_MULTI) and is_error:
         _fail(relay, f"to restore its {to_text(batch.arguments[0].upper())}", reply)
+    elif relay.count_replies(batch, 1):
+        _take_result(relay, kind, reply)
+
+
+def _take_result(relay: RelayState, kind: i64, reply: bytes) -> None:
+    if kind == commands.OWN_BOOKMARKS:
+        _take_process(relay, reply)
+    elif kind == commands.OWN_EVENTS and reply[0] != ERROR:
+        relay.proxy.events.process = relay.bookmarks.process
+    elif kind == commands.OWN_MESSAGES_SINCE:
+        _take_missed_messages(relay, reply)
+    elif kind in (commands.OWN_OPEN, commands.OWN_RESUME) and reply.startswith(NULLS):
+        relay.session.is_deferred = relay.is_admitted = True
+    elif kind == commands.OWN_OPEN:
+        _take_session(relay, reply)
+    elif kind == commands.OWN_RESUME:
+        take_receipts(relay, reply)
+    elif kind == commands.OWN_ROLE:
+        relay.is_admitted = not reply.startswith(b"-NOAUTH")
+    elif kind == commands.OWN_SCRIPTS:
+        relay.proxy.scripts.end_loading(relay.state.user, relay.generation)
+    elif kind in (commands.OWN_WATCH, commands.OWN_WATCH_SINCE):
+        _take_watch(relay, kind, reply)
     elif kind == commands.OWN_MULTI:
         for queued in relay.transaction.replay():
             relay.send_own(queued)
-    elif kind == commands.OWN_OPEN:
-        _take_session(relay, reply)
-    elif kind == commands.OWN_ROLE:
-        relay.is_admitted = not reply.startswith(b"-NOAUTH")
-    elif kind == commands.OWN_RESUME:
-        take_receipts(relay, reply)
-    elif kind == commands.OWN_SCRIPTS and is_done:
-        relay.proxy.scripts.end_loading(relay.state.user, relay.generation)
+
+
+def _take_process(relay: RelayState, reply: bytes) -> None:
+    """Handle the reply to RECEIPTS BOOKMARKS."""
+    bookmarks = relay.bookmarks
+    former = bookmarks.process
+    bookmarks.take_answer(reply, to_bytes(str(relay.proxy.primary)))
+    if bookmarks.process != former:
+        doubts.note_new_process(relay)
+    if bookmarks.is_behind and not bookmarks.are_sent:
+        relay.lose_messages(NO_BOOKMARKS)
+
+
+def _take_missed_messages(relay: RelayState, reply: bytes) -> None:
+    if reply[0] == ERROR:
+        relay.lose_messages(to_text(reply[1:-2]))
+        return
+    missed = relay.bookmarks.take_missed(reply, relay.state.is_resp3)
+    relay.proxy.recovered_messages += len(missed)
+    relay.to_client += missed
+
+
+def _take_watch(relay: RelayState, kind: i64, reply: bytes) -> None:
+    if reply[0] == ERROR:
+        _lose_watch(relay, to_text(reply[1:-2]))
+    elif kind == commands.OWN_WATCH_SINCE:
+        relay.transaction.bookmark, relay.transaction.is_behind = text_of(reply) or b"", False
+
+
+def _lose_watch(relay: RelayState, reason: str) -> None:
+    transaction = relay.transaction
+    transaction.is_behind = False
+    if not transaction.has_lost_watch:
+        transaction.has_lost_watch = True
+        relay.proxy.lost_watches += 1
+        relay.proxy.warnings.append(
+            f"The next EXEC of client {relay.name} fails, because its WATCH is lost ({reason})."
+        )
 
 
 def _take_session(relay: RelayState, reply: bytes) -> None:

@@ -34,11 +34,11 @@ def _is_unsafe(batch: Batch, has_receipts: bool, answered: int) -> bool:
     return batch.kind == ADMIN
 
 
-def may_block(batches: deque[Batch], names: frozenset[bytes]) -> bool:
-    """Return whether an unanswered request among `batches` has one of these names, and can wait for other clients."""
-    return any(_may_block(request, names) for batch in batches for request in batch.requests()[batch.answered :])
+def may_block(batches: deque[Batch]) -> bool:
+    """Return whether a request among `batches` can wait for other clients."""
+    return any(batch.wait is not None for batch in batches)
 
 
-def _may_block(request: list[bytes], names: frozenset[bytes]) -> bool:
-    name = request[0].lower()
-    return name in names and (not name.startswith(b"xread") or b"block" in [word.lower() for word in request])
+def may_take_element(batches: deque[Batch]) -> bool:
+    """Return whether a request among `batches` can wait for an element, and then removes it."""
+    return any(batch.wait is not None and batch.wait.takes_element for batch in batches)

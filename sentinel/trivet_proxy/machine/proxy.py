@@ -4,6 +4,7 @@ from typing import final
 
 from mypy_extensions import i64
 
+from trivet_proxy.machine.events import EventsSetting
 from trivet_proxy.machine.scripts import Scripts
 from trivet_wire import fallbacks
 from trivet_wire.addresses import Address
@@ -27,6 +28,11 @@ class Proxy:
         self.requests_max_bytes: i64 = 2**30
         self.reply_max_bytes: i64 = 2**30
         self.scripts: Scripts = Scripts()
+        self.events: EventsSetting = EventsSetting()
+        # The replies to the latest requests HELLO 3, by the digests of the requests.
+        self.hellos: dict[bytes, bytes] = {}
+        # The results of CLIENT ID that name a replaced link.
+        self.outdated_ids: set[bytes] = set()
         # The IDs of the relays that need Relay.tick(), of those that wait for a primary, and of the subscribers among
         # these.
         self.timed: dict[int, None] = {}
@@ -43,6 +49,10 @@ class Proxy:
         self.repeated_requests: int = 0
         self.unknown_outcomes: int = 0
         self.hold_timeouts: int = 0
+        self.recovered_messages: int = 0
+        self.lost_subscriptions: int = 0
+        self.lost_watches: int = 0
+        self.notifications: int = 0
 
     def follow(self, primary: Address) -> None:
         """Use another primary. The driver then calls Relay.primary_changed() for each client."""
@@ -67,6 +77,9 @@ class Proxy:
             "total_repeated_requests": self.repeated_requests,
             "total_unknown_outcomes": self.unknown_outcomes,
             "total_hold_timeouts": self.hold_timeouts,
+            "total_recovered_messages": self.recovered_messages,
+            "total_lost_subscriptions": self.lost_subscriptions,
+            "total_lost_watches": self.lost_watches,
             "uptime_in_seconds": (self.now_ms - self._started_ms) // MS_PER_S,
         }
         fields.update(self.sentinel_fields)

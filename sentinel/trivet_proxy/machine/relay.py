@@ -7,15 +7,23 @@ closes its sending side right behind its requests. These run if the link is made
 
 from typing import Final, final
 
-from trivet_proxy.machine import answers, handshake
+from trivet_proxy.machine import answers, draining, handshake, notifications
 from trivet_proxy.machine.breaks import break_link
-from trivet_proxy.machine.commands import BLOCKING, TAKING
-from trivet_proxy.machine.delivery import deliver
-from trivet_proxy.machine.outcomes import may_block
+from trivet_proxy.machine.incoming import receive
+from trivet_proxy.machine.outcomes import may_block, may_take_element
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.replies import NotResp
 from trivet_proxy.machine.sending import advance
-from trivet_proxy.machine.state import DOWN, STRANGER_MAX_BYTES, UP, RelayState
+from trivet_proxy.machine.state import (
+    COLLECTING,
+    DOWN,
+    FINISHING,
+    LINGERING,
+    SERVING,
+    STRANGER_MAX_BYTES,
+    UP,
+    RelayState,
+)
 
 # A client that leaves within the first time has not waited. The link for its requests may take the second.
 AT_ONCE_MS: Final = 20
@@ -44,9 +52,9 @@ class Relay(RelayState):
 
     def from_client(self, data: bytes) -> None:
         self._heard_at_ms = self.proxy.now_ms
-        if self.is_closed or self.refusal:
+        if self.is_closed or self.refusal or self.draining >= FINISHING:
             return
-        self.kept_bytes += self.splitter.split(data, self.unsent)
+        self.kept_bytes += self.splitter.split(data, self.unsent, self.proxy.now_ms)
         if self._counted_bytes() > self.proxy.requests_max_bytes:
             self.warn("its waiting requests exceed client-query-buffer-limit")
             self.refuse(answers.REQUESTS_TOO_LARGE)
@@ -59,7 +67,8 @@ class Relay(RelayState):
         self.hold.keep_ticking()
         waited_ms = max(self.proxy.now_ms - self._heard_at_ms, self.hold.duration_ms())
         has_given_up = waited_ms >= AT_ONCE_MS or self.link == DOWN or len(self.in_doubt) != 0
-        if may_block(self.in_flight + self.unsent, BLOCKING if has_given_up else TAKING):
+        waiting = self.in_flight + self.unsent
+        if may_block(waiting) if has_given_up else may_take_element(waiting):
             # Otherwise a blocked command could take an element that nobody receives.
             self.fail(self.refusal or answers.CLIENT_LEFT)
         elif has_given_up:
@@ -77,14 +86,11 @@ class Relay(RelayState):
         self.ending_since_ms = self.proxy.now_ms
         try:
             frames = scanner.whole(data)
-            if self.awaits_own_replies():
-                handshake.take_replies(self, frames, scanner.count)
-            else:
-                deliver(self, frames, scanner.count, scanner.has_push)
+            receive(self, frames, scanner.count, scanner.has_push)
         except NotResp:
             self.warn("the primary has sent bytes that are not RESP")
             self.close()
-        if self.scanner.partial_bytes > self.proxy.reply_max_bytes:
+        if self.scanner.partial_bytes + self.bookmarks.held_bytes > self.proxy.reply_max_bytes:
             self.warn("a reply exceeds reply-buffer-limit")
             self.to_client.append(answers.error(answers.REPLY_TOO_LARGE))
             self.close()
@@ -111,7 +117,24 @@ class Relay(RelayState):
             self.proxy.hold_timeouts += 1
             self.warn(f"no primary has served it for {held_ms} ms (hold-timeout)")
             self.fail(answers.HOLD_TIMEOUT)
+        elif self.draining != SERVING:
+            draining.step(self, self._heard_at_ms)
         self._advance()
+
+    def check_lateness(self) -> bool:
+        """Call this every notifications.CHECK_MS. Return whether there is output."""
+        if self.announced != 0 or self.unsent or self.in_flight or self.in_doubt:
+            notifications.check(self)
+        return len(self.to_client) != 0
+
+    def shut_down(self) -> None:
+        """End the connection as soon as each request that has run has its reply."""
+        if not self.is_closed:
+            draining.begin(self)
+
+    def reads_link(self) -> bool:
+        """Return whether the driver may read the link."""
+        return self.draining != COLLECTING
 
     def reads_client(self) -> bool:
         """Return whether the driver should read more of the client."""
@@ -138,6 +161,7 @@ class Relay(RelayState):
             if is_quiet and not self.is_closed and not self.is_flying():
                 self.fail(self.refusal)
             return
-        advance(self)
+        if self.draining not in (COLLECTING, LINGERING):
+            advance(self)
         if self.has_left and not self.unsent and not self.in_flight:
             self.close()

@@ -10,6 +10,7 @@ from mypy_extensions import i64
 
 PUSH: Final = 62
 ERROR: Final = 45
+NULLS: Final = (b"_", b"$-")
 _LF: Final = 10
 _ZERO: Final = 48
 _NINE: Final = 57
@@ -153,6 +154,6 @@ def _length(data: bytes, position: i64, end: i64) -> i64:
 
 def text_of(element: bytes) -> bytes | None:
     """Return the content of an encoded string or number, or None for a null."""
-    if element.startswith((b"_", b"$-")):
+    if element.startswith(NULLS):
         return None
     return element[element.index(b"\n") + 1 : -2] if element.startswith(b"$") else element[1:-2]

@@ -14,6 +14,7 @@ from trivet_proxy.machine.commands import EVALS, MALFORMED, MAY_BE_SPECIAL, PLAI
 from trivet_wire import errors
 from trivet_wire.replies import encode_command
 from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
+from trivet_wire.waits import Wait, wait_of
 
 _CR: Final = 13
 _LF: Final = 10
@@ -29,15 +30,21 @@ _NO_ARGUMENTS: Final[list[bytes]] = []
 class Batch:
     """`count` requests in `data`, of which `answered` have their replies. Only PLAIN and own batches have several."""
 
-    def __init__(self, kind: i64, data: bytes, count: i64, arguments: list[bytes]) -> None:
+    def __init__(self, kind: i64, data: bytes, count: i64, arguments: list[bytes], arrived_ms: int = 0) -> None:
         self.kind: i64 = kind
         self.data: bytes = data
         self.count: i64 = count
         # Empty for a PLAIN batch, except for one EVAL, whose script the proxy remembers.
         self.arguments: list[bytes] = arguments
+        self.arrived_ms: int = arrived_ms
+        # A request that can block is a PLAIN batch of its own.
+        self.wait: Wait | None = None
         self.answered: i64 = 0
-        # CLIENT REPLY has switched its replies off.
+        # The client gets no reply: because of CLIENT REPLY, or because it has one (notifications.py).
         self.is_muted: bool = False
+        self.is_answered_in_advance: bool = False
+        # It must not be sent again: see draining.py.
+        self.is_withdrawn: bool = False
         # If another request was sent in its place: the reply for the client.
         self.substitute: bytes = b""
 
@@ -47,7 +54,7 @@ class Batch:
         for _ in range(count):
             parser.next()
         end = parser.consumed()
-        first = Batch(self.kind, self.data[:end], count, self.arguments)
+        first = Batch(self.kind, self.data[:end], count, self.arguments, self.arrived_ms)
         self.data = self.data[end:]
         self.count -= count
         self.answered = 0
@@ -88,7 +95,7 @@ class RequestSplitter:
         self._value: i64 = 0
         self._is_special: bool = False
 
-    def split(self, data: bytes, batches: deque[Batch]) -> i64:
+    def split(self, data: bytes, batches: deque[Batch], now_ms: int) -> i64:
         """Append the requests that `data` completes to `batches`. Return their size."""
         end: i64 = len(data)
         position: i64 = 0
@@ -105,7 +112,7 @@ class RequestSplitter:
                 count += 1
             if count > 0:
                 whole = data if position - start == end else data[start:position]
-                batches.append(Batch(PLAIN, whole, count, _NO_ARGUMENTS))
+                batches.append(Batch(PLAIN, whole, count, _NO_ARGUMENTS, now_ms))
                 size += position - start
             if position < end:
                 if stop <= position:
@@ -113,6 +120,7 @@ class RequestSplitter:
                 batch = self._parse(data[position:stop])
                 position = stop
                 if batch is not None:
+                    batch.arrived_ms = now_ms
                     batches.append(batch)
                     size += len(batch.data)
                     position -= self._value
@@ -133,9 +141,11 @@ class RequestSplitter:
             return None
         self._value = parser.buffered()
         kind = kind_of(arguments)
+        batch = Batch(kind, parser.raw(), 1, arguments)
         if kind == PLAIN:
-            arguments = arguments[:2] if len(arguments) > 1 and arguments[0].lower() in EVALS else _NO_ARGUMENTS
-        return Batch(kind, parser.raw(), 1, arguments)
+            batch.wait = wait_of(arguments)
+            batch.arguments = arguments[:2] if len(arguments) > 1 and arguments[0].lower() in EVALS else _NO_ARGUMENTS
+        return batch
 
     def _scan(self, data: bytes, position: i64, end: i64) -> i64:
         """Return the end of the request at `position`, or -1 if it is incomplete or unusual. Set _is_special."""

@@ -2,18 +2,22 @@
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import answers, commands, handshake
+from trivet_proxy.machine import answers, commands, doubts, handshake, notifications
 from trivet_proxy.machine.client_state import ClientState
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.requests import Batch
 from trivet_proxy.machine.state import RelayState
 from trivet_proxy.machine.transaction import DISCARD_REQUEST, SPOILER, Transaction
 from trivet_wire.http_requests import HTTP_WARNING
+from trivet_wire.replies import encode_command
+from trivet_wire.waits import Wait
 
 
 def advance(relay: RelayState) -> None:
     """Send or answer the requests that need not wait."""
     while not relay.is_closed and not relay.is_alone:
+        if relay.unsent and relay.unsent[0].is_withdrawn:
+            break
         if relay.is_ready:
             if not relay.unsent:
                 break
@@ -23,8 +27,9 @@ def advance(relay: RelayState) -> None:
         elif relay.in_flight or not handshake.prepare(relay) or not relay.unsent:
             break
         kind = relay.unsent[0].kind
-        if kind == PLAIN or (kind <= commands.UNWATCH and not relay.transaction.has_lost_watch):
-            relay.send(_next_unsent(relay), b"")
+        if _is_pipelined(relay, relay.unsent[0]):
+            batch = _next_unsent(relay)
+            relay.send(batch, b"" if batch.wait is None or relay.in_flight else _continued(relay, batch, batch.wait))
         elif relay.in_flight:
             break
         elif relay.session.is_attached and _ends_session(relay, kind):
@@ -32,6 +37,18 @@ def advance(relay: RelayState) -> None:
             relay.send_own(relay.session.close())
         else:
             _start_alone(relay, _next_unsent(relay))
+
+
+def _is_pipelined(relay: RelayState, batch: Batch) -> bool:
+    if batch.kind == PLAIN:
+        return not doubts.is_doubtful_wait(relay, batch)
+    return batch.kind <= commands.UNWATCH and not relay.transaction.has_lost_watch
+
+
+def _continued(relay: RelayState, batch: Batch, wait: Wait) -> bytes:
+    """Return a blocking request with the rest of its timeout. The result is empty if the request stays as it is."""
+    waited_ms = relay.waited_ms(batch)
+    return encode_command(wait.after(waited_ms)) if waited_ms != 0 or relay.breaks != 0 else b""
 
 
 def _is_local(relay: RelayState, kind: i64) -> bool:
@@ -64,12 +81,17 @@ def _start_alone(relay: RelayState, batch: Batch) -> None:
         relay.kept_bytes -= len(batch.data)
         _answer(relay, batch)
         return
+    doubt = None if transaction.is_open else doubts.take_doubt(relay, batch)
+    if doubt is not None:
+        relay.kept_bytes -= len(batch.data)
+        relay.reply(batch, answers.error(doubt))
+        return
     instead = batch.substitute = b""
-    if transaction.is_open and (kind >= commands.LOGIN or batch.arguments[0].lower() == b"hello"):
+    if transaction.is_open and (kind >= commands.LOGIN or (kind != PLAIN and batch.arguments[0].lower() == b"hello")):
         instead, batch.substitute = SPOILER, answers.refusal(batch)
     elif kind == commands.EXEC and len(batch.arguments) == 1 and transaction.is_open and not transaction.is_spoiled:
         # EXEC is alone only after a lost WATCH.
-        instead, batch.substitute = DISCARD_REQUEST, b"_\r\n" if relay.state.is_resp3 else b"*-1\r\n"
+        instead, batch.substitute = DISCARD_REQUEST, answers.error(answers.LOST_WATCH)
     relay.send(batch, instead)
     relay.is_alone = True
 
@@ -78,6 +100,8 @@ def _answer(relay: RelayState, batch: Batch) -> None:
     kind = batch.kind
     if kind == commands.REPLY_MODE:
         _set_reply_mode(relay, batch)
+    elif kind == commands.NOTIFICATIONS:
+        relay.reply(batch, notifications.switch(relay, batch.arguments))
     elif kind == commands.PROXY:
         relay.reply(batch, answers.proxy_command(relay.proxy, batch.arguments, relay.state.is_resp3))
     elif kind == commands.REFUSED:
@@ -113,8 +137,10 @@ def _reset(relay: RelayState, batch: Batch) -> None:
     if len(batch.arguments) != 1:
         relay.reply(batch, answers.error(b"ERR wrong number of arguments for 'reset' command"))
         return
+    relay.end_announcement()
     relay.end_link()
     relay.session.forget()
     relay.state, relay.transaction, relay.caching = ClientState(), Transaction(), None
+    relay.bookmarks.is_behind = False
     relay.replies_are_off = relay.is_admitted = False
     relay.to_client.append(b"+RESET\r\n")

@@ -20,13 +20,20 @@ class Session:
         self.is_attached: bool = False
         # The server of the current connection gives this user no session.
         self.is_declined: bool = False
+        # The node has paused writes, and has answered a request with NOWAIT by a null. A read may go without a session.
+        self.is_deferred: bool = False
         self.received: i64 = 0
         self.acknowledged: i64 = 0
         # The number of the last request before the break.
         self._sent: i64 = 0
 
-    def open(self) -> Batch:
-        return batch_of(OWN_OPEN, [b"RECEIPTS", b"OPEN", b"ORDERED"])
+    def attachment(self, may_defer: bool) -> Batch:
+        """Return the request that resumes the session, or opens one if there is none."""
+        options = [b"ORDERED", b"NOWAIT"] if may_defer else [b"ORDERED"]
+        if not self.id:
+            return batch_of(OWN_OPEN, [b"RECEIPTS", b"OPEN", *options])
+        numbers = [str(self.received).encode(), str(self._sent).encode()]
+        return batch_of(OWN_RESUME, [b"RECEIPTS", b"RESUME", self.id, *numbers, *options])
 
     def opened(self, reply: bytes) -> None:
         self.id = text_of(reply) or b""
@@ -51,11 +58,7 @@ class Session:
         """Note that the connection has broken, with so many requests in flight."""
         if self.is_attached:
             self._sent = self.received + unanswered
-        self.is_attached = self.is_declined = False
-
-    def resume(self) -> Batch:
-        numbers = [str(self.received).encode(), str(self._sent).encode()]
-        return batch_of(OWN_RESUME, [b"RECEIPTS", b"RESUME", self.id, *numbers, b"ORDERED"])
+        self.is_attached = self.is_declined = self.is_deferred = False
 
     def receipts(self, reply: bytes) -> list[bytes | None]:
         """Return the replies of the unanswered requests that have run, from the reply to RESUME. None: it is lost."""

@@ -16,6 +16,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from trivet_proxy.machine import answers, commands
+from trivet_proxy.machine.bookmarks import Bookmarks
 from trivet_proxy.machine.client_state import ClientState
 from trivet_proxy.machine.hold import Hold
 from trivet_proxy.machine.outcomes import can_repeat
@@ -30,6 +31,12 @@ DOWN: Final = 0
 WANTED: Final = 1
 CONNECTING: Final = 2
 UP: Final = 3
+
+# The phases of a shutdown: see draining.py.
+SERVING: Final = 0
+COLLECTING: Final = 1
+FINISHING: Final = 2
+LINGERING: Final = 3
 
 # The proxy reads so much of a client before the primary has admitted it, unless the client has to wait.
 STRANGER_MAX_BYTES: Final = 256 * 1024
@@ -59,6 +66,16 @@ class RelayState:
         self.caching: Batch | None = None
         self.replies_are_off: bool = False
         self.skips_reply: bool = False
+        self.bookmarks: Bookmarks = Bookmarks()
+        # The number of the FAILING_OVER that no FAILED_OVER has followed, or 0.
+        self.announced: i64 = 0
+        self.announced_at_ms: int = 0
+        # For doubts.py: the client's result of CLIENT ID; it has had replies since its last WAIT; they may be void.
+        self.known_id: bytes = b""
+        self.has_unawaited_replies: bool = False
+        self.doubts_writes: bool = False
+        self.draining: i64 = SERVING
+        self.draining_since_ms: int = 0
 
         # Its requests.
         self.splitter: RequestSplitter = RequestSplitter()
@@ -67,7 +84,8 @@ class RelayState:
         self.in_doubt: deque[Batch] = deque()
         self.kept_bytes: i64 = 0
         self.session: Session = Session()
-        # The breaks since the client's last reply.
+        # The time of the client's last reply, and the breaks since.
+        self.replied_at_ms: int = 0
         self.breaks: i64 = 0
         # Unless this is empty, no further request is sent, and the unsent ones get this error.
         self.refusal: bytes = b""
@@ -83,8 +101,9 @@ class RelayState:
         self.is_alone: bool = False
         # The confirmations so far of a request such as SUBSCRIBE. The client gets all or none.
         self.confirmations: list[bytes] = []
-        # The progress in handshake.py: all steps are done, step 4 is, and step 5 is.
+        # The progress in handshake.py: all steps are done; steps 3, 6 and 7 are.
         self.is_ready: bool = False
+        self.has_set_events: bool = False
         self.has_waited: bool = False
         self.has_replayed: bool = False
         self.waits_until_ms: int | None = None
@@ -101,6 +120,18 @@ class RelayState:
     def awaits_own_replies(self) -> bool:
         return self.is_alone and not self.is_flying()
 
+    def first_waiting(self) -> Batch | None:
+        """Return the client's requests that are answered next."""
+        if self.is_flying():
+            return self.in_flight[0]
+        if self.in_doubt:
+            return self.in_doubt[0]
+        return self.unsent[0] if self.unsent else None
+
+    def waited_ms(self, first: Batch) -> int:
+        """Return for how long these requests have been the next to be answered."""
+        return self.proxy.now_ms - max(first.arrived_ms, self.replied_at_ms)
+
     def send(self, batch: Batch, instead: bytes) -> None:
         session = self.session
         # A request between CLIENT CACHING and the next one could use it up.
@@ -116,7 +147,13 @@ class RelayState:
 
     def reply(self, batch: Batch, frames: bytes) -> None:
         if not batch.is_muted:
+            self.end_announcement()
             self.to_client.append(frames)
+
+    def end_announcement(self) -> None:
+        if self.announced != 0:
+            self.to_client.append(answers.failed_over(self.announced))
+            self.announced = 0
 
     def count_replies(self, batch: Batch, count: i64) -> bool:
         """Count replies to the first batch in flight. Return whether it has all."""
@@ -125,7 +162,7 @@ class RelayState:
             self.session.received += count
         is_own = batch.kind >= commands.OWN_PROBE
         if not is_own:
-            self.breaks = 0
+            self.breaks, self.replied_at_ms = 0, self.proxy.now_ms
         if batch.answered < batch.count:
             return False
         self.in_flight.popleft()
@@ -144,8 +181,16 @@ class RelayState:
         self.in_flight.clear()
         self.link, self.drops_link = DOWN, True
         self.scanner, self.confirmations = ReplyScanner(), []
-        self.is_alone = self.is_ready = self.has_waited = self.has_replayed = False
+        self.is_alone = self.is_ready = self.has_set_events = self.has_waited = self.has_replayed = False
+        self.bookmarks.take_held()
+        self.bookmarks.is_behind, self.transaction.is_behind = self.state.is_subscribed, False
+        if self.known_id:
+            self.proxy.outdated_ids.add(self.known_id)
         self.waits_until_ms = None
+
+    def may_have_run(self, has_receipts: bool) -> bool:
+        """Return whether a request in doubt can have changed the server. See can_repeat() for `has_receipts`."""
+        return not self.state.only_listens() and not can_repeat(self.in_doubt, self.transaction, has_receipts)
 
     def refuse(self, error: bytes) -> None:
         """Send no further request. The relay fails with `error` once the requests in flight have their replies."""
@@ -155,7 +200,7 @@ class RelayState:
 
     def fail(self, error: bytes) -> None:
         """Answer the waiting requests with an error, if none can have run, and close the client's connection."""
-        if self.is_flying() or not can_repeat(self.in_doubt, self.transaction, False):
+        if self.is_flying() or self.may_have_run(has_receipts=False):
             self.give_up()
             return
         waiting = sum([batch.count - batch.answered for batch in self.in_doubt + self.unsent if not batch.is_muted])
@@ -171,6 +216,12 @@ class RelayState:
             self.warn("its request may have run, and the reply is lost")
         self.close()
 
+    def lose_messages(self, reason: str) -> None:
+        """Close a subscriber's connection, so that its library knows of the gap."""
+        self.proxy.lost_subscriptions += 1
+        self.warn(f"it may have missed messages ({reason})")
+        self.close()
+
     def close(self) -> None:
         """End the client's connection. Its unsent requests never run."""
         if self.is_closed:
@@ -180,6 +231,7 @@ class RelayState:
         self.unsent.clear()
         self.in_doubt.clear()
         self.hold.close()
+        self.proxy.outdated_ids.discard(self.known_id)
         self.proxy.clients -= 1
 
     def warn(self, reason: str) -> None:

@@ -1,16 +1,28 @@
 """A client's transaction, as far as the client has had the replies.
 
-A node forgets queued requests with the connection, so the proxy queues them again. It cannot restore WATCH: a key may
-have changed during the break. So the next EXEC aborts, as if one had.
+A node forgets queued requests with the connection, so the proxy queues them again. It also watches the keys again, and
+asks the node whether they have changed since the latest bookmark. If the node cannot tell, the watch is lost, and EXEC
+gets an error. A null would claim that another client has changed a key.
 """
 
 from typing import Final, final
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine.commands import DISCARD, EXEC, MULTI, OWN_REPLAY, UNWATCH, WATCH
+from trivet_proxy.machine.commands import (
+    DISCARD,
+    EXEC,
+    MULTI,
+    OWN_REPLAY,
+    OWN_RESTORE,
+    OWN_WATCH,
+    OWN_WATCH_SINCE,
+    UNWATCH,
+    WATCH,
+)
 from trivet_proxy.machine.replies import ERROR
-from trivet_proxy.machine.requests import Batch
+from trivet_proxy.machine.requests import Batch, batch_of
+from trivet_wire import bookmarks
 from trivet_wire.replies import encode_command
 
 # No server knows this command, so it makes EXEC fail.
@@ -27,7 +39,11 @@ class Transaction:
         self.queued_bytes: i64 = 0
         # The node has refused a request, so EXEC fails.
         self.is_spoiled: bool = False
-        self.is_watching: bool = False
+        # Each request WATCH, with its database.
+        self.watches: list[tuple[bytes, Batch]] = []
+        self.bookmark: bytes = b""
+        # The bookmarks of the link do not count, because it has not caught up with the old watch yet.
+        self.is_behind: bool = False
         self.has_lost_watch: bool = False
 
     def note_plain(self, replies_bytes: i64, count: i64) -> None:
@@ -39,7 +55,7 @@ class Transaction:
         self.queued.append(batch)
         self.queued_bytes += len(batch.data)
 
-    def note(self, batch: Batch, reply: bytes) -> None:
+    def note(self, batch: Batch, reply: bytes, database: bytes) -> None:
         """Note the reply to a request that is not PLAIN."""
         kind = batch.kind
         is_error = reply[0] == ERROR
@@ -47,7 +63,8 @@ class Transaction:
             if kind == MULTI:
                 self.is_open = not is_error
             elif kind == WATCH and not is_error:
-                self.is_watching = True
+                self.watches.append((database, batch))
+                self.queued_bytes += len(batch.data)
             elif (kind == UNWATCH and not is_error) or reply.startswith(b"-EXECABORT"):
                 self._end()
         elif kind == EXEC or (kind == DISCARD and not is_error):
@@ -58,8 +75,22 @@ class Transaction:
             self.is_spoiled = True
 
     def _end(self) -> None:
-        self.is_open = self.is_spoiled = self.is_watching = self.has_lost_watch = False
+        self.is_open = self.is_spoiled = self.has_lost_watch = False
         self.queued, self.queued_bytes = [], 0
+        self.watches, self.bookmark = [], b""
+
+    def watch_again(self, database: bytes) -> list[Batch]:
+        """Return the requests that continue the watch on a new connection, which has selected `database`."""
+        requests: list[Batch] = []
+        selected = database
+        for wanted, batch in self.watches:
+            if wanted != selected:
+                selected = wanted
+                requests.append(batch_of(OWN_RESTORE, [b"SELECT", selected]))
+            requests.append(Batch(OWN_WATCH, batch.data, 1, []))
+        if selected != database:
+            requests.append(batch_of(OWN_RESTORE, [b"SELECT", database]))
+        return [*requests, batch_of(OWN_WATCH_SINCE, [b"RECEIPTS", b"SINCE", bookmarks.WATCH, self.bookmark])]
 
     def replay(self) -> list[Batch]:
         """Return the requests that follow MULTI on a new connection."""

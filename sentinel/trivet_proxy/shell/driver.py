@@ -1,4 +1,4 @@
-"""The tasks of a proxy: one runs the reactor, one its timers, one watches each sentinel, and some make links."""
+"""The tasks of a proxy: one runs the reactor, two its timers, one watches each sentinel, and some make links."""
 
 import contextlib
 import socket
@@ -8,6 +8,7 @@ from importlib.metadata import version
 from typing import Final
 
 from trivet_proxy.config.settings import Config
+from trivet_proxy.machine.notifications import CHECK_MS
 from trivet_proxy.machine.primary import PrimaryChoice
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.shell.reactor import Reactor
@@ -15,6 +16,7 @@ from trivet_proxy.shell.sentinels import SentinelWatcher
 from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import CancelScope, Nursery
+from trivet_wire.units import MS_PER_S
 
 VERSION: Final = version("trivet")
 _TICK_S: Final = 0.02
@@ -60,6 +62,7 @@ class ProxyDriver:
         self._connectors_max = _CONNECTORS_MAX if tls is None else _TLS_CONNECTORS_MAX
         self._connecting: list[CancelScope] = []
         self._is_unreachable = False
+        self._is_draining = False
         self._nursery: Nursery
 
     async def run(self, sockets: list[socket.socket], *tasks: Callable[[], Awaitable[None]]) -> None:
@@ -75,14 +78,32 @@ class ProxyDriver:
                         host, self._config, self._tls, address, choice=self._choice, on_report=self._follow
                     )
                     nursery.start_soon(watcher.run)
-                for task in (self._serve_forever, self._tick_forever, *tasks):
+                for task in (self._serve_forever, self._tick_forever, self._check_forever, *tasks):
                     nursery.start_soon(task)
                 host.log("notice", "Ready to accept connections")
         finally:
             self._reactor.close_all()
 
     def stop(self) -> None:
-        """Close all connections, and let run() return."""
+        """Let run() return once each request that has run has its reply. After a second call it returns at once."""
+        if self._is_draining:
+            self._exit()
+        else:
+            self._is_draining = True
+            self._nursery.start_soon(self._drain)
+
+    async def _drain(self) -> None:
+        self._reactor.drain()
+        with self._host.cancel_scope(self._config.shutdown_timeout):
+            while self._reactor.connections() != 0:
+                await self._host.sleep(_TICK_S)
+        self._exit()
+
+    def _exit(self) -> None:
+        if waiting := self._reactor.connections():
+            self._host.log(
+                "warning", f"Closing {waiting} connections that have not finished. Their requests may have run"
+            )
         self._host.log("warning", "Proxy is now ready to exit, bye bye...")
         self._nursery.cancel_scope.cancel()
 
@@ -97,6 +118,11 @@ class ProxyDriver:
             await self._host.sleep(_TICK_S)
             self._needs_ticks = self._host.event()
             self._reactor.tick()
+
+    async def _check_forever(self) -> None:
+        while True:
+            await self._host.sleep(CHECK_MS / MS_PER_S)
+            self._reactor.check_lateness()
 
     def _follow(self) -> None:
         self.proxy.sentinel_fields = self._choice.info()

@@ -99,6 +99,27 @@ class Reactor:
             self._flush(pair)
         self._report()
 
+    def check_lateness(self) -> None:
+        self._set_time()
+        for pair in [pair for pair in self._by_id.values() if pair.relay.check_lateness()]:
+            self._flush(pair)
+        self._report()
+
+    def drain(self) -> None:
+        """Accept no more clients, and let the relays end."""
+        self._set_time()
+        for fd, listener in self._listeners.items():
+            self.poller.unregister(fd)
+            listener.close()
+        self._listeners.clear()
+        for pair in list(self._by_id.values()):
+            pair.relay.shut_down()
+            self._flush(pair)
+        self._report()
+
+    def connections(self) -> int:
+        return len(self._by_id)
+
     def follow(self, primary: Address) -> None:
         """Leave the current primary for another."""
         self._set_time()
@@ -214,7 +235,9 @@ class Reactor:
 
     def _watch(self, pair: Pair) -> None:
         relay, client, link = pair.relay, pair.client, pair.link
-        reads_client = relay.reads_client() and (link is None or link.unsent_bytes < _WINDOW_BYTES)
+        has_room = link is None or link.unsent_bytes < _WINDOW_BYTES
+        # Otherwise a client that is collected for a shutdown would seem quiet.
+        reads_client = relay.reads_client() and (has_room or not relay.reads_link())
         reads_link = True
         if client.unsent_bytes >= _WINDOW_BYTES:
             reads_link = relay.state.is_subscribed or relay.state.is_monitor
@@ -229,7 +252,7 @@ class Reactor:
             reads_client = reads_client and relay.is_admitted
         client.watch(READABLE if reads_client else 0)
         if link is not None:
-            link.watch(READABLE if reads_link else 0)
+            link.watch(READABLE if reads_link and relay.reads_link() else 0)
 
     def _drop_link(self, pair: Pair) -> None:
         pair.relay.drops_link = False

@@ -12,8 +12,6 @@ The lines take turns in the proportion 4 : 2 : 1, so none starves.
 from collections import deque
 from typing import Final, Generic, TypeVar
 
-from trivet_proxy.machine.commands import BLOCKING
-from trivet_proxy.machine.outcomes import may_block
 from trivet_proxy.machine.state import RelayState
 
 ACTIVE: Final = 0
@@ -25,11 +23,10 @@ T = TypeVar("T")
 
 
 def line_of(relay: RelayState) -> int:
-    requests = relay.in_doubt or relay.unsent
-    if relay.state.is_subscribed or not requests:
+    first = relay.first_waiting()
+    if relay.state.is_subscribed or first is None:
         return LISTENING
-    # Only the first batch is parsed, because a client may have sent gigabytes.
-    return BLOCKED if may_block(deque([requests[0]]), BLOCKING) else ACTIVE
+    return ACTIVE if first.wait is None else BLOCKED
 
 
 class WantedLinks(Generic[T]):

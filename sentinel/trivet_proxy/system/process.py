@@ -26,7 +26,7 @@ USAGE: Final = 'usage: trivet proxy [/path/to/proxy.conf] --sentinels "host:port
 _HELP: Final = f"""{USAGE}
 
 Gives applications one address that follows the sentinels' primary.
-hold-timeout is in milliseconds, tcp-keepalive in seconds, and limits in bytes.
+hold-timeout is in milliseconds, other times in seconds, and limits in bytes.
 
 Options, with their defaults:
 """ + "\n".join(f"  --{name:28}{value}".rstrip() for name, value in defaults().items())

@@ -73,28 +73,28 @@ def test_each_write_runs_once_through_kills_pauses_and_handovers(proxied, stack)
 
 def test_connections_keep_their_state_through_a_handover_and_a_kill(proxied, stack):
     servers, proxy = proxied
-    worker, subscriber, tracker, watcher, queuer, monitor, caller = (
+    worker, subscriber, tracker, watcher, conflicting, queuer, caller = (
         stack.enter_context(proxy.connect()) for _ in range(7)
     )
     subscriber.send("SUBSCRIBE news")
-    monitor.send("MONITOR")
     tracker.send("HELLO 3;CLIENT TRACKING ON")
     worker.send("SELECT 3")
     _, sha = caller.send("SELECT 3;SCRIPT LOAD \"return redis.call('RPUSH', 'jobs', ARGV[1])\"")
     for number, fault in enumerate([lambda: contextlib.nullcontext(servers.failover()), servers.primary_killed], 1):
         worker.write("BLPOP jobs 0")
-        watcher.send("WATCH n")
+        watcher.send("WATCH untouched")
+        conflicting.send("WATCH n")
         queuer.send("MULTI;INCR n")
         with fault():
             assert caller.send(f"MULTI;EVALSHA {sha.decode()} 0 {number};EXEC")[-1] == [1]
             assert next(worker.replies) == [b"jobs", b"%d" % number]
-            assert watcher.send("MULTI;INCR n;EXEC")[-1] is None
+            assert watcher.send("MULTI;INCR m;EXEC")[-1] == [number]
             assert queuer.send("INCR n;EXEC")[-1] == [2 * number - 1, 2 * number]
+            assert conflicting.send("MULTI;INCR n;EXEC")[-1] is None
             assert list(next(tracker.replies)) == [b"invalidate", None]
             wait_until(lambda: proxy.info()["held_clients"] == "0", 30, "all links are restored")
             assert caller.send(f"PUBLISH news {number}") == [1]
             assert next(subscriber.replies) == [b"message", b"news", b"%d" % number]
-            assert any(f'"PUBLISH" "news" "{number}"' in str(line) for line in monitor.replies)
     assert proxy.info()["total_unknown_outcomes"] == "0"
 
 

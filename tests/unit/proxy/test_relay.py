@@ -187,17 +187,6 @@ def test_an_outsider_is_served_only_if_the_primary_has_a_password():
     assert replies == ["NOAUTH Authentication required.", b"OK", 1]
 
 
-@pytest.mark.parametrize("protocol", [2, 3])
-@pytest.mark.parametrize("before", ["", "MULTI", "MULTI;INCR n"])
-def test_a_break_after_watch_aborts_one_transaction(protocol, before):
-    scene = Scene()
-    client = scene.connect()
-    client.send(f"HELLO {protocol};WATCH n;{before}".strip(";"))
-    scene.break_links()
-    assert client.send("MULTI;INCR n;EXEC".removeprefix(before).strip(";"))[-1] is None
-    assert client.send("WATCH n;MULTI;INCR n;EXEC")[-1] == [1]
-
-
 def test_queued_requests_do_not_run_if_the_new_primary_refuses_multi():
     scene = scene_with_user()
     client = scene.connect()
@@ -294,11 +283,11 @@ def test_redirected_tracking_ends_with_its_link():
     assert client.relay.is_closed
 
 
-def test_a_monitor_continues():
+def test_a_monitor_ends_with_its_link():
     scene = Scene()
     monitor = scene.connect()
     assert monitor.send("INCR n;MONITOR") == [1, b"OK"]
-    scene.break_links()
-    assert monitor.read() == []
     assert scene.connect().send("INCR n") == [2]
     assert monitor.read()[-1].endswith(b'"INCR" "n"')
+    scene.break_links()
+    assert monitor.relay.is_closed

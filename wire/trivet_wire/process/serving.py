@@ -37,13 +37,14 @@ def log_failed_start(error: TlsError | ListenError, port: int) -> None:
 
 
 async def serve_until_signal(driver: Driver, sockets: list[socket.socket], supervisor: str) -> None:
-    """Run the driver, and stop it at SIGTERM or SIGINT. `supervisor` is the result of supervisor_of()."""
+    """Run the driver, and stop it at each SIGTERM or SIGINT. `supervisor` comes from supervisor_of()."""
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
 
         async def stop_on_signal() -> None:
             if supervisor == "systemd":
                 notify_systemd("STATUS=Ready to accept connections\nREADY=1")
-            log.log("warning", f"Received {signal.Signals(await anext(signals)).name}, shutting down")
-            driver.stop()
+            async for number in signals:
+                log.log("warning", f"Received {signal.Signals(number).name}, shutting down")
+                driver.stop()
 
         await driver.run(sockets, stop_on_signal)

@@ -300,6 +300,9 @@ def node_config(node: NodePlan, plan: ClusterPlan, folder: Path) -> str:
         ("save", ""),
         ("appendonly", "yes" if shape.persistent else "no"),
     ]
+    if plan.proxies:
+        # After a failover, watches and subscriptions continue from there.
+        lines.append(("repl-backlog-size", "16mb"))
     if shape.is_cluster:
         lines += [("cluster-enabled", "yes"), ("cluster-config-file", "nodes.conf"), *failover_settings(shape)]
     elif node.primary:

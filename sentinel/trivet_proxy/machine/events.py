@@ -1,0 +1,35 @@
+"""The setting notify-keyspace-events, if an application has set it through this proxy.
+
+Applications set it once, before they subscribe. It belongs to one process, so after a failover or a restart their
+events would stop. The next link of the same user sets it again.
+"""
+
+from typing import Final, final
+
+from trivet_proxy.machine.commands import OWN_EVENTS
+from trivet_proxy.machine.requests import Batch, batch_of
+
+_NAME: Final = b"notify-keyspace-events"
+
+
+@final
+class EventsSetting:
+    def __init__(self) -> None:
+        # The latest process that has got the value.
+        self.process: bytes = b""
+        self._user: bytes | None = None
+        self._value: bytes = b""
+
+    def apply(self, user: bytes, process: bytes, arguments: list[bytes]) -> None:
+        """Note a request that has succeeded."""
+        if len(arguments) < 4 or arguments[0].lower() != b"config" or arguments[1].lower() != b"set":
+            return
+        for at in range(2, len(arguments) - 1, 2):
+            if arguments[at].lower() == _NAME:
+                self._user, self.process, self._value = user, process, arguments[at + 1]
+
+    def request(self, user: bytes, process: bytes) -> Batch | None:
+        """Return the request that a link of `user` must send to `process`, if any."""
+        if user != self._user or process == self.process:
+            return None
+        return batch_of(OWN_EVENTS, [b"CONFIG", b"SET", _NAME, self._value])

@@ -1,0 +1,108 @@
+"""Tells a client that its reply is late, so that it keeps waiting. If it gave up, it might send its request again.
+
+A client asks for that by CLIENT MAINT_NOTIFICATIONS ON, as redis-py, go-redis, Lettuce and node-redis do in RESP3.
+After the push FAILING_OVER they use a longer timeout, until FAILED_OVER. The proxy cannot tell a hung primary from a
+slow one, so it announces every late reply. It pushes only while a reply is due, and FAILED_OVER precedes the reply: a
+pool takes a connection with unread bytes for broken. Some clients count both pushes, so a renewal is a pair of them.
+
+A new connection asks only after the reply to its HELLO. So the proxy answers a late HELLO 3 in advance, if a primary
+has accepted the same request before. The request still runs, and the connection ends with its error if it fails.
+"""
+
+import hashlib
+import re
+from typing import Final
+
+from trivet_proxy.machine import answers, commands
+from trivet_proxy.machine.replies import ERROR
+from trivet_proxy.machine.requests import Batch
+from trivet_proxy.machine.state import RelayState
+
+# The driver calls check() so often.
+CHECK_MS: Final = 250
+LATE_MS: Final = 250
+RENEWAL_MS: Final = 1000
+_HELLO_LATE_MS: Final = 500
+_HELLOS_MAX: Final = 1000
+_ID_FIELD: Final = re.compile(rb"\$2\r\nid\r\n:[0-9]+")
+
+
+def switch(relay: RelayState, arguments: list[bytes]) -> bytes:
+    """Return the reply to CLIENT MAINT_NOTIFICATIONS. Its options concern servers that move, and a proxy does not."""
+    mode = _mode_of(arguments)
+    if mode not in (b"on", b"off"):
+        return answers.error(b"ERR syntax error")
+    if mode == b"on" and not relay.state.is_resp3:
+        return answers.error(b"ERR Maintenance notifications need RESP3: send HELLO 3 first")
+    relay.state.wants_notifications = mode == b"on"
+    return answers.OK
+
+
+def check(relay: RelayState) -> None:
+    """Begin, renew or end the announcement."""
+    first = relay.first_waiting()
+    proxy = relay.proxy
+    late_ms = -1 if first is None or relay.has_left else _late_ms(relay, first)
+    if first is not None and late_ms >= _HELLO_LATE_MS:
+        _answer_hello(relay, first)
+    is_late = late_ms >= LATE_MS and (relay.hold.is_on or late_ms < proxy.hold_timeout_ms)
+    if first is None or not is_late or not _is_wanted(relay, first):
+        relay.end_announcement()
+    elif relay.announced == 0 or proxy.now_ms - relay.announced_at_ms >= RENEWAL_MS:
+        relay.end_announcement()
+        proxy.notifications += 1
+        relay.announced, relay.announced_at_ms = proxy.notifications, proxy.now_ms
+        relay.to_client.append(answers.failing_over(relay.announced))
+
+
+def note_hello(relay: RelayState, batch: Batch, reply: bytes) -> None:
+    """Note the primary's reply to a request that may be HELLO."""
+    if not _is_hello(batch):
+        return
+    hellos = relay.proxy.hellos
+    hellos.pop(_digest(batch), None)
+    if reply[0] != ERROR:
+        hellos[_digest(batch)] = reply
+        if len(hellos) > _HELLOS_MAX:
+            del hellos[next(iter(hellos))]
+    elif batch.is_answered_in_advance:
+        relay.fail(reply[1:-2])
+
+
+def _late_ms(relay: RelayState, first: Batch) -> int:
+    waited_ms = relay.waited_ms(first)
+    if first.wait is None:
+        return waited_ms
+    return waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else -1
+
+
+def _is_wanted(relay: RelayState, first: Batch) -> bool:
+    """The request for notifications can itself wait behind others."""
+    if not relay.state.is_resp3 and not first.is_answered_in_advance:
+        return False
+    return relay.state.wants_notifications or any(
+        batch.kind == commands.NOTIFICATIONS and _mode_of(batch.arguments) == b"on" for batch in relay.unsent
+    )
+
+
+def _answer_hello(relay: RelayState, batch: Batch) -> None:
+    if batch.is_muted or relay.replies_are_off or relay.skips_reply or relay.transaction.is_open:
+        return
+    reply = relay.proxy.hellos.get(_digest(batch)) if _is_hello(batch) else None
+    if reply is not None and (batch.kind == commands.LOGIN or not relay.is_outsider):
+        # No connection has the ID 0.
+        relay.reply(batch, _ID_FIELD.sub(b"$2\r\nid\r\n:0", reply))
+        batch.is_muted = batch.is_answered_in_advance = True
+
+
+def _is_hello(batch: Batch) -> bool:
+    return len(batch.arguments) > 1 and batch.arguments[0].lower() == b"hello" and batch.arguments[1] == b"3"
+
+
+def _digest(batch: Batch) -> bytes:
+    """The request can have a password."""
+    return hashlib.sha256(batch.data).digest()
+
+
+def _mode_of(arguments: list[bytes]) -> bytes:
+    return arguments[2].lower() if len(arguments) > 2 else b""

@@ -1,0 +1,92 @@
+"""When the proxy shuts down, each request that has run gets its reply, and no other runs."""
+
+import pytest
+
+from tests.support.relays import NO_RECEIPTS, Scene, encoded
+from trivet_proxy.machine.draining import COLLECTING_MAX_MS, QUIET_MS
+
+TICK_MS = 20
+
+
+def until_closed(scene, client, each_tick=lambda: None):
+    replies = []
+    for _ in range(200):
+        scene.wait(TICK_MS)
+        replies += client.read()
+        if client.relay.is_closed:
+            return replies
+        each_tick()
+    raise AssertionError(replies)
+
+
+def test_a_request_in_flight_gets_its_reply_and_the_next_does_not_run():
+    scene = Scene()
+    client = scene.connect()
+    client.send("PING")
+    client.write("INCR n")
+    client.relay.shut_down()
+    while not (replies := client.read()):
+        scene.wait(TICK_MS)
+    client.write("INCR n")
+    assert (replies + until_closed(scene, client), scene.node.run("GET n")) == ([1], b"1")
+    assert (scene.proxy.timed, scene.node.first.info("receipts")["receipt_sessions"]) == ({}, "0")
+
+
+def test_a_pipeline_that_arrives_in_parts_runs_whole():
+    scene = Scene()
+    client = scene.connect()
+    pipeline = encoded("INCR n") * 3
+    client.relay.from_client(pipeline[:30])
+    client.relay.shut_down()
+    scene.wait(2 * QUIET_MS)
+    client.relay.from_client(pipeline[30:])
+    assert until_closed(scene, client) == [1, 2, 3]
+
+
+def test_a_client_that_is_never_quiet_gets_the_replies_of_all_that_has_run():
+    scene = Scene()
+    client = scene.connect()
+    client.relay.shut_down()
+    replies = until_closed(scene, client, lambda: client.write("INCR n"))
+    assert replies == list(range(1, int(scene.node.run("GET n")) + 1))
+    assert len(replies) <= COLLECTING_MAX_MS // TICK_MS
+
+
+@pytest.mark.parametrize("push_at_ms", range(0, 300, TICK_MS))
+def test_an_element_reaches_its_worker_or_stays_in_the_list(push_at_ms):
+    scene = Scene()
+    worker = scene.connect()
+    worker.send("BRPOP l 0")
+    worker.relay.shut_down()
+    replies = []
+    for now_ms in range(0, 500, TICK_MS):
+        if now_ms == push_at_ms:
+            scene.node.run("LPUSH l job")
+        scene.proxy.now_ms += TICK_MS
+        worker.relay.tick()
+        replies += worker.read()
+    assert worker.relay.is_closed
+    assert [reply[1] for reply in replies] + scene.node.run("LRANGE l 0 -1") == [b"job"]
+
+
+def test_without_receipts_a_blocked_request_waits_for_its_reply():
+    scene = Scene(errors=NO_RECEIPTS)
+    worker = scene.connect()
+    worker.send("BRPOP l 1")
+    worker.relay.shut_down()
+    assert until_closed(scene, worker) == [None]
+
+
+def test_a_request_in_doubt_gets_its_receipt_from_the_next_primary():
+    scene = Scene()
+    scene.add_replica()
+    client = scene.connect()
+    client.send("PING")
+    client.write("INCR n")
+    client.link.send(b"".join(client.relay.to_primary))
+    scene.fail_over()
+    client.relay.shut_down()
+    for _ in range(50):
+        scene.wait(TICK_MS)
+    scene.recover()
+    assert until_closed(scene, client) == [1]

@@ -1,0 +1,100 @@
+"""CLIENT MAINT_NOTIFICATIONS: the proxy tells a client that its reply is late."""
+
+import pytest
+
+from tests.support.relays import Scene
+from trivet_proxy.machine.notifications import CHECK_MS, RENEWAL_MS
+
+ON = "HELLO 3;CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none"
+BEGIN, END = b"FAILING_OVER", b"FAILED_OVER"
+
+
+def names(frames):
+    return [frame[0] if isinstance(frame, list) else frame for frame in frames]
+
+
+def wait(scene, milliseconds):
+    for _ in range(milliseconds // CHECK_MS):
+        scene.wait(CHECK_MS)
+
+
+def notified(scene):
+    client = scene.connect()
+    assert client.send(f"{ON};PING")[1:] == [b"OK", b"PONG"]
+    return client
+
+
+@pytest.mark.parametrize("is_frozen", [False, True])
+def test_a_late_reply_is_announced_and_the_announcement_ends_before_it(is_frozen):
+    scene = Scene()
+    client, idle = notified(scene), notified(scene)
+    scene.is_frozen = is_frozen
+    if not is_frozen:
+        scene.interrupt()
+    client.send("INCR n")
+    wait(scene, 2 * RENEWAL_MS)
+    scene.is_frozen = False
+    scene.recover()
+    wait(scene, RENEWAL_MS)
+    assert (names(client.read()), idle.read()) == ([BEGIN, END, BEGIN, END, 1], [])
+
+
+@pytest.mark.parametrize(
+    "requests", ["HELLO 3", f"{ON};CLIENT MAINT_NOTIFICATIONS OFF", f"{ON};HELLO 2", f"{ON};RESET"]
+)
+def test_other_clients_get_no_push(requests):
+    scene = Scene()
+    client = scene.connect()
+    client.send(requests)
+    scene.interrupt()
+    client.send("INCR n")
+    wait(scene, RENEWAL_MS)
+    assert client.read() == []
+
+
+def test_resp2_and_bad_words_get_errors():
+    replies = Scene().connect().send("CLIENT MAINT_NOTIFICATIONS ON;CLIENT MAINT_NOTIFICATIONS")
+    assert replies == ["ERR Maintenance notifications need RESP3: send HELLO 3 first", "ERR syntax error"]
+
+
+@pytest.mark.parametrize(("timeout_s", "is_late"), [(0, False), (2, True)])
+def test_a_blocked_request_is_late_only_after_its_timeout(timeout_s, is_late):
+    scene = Scene()
+    client = notified(scene)
+    client.send(f"BLPOP l {timeout_s}")
+    scene.interrupt()
+    wait(scene, 2000)
+    assert client.read() == []
+    wait(scene, 500)
+    assert names(client.read()) == [BEGIN] * is_late
+
+
+def test_the_announcements_for_a_hung_primary_end_after_the_hold_timeout():
+    scene = Scene()
+    client = notified(scene)
+    scene.is_frozen = True
+    client.send("INCR n")
+    wait(scene, scene.proxy.hold_timeout_ms)
+    assert names(client.read())[-1] == END
+    wait(scene, 2 * RENEWAL_MS)
+    assert client.read() == []
+
+
+@pytest.mark.parametrize(("password", "result"), [("pw", [END, b"OK", 1]), ("new", ["WRONGPASS"])])
+def test_a_new_connection_gets_its_hello_in_advance(password, result):
+    scene = Scene()
+    scene.node.run("CONFIG SET requirepass pw")
+    scene.connect().send("HELLO 3 AUTH default pw")
+    scene.interrupt()
+    client, stranger = scene.connect(), scene.connect()
+    client.send("HELLO 3 AUTH default pw")
+    stranger.send("HELLO 3 AUTH default guess")
+    wait(scene, 500)
+    assert (client.read()[0][b"proto"], stranger.read()) == (3, [])
+    client.send("CLIENT MAINT_NOTIFICATIONS ON;INCR n")
+    wait(scene, 250)
+    assert names(client.read()) == [BEGIN]
+    scene.node.run(f"CONFIG SET requirepass {password}")
+    scene.recover()
+    replies = [each.split()[0] if isinstance(each, str) else each for each in names(client.read())]
+    assert (replies[: len(result)], client.relay.is_closed) == (result, password != "pw")
