@@ -64,7 +64,9 @@ groups:
         annotations:
           summary: "Only {{ $value }} of its sentinels answer the proxy {{ $labels.proxy }}. PROXY INFO has the reason."
       - alert: TrivetProxyGaveUp
-        expr: increase(trivet_proxy_unknown_outcomes_total[5m]) > 0 or increase(trivet_proxy_hold_timeouts_total[5m]) > 0
+        expr: >-
+          increase(trivet_proxy_unknown_outcomes_total[5m]) > 0 or increase(trivet_proxy_hold_timeouts_total[5m]) > 0
+          or increase(trivet_proxy_lost_subscriptions_total[5m]) > 0 or increase(trivet_proxy_lost_watches_total[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "The proxy {{ $labels.proxy }} could not hide a fault from its clients. Its log has the reason."

@@ -291,7 +291,7 @@ _EXTENDED_COMMANDS: Final = {
 }
 # Commands that no version of Redis has.
 _OWN_COMMANDS: Final = {"cluster|shard-ids", "cluster|timeline", "receipts"} | {
-    f"receipts|{name}" for name in ("open", "ack", "resume", "close", "help")
+    f"receipts|{name}" for name in ("open", "ack", "resume", "close", "bookmarks", "since", "help")
 }
 
 

@@ -13,10 +13,10 @@ from trivet_deploy.calls import replies_from
 from trivet_wire.reply_parsing import info_fields
 
 
-def start_proxy(directory, sentinel_ports, *options):
+def start_proxy(directory, sentinel_ports, *options, python=(sys.executable,)):
     port = free_port()
     sentinels = " ".join(f"{HOST}:{each}" for each in sentinel_ports)
-    command = [sys.executable, "-m", "trivet_proxy", "--port", str(port), "--sentinels", sentinels, *options]
+    command = [*python, "-m", "trivet_proxy", "--port", str(port), "--sentinels", sentinels, *options]
     proxy = ProxyProcess(command, port, directory / str(port))
     proxy.start()
     return proxy

@@ -12,7 +12,7 @@ _POPS: Final[dict[bytes, int]] = {
 }
 _REPLICA_WAITS: Final = (b"wait", b"waitaof")
 _STREAM_READS: Final = (b"xread", b"xreadgroup")
-NAMES: Final = (*_POPS, *_REPLICA_WAITS, *_STREAM_READS)
+NAMES: Final[tuple[bytes, ...]] = (*_POPS, *_REPLICA_WAITS, *_STREAM_READS)
 
 # The options of XREAD and XREADGROUP, with the numbers of their values.
 _STREAM_OPTIONS: Final[dict[bytes, int]] = {b"block": 1, b"count": 1, b"claim": 1, b"group": 2, b"noack": 0}
