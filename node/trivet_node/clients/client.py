@@ -128,6 +128,8 @@ class Client:
         self.wants_bookmarks: bool = False
         self.bookmark_offset: int = 0
         self.bookmarked_output: i64 = 0
+        # The option UNORDERED of RECEIPTS BOOKMARKS.
+        self.takes_refusals: bool = False
 
     def set_user(self, user: User | None) -> None:
         """Make the client a user's, and apply the present rules of that user."""

@@ -92,12 +92,14 @@ def close(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def send_bookmarks(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """RECEIPTS BOOKMARKS. It needs no login, because it shows nothing that a client could use."""
+    """RECEIPTS BOOKMARKS [UNORDERED]. It needs no login, because it shows nothing that a client could use."""
+    options = _options(arguments[2:], [b"UNORDERED"])
     if client.flags & (PRIMARY | REPLICA) != 0:
         raise CommandError(b"ERR This connection cannot have bookmarks")
     if server.role.is_replica:
         raise CommandError(errors.READ_ONLY)
     client.wants_bookmarks = True
+    client.takes_refusals = len(options) != 0
     client.reply.bulk_array([server.run_id[:_PROCESS_DIGITS].encode(), server.config.replication_mode.encode()])
 
 
@@ -106,6 +108,8 @@ def since(server: Server, client: Client, arguments: list[bytes]) -> None:
     _require_login(client)
     if not client.wants_bookmarks:
         raise CommandError(b"ERR This connection has not sent RECEIPTS BOOKMARKS")
+    if server.role.is_replica:
+        raise CommandError(errors.READ_ONLY)
     kind = arguments[2].lower()
     reply = client.reply
     if kind == WATCH:
@@ -156,7 +160,7 @@ COMMANDS: Final[tuple[Command, ...]] = (
         Command("receipts|resume", -5, resume, _FLAGS | MAY_REPLICATE, "connection"),
         Command(ACKNOWLEDGE, 3, acknowledge, _FLAGS | LOADING | STALE | ALLOW_BUSY, "connection"),
         Command("receipts|close", 2, close, _FLAGS | MAY_REPLICATE, "connection"),
-        Command("receipts|bookmarks", 2, send_bookmarks, _FLAGS | STALE | ALLOW_BUSY, "connection"),
+        Command("receipts|bookmarks", -2, send_bookmarks, _FLAGS | STALE | ALLOW_BUSY, "connection"),
         Command("receipts|since", 4, since, _FLAGS & ~FAST, "connection"),
         Command("receipts|help", 2, help_, LOADING | STALE, "connection"),
     ),

@@ -129,7 +129,8 @@ def load(server: Server, aux_fields: dict[bytes, bytes]) -> None:
 
 def closes_instead(server: Server, client: Client, error: bytes) -> bool:
     """Close a client with the option ORDERED, if a later request could overtake a refused one. Return whether it is."""
-    is_ordered = client.wants_bookmarks or (client.numbering is not None and client.numbering.is_ordered)
+    has_ordered_session = client.numbering is not None and client.numbering.is_ordered
+    is_ordered = has_ordered_session or (client.wants_bookmarks and not client.takes_refusals)
     if not is_ordered or not error.startswith((b"MASTERDOWN ", b"LOADING ", b"READONLY ")):
         return False
     server.close_client(client, CLOSE_AFTER_REPLY)

@@ -56,13 +56,13 @@ class _Bookmark:
 
 
 def push_watch(server: Server, client: Client) -> None:
-    if client.wants_bookmarks:
+    if client.wants_bookmarks and server.role.is_primary:
         client.reply.push_encoded(encode_bookmark(WATCH, watch_bookmark(server, client)))
 
 
 def push_messages(server: Server, client: Client) -> None:
     """Do nothing in a cluster, whose stream has no messages, and inside EXEC, where a push would split the reply."""
-    if client.wants_bookmarks and server.cluster is None and server.call_depth <= 1:
+    if client.wants_bookmarks and server.role.is_primary and server.cluster is None and server.call_depth <= 1:
         client.reply.push_encoded(encode_bookmark(MESSAGES, messages_bookmark(server, client)))
         client.bookmarked_output = client.reply.position()
 
@@ -109,6 +109,8 @@ def step_down(server: Server) -> None:
     server.replication.digest = None
     server.bookmarks.incomplete_until = -1
     for client in server.clients.values():
+        if client.takes_refusals and not _depends_on_primary(server, client):
+            continue
         if client.wants_bookmarks and client is not server.caller:
             server.close_client(client, CLOSE_AFTER_REPLY)
         client.wants_bookmarks = False
@@ -160,6 +162,11 @@ def missed_messages(server: Server, client: Client, text: bytes) -> list[list[by
             found += [[b"pmessage", each, channel, message] for each in client.patterns if glob_match(each, channel)]
         PROGRESS.step()
     return found
+
+
+def _depends_on_primary(server: Server, client: Client) -> bool:
+    """A watcher could read a write here that the members lack, and then continue at a primary without that write."""
+    return client.flags & SUBSCRIBED != 0 or (len(client.watch.keys) != 0 and server.config.replication_mode == "sync")
 
 
 def _bookmark(server: Server, client: Client, state: bytes) -> bytes:

@@ -176,6 +176,20 @@ def test_a_primary_that_steps_down_closes_the_clients_with_bookmarks():
     assert node.run("RECEIPTS BOOKMARKS").startswith("READONLY")
 
 
+def test_an_unordered_connection_survives_the_step_down_and_gets_refusals():
+    node = Shard().primary
+    watcher, subscriber = node.connect(), node.connect()
+    bookmark = latest(watcher.run_all("RECEIPTS BOOKMARKS UNORDERED\nWATCH k"))
+    subscriber.run_all("RECEIPTS BOOKMARKS UNORDERED\nSUBSCRIBE a")
+    node.run("REPLICAOF c 1")
+    assert subscriber.client.is_closing()
+    assert watcher.run("SET k 1").startswith("READONLY")
+    assert watcher.call("RECEIPTS", "SINCE", "WATCH", bookmark).startswith("READONLY")
+    assert watcher.run_all("UNWATCH\nWATCH k") == [b"OK", b"OK"]
+    node.run("REPLICAOF NO ONE")
+    assert latest(watcher.run_all("WATCH k"))
+
+
 def test_a_pause_lets_sessions_close_and_decline_without_a_write():
     node = Shard().primary
     connection = node.connect()
