@@ -19,6 +19,8 @@ class Bookmarks:
         self.budget: i64 = 0
         # Up to this offset, the stream lacks effects that a script has kept from it.
         self.incomplete_until: int = -1
+        # When this node has stopped being a primary with synchronous replication, or 0.
+        self.stepped_down_at_ms: int = 0
 
     def oldest(self) -> Client:
         return self.clients[next(iter(self.clients))]

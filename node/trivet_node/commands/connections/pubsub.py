@@ -71,9 +71,11 @@ def sunsubscribe(server: Server, client: Client, arguments: list[bytes]) -> None
 
 def publish(server: Server, client: Client, arguments: list[bytes]) -> None:
     """PUBLISH channel message."""
+    is_hello = arguments[1] == _HELLO
+    if server.role.is_replica and not is_hello:
+        bookmarks.refuse_stray_message(server, client)
     receivers = deliver(server, arguments[1], arguments[2])
     server.pubsub.published += 1
-    is_hello = arguments[1] == _HELLO
     if is_hello:
         server.stats.sentinel_hellos += 1
     if server.cluster is not None:
@@ -86,6 +88,8 @@ def publish(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def spublish(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SPUBLISH shardchannel message."""
+    if server.role.is_replica:
+        bookmarks.refuse_stray_message(server, client)
     receivers = deliver_to_shard(server, arguments[1], arguments[2])
     server.pubsub.published += 1
     if server.cluster is None:

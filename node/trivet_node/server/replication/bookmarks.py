@@ -9,11 +9,12 @@ happened since (replication/digest.py). docs/specification.md has the protocol, 
     tick()                               whenever the stream has grown, so that a new replica's backlog has it, too
     continue_watch() missed_messages()   RECEIPTS SINCE
     step_down()                          this primary becomes a replica
+    refuse_stray_message()               PUBLISH on a replica
 """
 
 from typing import Final, final
 
-from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSING, SUBSCRIBED, Client
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSING, PRIMARY, SUBSCRIBED, Client
 from trivet_node.command import CommandError
 from trivet_node.replication.digest import CHANGED, UNKNOWN, Digest
 from trivet_node.server.connections.notifications import KEY_MISS, may_receive_events
@@ -21,6 +22,7 @@ from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
+from trivet_wire import errors
 from trivet_wire.bookmarks import MESSAGES, WATCH, encode_bookmark
 from trivet_wire.glob import glob_match
 
@@ -37,6 +39,7 @@ _RENEWED_EACH_TICK: Final = 200
 # A bookmark is renewed between two ticks when the stream has grown by this part of the backlog.
 _BACKLOG_SHARE: Final = 8
 _DIGEST_KEPT_MS: Final = 2000
+_STRAY_MESSAGES_MS: Final = 30_000
 
 
 @final
@@ -108,6 +111,8 @@ def step_down(server: Server) -> None:
     """Close the clients that get bookmarks. A replica would let them wait for the next one in vain."""
     server.replication.digest = None
     server.bookmarks.incomplete_until = -1
+    if server.role.is_primary and server.cluster is None and server.config.replication_mode == "sync":
+        server.bookmarks.stepped_down_at_ms = int(server.keyspace.now_ms)
     for client in server.clients.values():
         if client.takes_refusals and not _depends_on_primary(server, client):
             continue
@@ -116,6 +121,16 @@ def step_down(server: Server) -> None:
         client.wants_bookmarks = False
     server.bookmarks.clients.clear()
     server.bookmarks.overdue.clear()
+
+
+def refuse_stray_message(server: Server, client: Client) -> None:
+    """Raise CommandError if the publisher of a message may still take this replica for the primary.
+
+    The subscribers have continued at the new primary, and would never learn that they lack this message.
+    """
+    is_recent = abs(int(server.keyspace.now_ms) - server.bookmarks.stepped_down_at_ms) < _STRAY_MESSAGES_MS
+    if is_recent and client.flags & PRIMARY == 0 and server.call_depth <= 1:
+        raise CommandError(errors.READ_ONLY)
 
 
 def continue_watch(server: Server, client: Client, text: bytes) -> None:
