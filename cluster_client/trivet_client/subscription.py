@@ -1,6 +1,7 @@
 """Subscriptions, which continue after failovers and resharding.
 
-Messages that are published while a subscription moves are lost, as always in Redis. The subscription reports that gap.
+Outside a cluster, a node of Trivet sends the messages that were published during a break, if it has them all. Otherwise
+they are lost, as always in Redis, and the subscription reports that gap.
 """
 
 import math

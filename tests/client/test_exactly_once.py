@@ -2,10 +2,11 @@
 
 from functools import partial
 
+import anyio
 import pytest
 
 from tests.simulation.client.applications import connect, together
-from tests.support.client_checks import PATIENCE_S, eventually
+from tests.support.client_checks import PATIENCE_S, blocked_clients, eventually
 from tests.support.exactly_once import STEPS, new_key
 from trivet_client import ConnectionLost
 from trivet_deploy import LocalCluster, LocalSentinels
@@ -36,6 +37,30 @@ async def test_an_explicit_retry_lost_keeps_its_meaning(shell, servers):
                 await client.with_options(retry_lost="safe").incr(key)
         async with servers.reply_lost("INCR"):
             assert await client.with_options(retry_lost="always").incr(key) == 4
+
+
+async def test_a_watch_a_subscription_and_xread_continue_through_a_failover(shell, servers):
+    key, stream, is_cluster = new_key("a"), new_key("a"), isinstance(servers, LocalCluster)
+
+    async def fail_over_and_write():
+        primary = servers.primary_of("a") if is_cluster else servers.primary
+        await eventually(lambda: blocked_clients(primary.port), 1)
+        await anyio.to_thread.run_sync(servers.failover, *["a"] * is_cluster)
+        async with connect(shell, servers, retry_timeout_s=PATIENCE_S) as other:
+            await other.xadd(stream, {"f": "v"}, id="1-1")
+            await other.publish(key, "m")
+
+    async with (
+        connect(shell, servers, retry_timeout_s=PATIENCE_S) as client,
+        client.subscribe(key) as messages,
+        client.watch(key) as transaction,
+    ):
+        found, _ = await together(partial(client.xread, {stream: "$"}, block=0), fail_over_and_write)
+        assert list(found.values()) == [[(b"1-1", {b"f": b"v"})]]
+        transaction.multi().incr(key)
+        assert await transaction.execute() == [1]
+        if not is_cluster:
+            assert ((await messages.get_message(PATIENCE_S)).data, messages.gaps) == (b"m", 0)
 
 
 async def test_no_increment_is_lost_or_doubled_when_the_primary_dies(shell, servers):

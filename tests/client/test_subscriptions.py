@@ -5,7 +5,7 @@ import sys
 import anyio
 import pytest
 
-from tests.support.client_checks import PATIENCE_S, eventually, first_message, kill_clients
+from tests.support.client_checks import PATIENCE_S, eventually, first_message, kill_clients_beyond_backlog
 from tests.support.moving_slot import MovingSlot
 from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client import AuthenticationError, ClusterUnavailable, Gap, Message
@@ -57,7 +57,8 @@ async def test_a_gap_is_reported_in_its_place(shell, server):
         client.subscribe("a", on_gap=gaps.append) as messages,
     ):
         await client.publish("a", "before")
-        kill_clients(server.port, "TYPE", "pubsub")
+        await messages.subscribe("after its message")
+        kill_clients_beyond_backlog(server.port, "TYPE", "pubsub")
         await eventually(lambda: client.publish("a", "after"), 1)
         before = await anext(messages)
         assert (before.data, before.after_gap, gaps) == (b"before", False, [])

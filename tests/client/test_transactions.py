@@ -3,7 +3,7 @@
 import anyio
 import pytest
 
-from tests.support.client_checks import calls_of, kill_clients
+from tests.support.client_checks import calls_of, kill_clients_beyond_backlog
 from tests.support.moving_slot import MovingSlot
 from trivet_client import CrossSlotError, NoScriptError, Retry, TransactionAborted, WatchError, WrongTypeError
 
@@ -63,9 +63,9 @@ async def test_competing_transactions_are_repeated(client):
     assert await client.transaction(increase, "a") == 9
 
 
-async def test_a_watch_ends_with_its_connection(shell, server):
+async def test_a_watch_ends_with_its_connection_if_the_server_cannot_tell_what_has_happened(shell, server):
     async with shell.Client(*server.address) as client, client.watch("a") as transaction:
-        kill_clients(server.port, "TYPE", "normal")
+        kill_clients_beyond_backlog(server.port, "TYPE", "normal")
         transaction.multi().incr("a")
         with pytest.raises(WatchError):
             await transaction.multi().execute()

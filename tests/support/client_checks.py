@@ -2,6 +2,7 @@
 
 import inspect
 import re
+import socket
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -10,8 +11,9 @@ from typing import Any, Final
 
 import anyio
 
-from tests.support.processes import call
+from tests.support.processes import HOST, call, read_replies
 from tests.support.shells import SHELLS, Shell
+from trivet_wire.connection import encode_request
 
 PATIENCE_S: Final = 20.0
 
@@ -51,6 +53,16 @@ def blocked_clients(port: int) -> int:
 def kill_clients(port: int, *filters: str) -> None:
     """Close connections. Trivet can reply before their sockets are closed, so one more request follows."""
     assert call(port, "CLIENT", "KILL", *filters) > 0
+    call(port, "PING")
+
+
+def kill_clients_beyond_backlog(port: int, *filters: str) -> None:
+    """Close connections, and write so much in the same step that no node can tell what they have missed."""
+    size = int(call(port, "CONFIG", "GET", "repl-backlog-size")[1])
+    requests = [["MULTI"], ["CLIENT", "KILL", *filters], ["SET", "flood", "x" * 2 * size], ["DEL", "flood"], ["EXEC"]]
+    with socket.create_connection((HOST, port), PATIENCE_S) as connection:
+        connection.sendall(b"".join(map(encode_request, requests)))
+        assert read_replies(connection, len(requests))[-1][0] > 0
     call(port, "PING")
 
 

@@ -72,11 +72,10 @@ def _stream_wait(arguments: list[bytes]) -> Wait | None:
     at, timeout_at = 1, 0
     while at < len(arguments) - 1:
         word = arguments[at].lower()
-        if word == b"streams" and timeout_at != 0:
-            return Wait(arguments, timeout_at, (at + 1 + len(arguments)) // 2)
-        if word not in _STREAM_OPTIONS:
-            break
+        if word == b"streams":
+            return None if timeout_at == 0 else Wait(arguments, timeout_at, (at + 1 + len(arguments)) // 2)
         if word == b"block":
             timeout_at = at + 1
-        at += 1 + _STREAM_OPTIONS[word]
+        # A newer server may have further options.
+        at += 1 + _STREAM_OPTIONS.get(word, 0)
     return None

@@ -5,6 +5,7 @@ batch            the job that runs commands, with retries and a deadline
 order            which commands of a pipeline may be repeated without changing their order
 watch            the batches of a transaction with WATCH
 sessions         after a lost reply, asks a shard with synchronous replication what has run
+bookmarks        after a break, asks a primary what a watch or a subscription has missed
 near_cache       replies that the server promises to invalidate
 cached_batch     a batch that uses the near cache
 outages          a batch that fails at once while its shard is unavailable

@@ -5,7 +5,7 @@ Calls run in rounds. A round groups the open calls by node and sends all groups 
 pause or a change of the topology. Of a long pipeline, only one call for each node is retried until one succeeds.
 
 The batch ends `retry_timeout_s` after its start, or after the last part of a long pipeline that has succeeded. Time in
-which the server rightly blocks a command does not count.
+which the server rightly blocks a command does not count. The timeout of such a command runs on between the rounds.
 
 If a link with a session breaks, its parts stay in the round until `sessions` has found out what has run.
 
@@ -16,10 +16,12 @@ recover() treats the remaining parts as lost, and the usual rules decide what is
 import copy
 import math
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core import order
+from trivet_client.core.bookmarks.asking import ask_for_commands
 from trivet_client.core.calls import Call, Decision, WaitCall
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import CLOSED, Job, Machine
@@ -123,8 +125,11 @@ class Batch(Job):
 
     def _start_round(self) -> None:
         self._next_round_at = math.inf
-        self._round_started_at = self.machine.host.now()
-        if self._round_started_at >= self._deadline:
+        now = self.machine.host.now()
+        if self.rounds:
+            self._shorten_block(now - self._round_started_at)
+        self._round_started_at = now
+        if now >= self._deadline:
             self._abort("no reply in time")
             return
         self._tried = self._open
@@ -234,11 +239,28 @@ class Batch(Job):
             call.link = link
         if block_s:
             self._block_s = max(self._block_s, block_s)
+            self._ask_for_ids(link, calls)
         exchange = kind(b"".join(requests), count, self._part_ended, block_s)
         self._parts[exchange] = (link, calls)
         link.submit(exchange)
 
+    def _ask_for_ids(self, link: Link, calls: Sequence[Call]) -> None:
+        if any(call.wait is not None and call.wait.reads_from_end() for call in calls):
+            bookmarks = ask_for_commands(self.machine, link, self._options)
+            if bookmarks is not None:
+                bookmarks.on_ids = partial(self._fix_ids, link)
+
     # Receiving.
+
+    def _fix_ids(self, link: Link, bookmark: bytes) -> None:
+        """The blocked XREAD is the link's first call without a reply."""
+        for exchange, (its_link, calls) in self._parts.items():
+            end = 0
+            for call in calls if its_link is link else ():
+                end += call.reply_count + (call.asking_at is not None)
+                if end > len(exchange.replies):
+                    call.fix_ids(bookmark)
+                    return
 
     def _part_ended(self, exchange: Exchange) -> None:
         link, calls = self._parts[exchange]
@@ -385,8 +407,7 @@ class Batch(Job):
     def _plan_round(self) -> None:
         host = self.machine.host
         now = host.now()
-        if self._blocked_s:
-            self._credit_blocking(self._blocked_s)
+        self._deadline += self._blocked_s
         self._block_s = self._blocked_s = 0.0
         attempts = max((call.attempts for call in self._open if call.decision is Decision.RETRY_LATER), default=0)
         if attempts and not self._options.retry_timeout_s:
@@ -409,11 +430,10 @@ class Batch(Job):
         first_calls = {target(call): call for call in reversed(self._open)}
         self._postponed, self._open = self._open, list(first_calls.values())
 
-    def _credit_blocking(self, blocked_s: float) -> None:
-        self._deadline += blocked_s
+    def _shorten_block(self, waited_s: float) -> None:
         blocking = next((call for call in self._open if call.block_s), None)
         if blocking is not None:
-            blocking.shorten_block(blocked_s)
+            blocking.shorten_block(waited_s)
 
     def _credit_waiting(self, now: float) -> None:
         """Count the time in which a blocking command waits for the limit of connections as a part of its timeout."""
@@ -429,6 +449,8 @@ class Batch(Job):
     def _give_back(self) -> None:
         borrowed, self._borrowed = self._borrowed, ()
         for link in borrowed:
+            if link.bookmarks is not None:
+                link.bookmarks.on_ids = None
             self.machine.nodes.give_back(link)
 
     def _abort(self, cause: str) -> None:

@@ -4,7 +4,6 @@ import enum
 import hashlib
 import math
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any, Final
 
 from trivet_client.arguments import TEXT_TYPES, Argument, as_words, encode_argument, pack_command, pack_words
@@ -16,6 +15,8 @@ from trivet_client.slots import SLOT_COUNT, key_slot
 from trivet_client.topology import Topology, first_slots
 from trivet_wire.addresses import Address
 from trivet_wire.reply_reader import ErrorReply, Reply
+from trivet_wire.units import MS_PER_S
+from trivet_wire.waits import NAMES, Wait, wait_of
 
 _CROSS_SLOT: Final = "CROSSSLOT Keys in request don't hash to the same slot"
 
@@ -30,12 +31,8 @@ _OWN_CONNECTION_CLIENT_SUBCOMMANDS: Final = frozenset(
 )
 # Without a key, these can change any key.
 _WRITES_TO_ANY_KEY: Final = frozenset({"FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL"})
-# Where blocking commands have their timeout in seconds.
-_TIMEOUT_INDEX: Final = {"BLMPOP": 1, "BZMPOP": 1} | dict.fromkeys(
-    ("BLPOP", "BRPOP", "BLMOVE", "BRPOPLPUSH", "BZPOPMIN", "BZPOPMAX"), -1
-)
-# Where the options of these commands begin. The option BLOCK has their timeout in milliseconds.
-_OPTIONS_INDEX: Final = {"XREAD": 1, "XREADGROUP": 4}
+# Redis 7.0 rounds 0.001 seconds down to no timeout.
+_SHORTEST_BLOCK_S: Final = 0.002
 
 
 class Decision(enum.Enum):
@@ -57,6 +54,7 @@ class Call:
     is_binary = False
     # For how long the server may rightly delay the reply.
     block_s = 0.0
+    wait: Wait | None = None
     # The source of an EVALSHA, if the client knows it.
     script: bytes | None = None
     # Do not send the call to a replica, even if it only reads.
@@ -123,13 +121,19 @@ class Call:
 
     def shorten_block(self, blocked_s: float) -> None:
         """Let the next attempt block only for the rest of the command's timeout."""
-        index = _timeout_index(self)
-        if index is not None and self.block_s < math.inf:
-            # Redis 7.0 rounds seconds down to milliseconds, and 0 would block for ever.
-            self.block_s = max(0.002, self.block_s - blocked_s)
-            words = list(self.words)
-            words[index] = round(self.block_s * 1000) if self.name in _OPTIONS_INDEX else f"{self.block_s:.3f}"
-            self.request = pack_command(tuple(words))
+        if self.wait is not None and self.block_s < math.inf:
+            self.block_s = max(_SHORTEST_BLOCK_S, self.block_s - blocked_s)
+            self._continue(self.wait)
+
+    def fix_ids(self, bookmark: bytes) -> None:
+        """Let the next attempt of an XREAD read after the IDs that `$` has meant in this one."""
+        if self.wait is not None and self.wait.reads_from_end():
+            self.wait.fix_ids(bookmark)
+            self._continue(self.wait)
+
+    def _continue(self, wait: Wait) -> None:
+        waited_ms = 0 if self.block_s == math.inf else wait.timeout_ms - round(self.block_s * MS_PER_S)
+        self.request = pack_command(tuple(wait.after(waited_ms)))
 
 
 _UNSENT: Final = Decision.RETRY_NOW
@@ -244,7 +248,12 @@ class CallMaker:
         if name in (b"SCRIPT", b"FUNCTION", b"CLUSTER"):
             name = b" ".join(arguments[:2]).upper()
         if call.info.blocks:
-            call.block_s = _block_s(call)
+            call.wait = wait_of(list(arguments))
+            if call.wait is not None:
+                call.block_s = call.wait.timeout_ms / MS_PER_S or math.inf
+            elif name.lower() not in NAMES:
+                # The client does not know where a module's command has its timeout.
+                call.block_s = math.inf
         elif name in (b"DUMP", b"FUNCTION DUMP"):
             call.is_binary = True
         elif name == b"PUBLISH" and len(arguments) > 1:
@@ -272,25 +281,3 @@ def needs_own_connection(arguments: Sequence[bytes]) -> bool:
     if name == b"CLIENT" and len(arguments) > 1:
         return arguments[1].upper() in _OWN_CONNECTION_CLIENT_SUBCOMMANDS
     return name in _OWN_CONNECTION_COMMANDS
-
-
-def _timeout_index(call: Call) -> int | None:
-    if call.name not in _OPTIONS_INDEX:
-        return _TIMEOUT_INDEX.get(call.name)
-    for index in range(_OPTIONS_INDEX[call.name], len(call.words) - 1):
-        option = call.words[index].upper()
-        if option in (b"BLOCK", b"STREAMS"):
-            return index + 1 if option == b"BLOCK" else None
-    return None
-
-
-def _block_s(call: Call) -> float:
-    index = _timeout_index(call)
-    if index is None:
-        # The client does not know where a module's command has its timeout.
-        return 0.0 if call.name in _OPTIONS_INDEX else math.inf
-    with suppress(ValueError, IndexError):
-        timeout = float(call.words[index])
-        if timeout > 0:
-            return timeout / 1000 if call.name in _OPTIONS_INDEX else timeout
-    return math.inf

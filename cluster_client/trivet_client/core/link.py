@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
 from trivet_client.arguments import pack_command
+from trivet_client.core.bookmarks.latest import Bookmarks
 from trivet_client.core.handshake import Handshake, Purpose, handshake
 from trivet_client.errors import ConnectionRejected
 from trivet_client.events import Event
@@ -115,6 +116,8 @@ class Link:
         self.session: Numbering | None = None
         # False after the server has said that it has no sessions.
         self.offers_sessions = True
+        # None until a borrowed link asks for them.
+        self.bookmarks: Bookmarks | None = None
         # What the shell sends, if it can, before it closes the socket.
         self.farewell = b""
         self._host = host

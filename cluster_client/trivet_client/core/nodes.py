@@ -26,15 +26,24 @@ SUSPECT_AFTER_S: Final = 0.25
 # A server that has left the topology has this long to answer or redirect its blocked commands.
 _LEAVING_S: Final = 1.0
 _UNUSED_S: Final = 30.0
+# A proxy without RESP3 may close the connection at a command that it does not know. A node does that only by chance,
+# so this counts only at a fixed address that has never accepted the command.
+_HANG_UPS_MAX: Final = 2
 
 
-class SessionOffer:
-    """What a server has answered when links have asked for a session. A broken link makes the next one ask again."""
+class Offer:
+    """What a server has answered when links have asked for a session, or for bookmarks."""
 
     are_refused = False
     was_accepted = False
     # How many links in a row it has closed instead of an answer.
     hang_ups = 0
+
+    def note_no_answer(self, link: Link, question: Exchange, knows_replicas: bool) -> None:
+        has_hung_up = question.is_sent and link.failure is not None and not isinstance(link.failure, TimeoutError)
+        may_be_proxy = link.options.protocol == 2 and not knows_replicas and not self.was_accepted
+        self.hang_ups = self.hang_ups + 1 if has_hung_up and may_be_proxy else 0
+        self.are_refused = self.hang_ups >= _HANG_UPS_MAX
 
 
 class Node:
@@ -53,7 +62,9 @@ class Node:
         self.pinged_at = -math.inf
         self.failed_at = -math.inf
         self.confirmed_at = -math.inf
-        self.sessions = SessionOffer()
+        # A broken link makes the next one ask for a session again.
+        self.sessions = Offer()
+        self.bookmarks = Offer()
 
     def is_slow(self, now: float) -> bool:
         return any(link.overdue_s(now) >= SUSPECT_AFTER_S for link in self.links)
@@ -134,8 +145,11 @@ class Nodes:
             each.close()
         self._host.tick_by(self._host.now() + TICK_S)
 
-    def sessions_at(self, address: Address) -> SessionOffer:
+    def sessions_at(self, address: Address) -> Offer:
         return self._node(address).sessions
+
+    def bookmarks_at(self, address: Address) -> Offer:
+        return self._node(address).bookmarks
 
     def is_suspect(self, address: Address, now: float) -> bool:
         """Return whether the server is slow now, or a link to it has just failed."""

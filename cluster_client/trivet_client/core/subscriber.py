@@ -7,6 +7,10 @@
 After each change of the nodes, _place() compares where the topics are with where they belong. A topic that loses its
 place may miss messages. A `Gap` enters the inbox when all topics have their places again, and before that if one of
 them receives again. Each link sends PING when it is silent, so that a hung node makes the client look for a failover.
+
+Outside a cluster, one link has all topics, and its node may send bookmarks (see `bookmarks`). Then a message enters the
+inbox when a bookmark has followed it, and the end of the link is a `Break`. When the next link has all topics, it asks
+the node for the missed messages. There is a `Gap` only if the node cannot send them.
 """
 
 import copy
@@ -17,6 +21,9 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from trivet_client.arguments import pack_command
+from trivet_client.core.bookmarks.asking import ask_for_messages
+from trivet_client.core.bookmarks.latest import Bookmarks
+from trivet_client.core.bookmarks.missed import Break
 from trivet_client.core.calls import RETRY_CODES
 from trivet_client.core.link import HEARTBEAT_S, PING, Exchange, Link
 from trivet_client.core.machine import Job, Signal
@@ -25,6 +32,7 @@ from trivet_client.events import Gap
 from trivet_client.slots import key_slot
 from trivet_client.topology import EMPTY
 from trivet_wire.addresses import Address
+from trivet_wire.bookmarks import BOOKMARK
 from trivet_wire.reply_reader import ErrorReply, PushNotification, Reply
 
 CHANNEL: Final = b"subscribe"
@@ -55,8 +63,13 @@ class Addition:
 class _Feed:
     """The link to one node."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: Link, bookmarks: Bookmarks) -> None:
         self.link = link
+        self.bookmarks = bookmarks
+        # The messages since the latest bookmark.
+        self.held: list[list[bytes]] = []
+        # The messages that have come during a break. They count only after a gap: the missed ones include them.
+        self.early: list[list[bytes]] = []
         # The requested topics, and those of them that the node has not yet confirmed.
         self.topics: set[Topic] = set()
         self.unconfirmed: set[Topic] = set()
@@ -79,6 +92,7 @@ class Subscriber(Job):
         self._topics: dict[Topic, None] = {}
         self._feeds: dict[Address, _Feed] = {}
         self._home: Address | None = None
+        self._break: Break[Topic] | None = None
         self._has_begun = False
         self._has_gap = False
         # Since the latest `Gap`, a topic has got its place again.
@@ -104,11 +118,13 @@ class Subscriber(Job):
     def remove(self, topics: Iterable[Topic]) -> None:
         for topic in topics:
             self._topics.pop(topic, None)
+            if self._break is not None:
+                self._break.topics.discard(topic)
             for feed in self._feeds.values():
                 if topic in feed.topics:
                     self._leave(feed, [topic])
         for address in [address for address, feed in self._feeds.items() if not feed.topics]:
-            self._feeds.pop(address).link.close()
+            self._close(address)
         self._check_completion()
 
     def take(self) -> list[bytes] | Gap | None:
@@ -138,7 +154,7 @@ class Subscriber(Job):
         failure = self.machine.discovery.failure
         if has_changed:
             self._place()
-            if self._has_begun and not self.is_complete and any(map(_is_local, self._topics)):
+            if self._has_begun and not self.is_complete and self._break is None and any(map(_is_local, self._topics)):
                 self._has_gap, self._cause = True, "the primaries have changed"
         elif failure is not None and self.machine.router.fetched is EMPTY:
             self._cause = str(failure)
@@ -147,6 +163,7 @@ class Subscriber(Job):
 
     def recover(self, failure: Exception) -> None:
         self._feeds.clear()
+        self._break = None
         self._inbox_bytes = sum(_size_bytes(entry) for entry in self.inbox if isinstance(entry, list))
         self._has_gap, self._cause = self._has_begun, describe(failure)
         self._retry()
@@ -154,7 +171,7 @@ class Subscriber(Job):
     def finish(self) -> None:
         super().finish()
         for address in list(self._feeds):
-            self._feeds.pop(address).link.close()
+            self._close(address)
         self.signal.notify()
 
     def _place(self) -> None:
@@ -166,7 +183,7 @@ class Subscriber(Job):
             if address in places:
                 self._leave(feed, sorted(feed.topics.difference(places[address])))
             else:
-                self._lose(feed, list(feed.topics), f"{address} no longer serves the topic")
+                self._lose_link(feed, f"{address} no longer serves the topic")
                 self._feeds.pop(address).link.close()
         self._settle(places)
 
@@ -212,10 +229,16 @@ class Subscriber(Job):
         return min(alive, key=lambda each: (machine.nodes.is_suspect(each, now), each != nearest), default=None)
 
     def _open(self, address: Address) -> _Feed:
-        feed = self._feeds[address] = _Feed(self.machine.nodes.dedicated(address))
+        link = self.machine.nodes.dedicated(address)
+        feed = self._feeds[address] = _Feed(link, ask_for_messages(self.machine, link))
         feed.link.intercept = partial(self._intercept, feed)
         feed.link.on_close.append(partial(self._link_closed, feed))
         return feed
+
+    def _close(self, address: Address) -> None:
+        feed = self._feeds.pop(address)
+        self._release(feed)
+        feed.link.close()
 
     def _subscribe(self, feed: _Feed, topics: list[Topic]) -> None:
         for topic in topics:
@@ -251,7 +274,12 @@ class Subscriber(Job):
         if kind is not None:
             # Before the confirmation, a message belongs to an earlier subscription, and can be older than others.
             if (kind, reply[1]) in feed.topics and (kind, reply[1]) not in feed.unconfirmed:
-                self._deliver(reply)
+                feed.held.append(reply)
+                if not feed.bookmarks.text:
+                    self._release(feed)
+        elif reply[0] == BOOKMARK:
+            feed.bookmarks.take(reply)
+            self._release(feed)
         elif feed.requests and reply[:2] == feed.requests[0]:
             return False
         elif reply[0] in (b"sunsubscribe", b"unsubscribe"):
@@ -259,6 +287,36 @@ class Subscriber(Job):
             self._lose(feed, [Topic(SHARD_CHANNEL, reply[1])], f"the slot has left {feed.link.address}")
             self._retry()
         return True
+
+    def _release(self, feed: _Feed) -> None:
+        held, feed.held = feed.held, []
+        if self._break is None:
+            self._deliver_all(held)
+        else:
+            feed.early += held
+
+    def _deliver_all(self, messages: Iterable[list[bytes]]) -> None:
+        for message in messages:
+            self._deliver(message)
+
+    def _catch_up(self, pending: Break[Topic], feed: _Feed, answer: Reply) -> None:
+        """End the break, with the missed messages or with a gap."""
+        is_refused = isinstance(answer, ErrorReply)
+        if is_refused and (answer.code == "BUSY" or (answer.code in RETRY_CODES and self.machine.knows_replicas)):
+            # The sentinels may name another primary soon.
+            pending.postpone()
+            feed.link.close(ConnectionError(f"it answered {str(answer)!r}"))
+            return
+        early, feed.early, self._break = feed.early, [], None
+        if is_refused:
+            self._deliver_all(pending.held)
+            if pending.topics:
+                self._has_gap, self._has_resumed, self._cause = True, True, f"{self._cause}, then {answer}"
+            self._deliver_all(early)
+        else:
+            (feed.bookmarks.text, missed), feed.held = answer, []
+            self._deliver_all(each for each in missed if (_MESSAGE_KINDS[each[0]], each[1]) in pending.topics)
+        self._check_completion()
 
     def _deliver(self, message: list[bytes]) -> None:
         if self._inbox_bytes > INBOX_BYTES:
@@ -275,15 +333,20 @@ class Subscriber(Job):
     def _link_closed(self, feed: _Feed, link: Link) -> None:
         if self._feeds.get(link.address) is feed:
             del self._feeds[link.address]
-            self._lose(feed, list(feed.topics), f"{link.address}: {describe(link.failure or ConnectionError())}")
+            self._lose_link(feed, f"{link.address}: {describe(link.failure or ConnectionError())}")
             if isinstance(link.failure, ConnectionRejected):
                 self._fail(copy.copy(link.failure))
             self._retry()
 
+    def _lose_link(self, feed: _Feed, cause: str) -> None:
+        if self._break is None and feed.bookmarks.text:
+            self._break = Break(feed.bookmarks, feed.topics - feed.unconfirmed, feed.held)
+        self._lose(feed, list(feed.topics), cause)
+
     def _lose(self, feed: _Feed, topics: list[Topic], cause: str) -> None:
         for topic in topics:
             if topic in self._topics and topic in feed.topics:
-                self._has_gap |= topic not in feed.unconfirmed
+                self._has_gap |= topic not in feed.unconfirmed and self._break is None
                 self._cause = cause
             feed.topics.discard(topic)
             feed.unconfirmed.discard(topic)
@@ -297,9 +360,15 @@ class Subscriber(Job):
         self._check_completion()
 
     def _check_completion(self) -> None:
-        self.is_complete = self._place_at == math.inf and not any(feed.unconfirmed for feed in self._feeds.values())
+        is_placed = self._place_at == math.inf and not any(feed.unconfirmed for feed in self._feeds.values())
+        if not self._topics:
+            self._break = None
+        self.is_complete = is_placed and self._break is None
         if not self.is_complete:
             self._deadline = min(self._deadline, self._new_deadline())
+            if is_placed and self._break is not None and self._feeds:
+                (feed,) = self._feeds.values()
+                self._break.ask(feed.link, feed.bookmarks, partial(self._catch_up, self._break, feed))
             return
         self._attempts, self._deadline, self._has_begun = 0, math.inf, True
         self._additions.clear()

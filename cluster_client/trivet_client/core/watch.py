@@ -1,20 +1,34 @@
-"""The batches of a transaction with WATCH. A watch lives on one link, so no command after WATCH is sent again."""
+"""The batches of a transaction with WATCH.
 
+A watch lives on one link. If that link breaks or refuses a command, a `Continuation` watches the keys on a new link,
+and asks the primary whether they have changed since the bookmark (see `bookmarks`). The commands wait for that answer,
+because EXEC must not run if the primary cannot tell. Then, and without a bookmark, they fail with WatchError.
+"""
+
+import math
 from collections.abc import Sequence
 from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core import order
 from trivet_client.core.batch import Batch
+from trivet_client.core.bookmarks.asking import ask_for_commands
+from trivet_client.core.bookmarks.latest import Bookmarks
 from trivet_client.core.cached_batch import CachedBatch
-from trivet_client.core.calls import Call, Decision, TransactionCall
+from trivet_client.core.calls import RETRY_CODES, Call, Decision, TransactionCall
 from trivet_client.core.link import Exchange, Link
 from trivet_client.core.machine import Machine
-from trivet_client.errors import CrossSlotError, WatchError
+from trivet_client.errors import ClusterUnavailable, CrossSlotError, WatchError
 from trivet_client.options import Options
 from trivet_wire.addresses import Address
+from trivet_wire.bookmarks import WATCH
+from trivet_wire.reply_reader import ErrorReply, Reply
 
 _UNWATCH: Final = pack_command(("UNWATCH",))
+
+
+class WatchUnavailable(WatchError, ClusterUnavailable):
+    """A transaction has not run, because no primary has continued its watch within `retry_timeout_s`."""
 
 
 class WatchBatch(Batch):
@@ -23,8 +37,24 @@ class WatchBatch(Batch):
     held: Link | None = None
     # EXEC ends the watch.
     has_executed = False
+    _continuation: "Continuation | None" = None
+    # Why no primary has continued the watch.
+    failure: Exception | None = None
+
+    def can_continue(self) -> bool:
+        bookmarks = None if self.held is None else self.held.bookmarks
+        is_marked = bookmarks is not None and bool(bookmarks.text) and self._is_continuable()
+        return is_marked and self.failure is None and not self.has_executed
+
+    def continue_elsewhere(self) -> None:
+        """Begin to replace the closed link, unless that is under way."""
+        if self._continuation not in self.machine.jobs:
+            self._continuation = Continuation(self, self._options)
+            self._continuation.start(self.machine)
 
     def release(self) -> None:
+        if self._continuation is not None and not self._continuation.is_done:
+            self._continuation.cancel()
         link, self.held = self.held, None
         if link is None or link.is_closed:
             return
@@ -39,8 +69,25 @@ class WatchBatch(Batch):
     def _send(self, address: Address | None, calls: Sequence[Call], block_s: float) -> None:
         if address is None:
             super()._send(address, calls, block_s)
-        else:
-            self._submit(self._borrow(address), calls, block_s)
+            return
+        link = self._borrow(address)
+        if self._is_continuable() and (bookmarks := ask_for_commands(self.machine, link, self._options)) is not None:
+            bookmarks.text = b""
+        self._submit(link, calls, block_s)
+
+    def _part_ended(self, exchange: Exchange) -> None:
+        link, _ = self._parts[exchange]
+        if exchange.replies == [b"OK"] and self.machine.knows_replicas and self._is_continuable():
+            refusal = _refusal_of_watch(link.bookmarks)
+            if refusal is not None:
+                exchange.replies[0], link.is_retired = refusal, True
+        super()._part_ended(exchange)
+
+    def _is_continuable(self) -> bool:
+        """While a slot moves, the stream of neither node has all changes of its keys."""
+        return (
+            self._options.retry_lost == "auto" and bool(self._options.retry_timeout_s) and not self.calls[0].asking_at
+        )
 
     def _give_back(self) -> None:
         if self.calls[0].outcome == b"OK" and self._borrowed:
@@ -48,8 +95,56 @@ class WatchBatch(Batch):
         super()._give_back()
 
 
+class _WatchAgain(Call):
+    """WATCH, and the question what has happened since the bookmark. The reply is the new bookmark."""
+
+    reply_count = 2
+    primary_only = True
+
+    def __init__(self, watch: Call, former: Bookmarks) -> None:
+        super().__init__(watch.words, watch.slot, watch.info)
+        self.request += pack_command(("RECEIPTS", "SINCE", WATCH, former.text))
+        self._former = former
+
+    def reply_from(self, replies: list[Reply]) -> Reply:
+        watched, bookmark = replies
+        if isinstance(watched, ErrorReply):
+            return ErrorReply("NOHISTORY the slot is moving") if watched.code == "ASK" else watched
+        assert self.link is not None and self.link.bookmarks is not None
+        return self.link.bookmarks.obstacle(self._former) or bookmark
+
+
+class Continuation(WatchBatch):
+    """Gives `watch` a new link, or its `failure`. No caller waits for this job: the watch's batches do."""
+
+    def __init__(self, watch: WatchBatch, options: Options) -> None:
+        assert watch.held is not None and watch.held.bookmarks is not None
+        super().__init__([_WatchAgain(watch.calls[0], watch.held.bookmarks)], options)
+        self._watch = watch
+
+    def finish(self) -> None:
+        if isinstance(self.calls[0].outcome, Exception):
+            self._watch.failure = self.calls[0].outcome
+        super().finish()
+        for job in self.machine.jobs:
+            if isinstance(job, WatchedBatch):
+                job.hurry(self._watch)
+
+    def _give_back(self) -> None:
+        """A link whose question has failed may watch the keys, so nobody else can use it."""
+        borrowed, self._borrowed = self._borrowed, ()
+        for link in borrowed:
+            if isinstance(self.calls[0].outcome, bytes) and link.bookmarks is not None and not self._watch.has_executed:
+                link.bookmarks.text = self.calls[0].outcome
+                self._watch.held = link
+            else:
+                link.close()
+
+
 class WatchedBatch(CachedBatch):
-    """Runs calls on the link of a watch. A call that would need another attempt fails with WatchError."""
+    """Runs calls on the link of a watch. They get another attempt only if the watch continues."""
+
+    _has_waited = False
 
     def __init__(self, calls: Sequence[Call], options: Options, watch: WatchBatch) -> None:
         super().__init__(calls, options)
@@ -67,7 +162,16 @@ class WatchedBatch(CachedBatch):
                 call.send_source()
         super().start(machine)
 
+    def hurry(self, watch: WatchBatch) -> None:
+        """End the pause before the next round, if the calls wait for this watch."""
+        if watch is self._watch and self._next_round_at < math.inf:
+            self._next_round_at = self.machine.host.now()
+            self.machine.host.tick_by(self._next_round_at)
+
     def finish(self) -> None:
+        for call in self.calls:
+            if self._has_waited and type(call.outcome) is ClusterUnavailable:
+                call.outcome = WatchUnavailable(str(call.outcome))
         first = self.calls[0]
         if isinstance(first, TransactionCall):
             self._watch.has_executed = True
@@ -80,18 +184,43 @@ class WatchedBatch(CachedBatch):
         self.rounds += 1
         link = self._watch.held
         if link is None or link.is_closed:
-            self._refuse(self._open, "the connection is closed")
+            self._refuse(self._open, self._open[0].last_cause or "the connection is closed")
             self._end_round()
         else:
             self._submit(link, self._open, sum(call.block_s for call in self._open))
 
     def _plan_round(self) -> None:
+        watch, link = self._watch, self._open[0].link
+        if link is not None:
+            link.close()
+        if not watch.can_continue() or any(_may_have_written(call) or call.asking_at for call in self._open):
+            self._end_calls()
+            return
+        self._has_waited = True
+        if watch.held is not None and watch.held.is_closed:
+            watch.continue_elsewhere()
+        super()._plan_round()
+
+    def _end_calls(self) -> None:
+        failure = self._watch.failure
+        kind = WatchUnavailable if isinstance(failure, ClusterUnavailable) else WatchError
         for call in self._open:
-            if call.may_have_run and not call.info.reads_only:
+            if _may_have_written(call):
                 order.give_up(call, "was lost")
             else:
-                call.decision = Decision.RETURN
-                call.outcome = WatchError(f"the keys are no longer watched: {call.last_cause}")
-        if self._watch.held is not None:
-            self._watch.held.close()
+                cause = call.last_cause if failure is None else f"{call.last_cause}, then {failure}"
+                call.decision, call.outcome = Decision.RETURN, kind(f"the keys are no longer watched: {cause}")
         self.finish()
+
+
+def _refusal_of_watch(bookmarks: Bookmarks | None) -> ErrorReply | None:
+    """A former primary accepts WATCH, but sends no bookmark and would refuse EXEC. Return the reason to ask again."""
+    if bookmarks is None or bookmarks.text:
+        return None
+    if bookmarks.refusal is None:
+        return ErrorReply("READONLY the node has become a replica")
+    return bookmarks.refusal if bookmarks.refusal.code in RETRY_CODES else None
+
+
+def _may_have_written(call: Call) -> bool:
+    return call.may_have_run and not call.info.reads_only

@@ -28,7 +28,8 @@ class Transaction(Runner[V]):
     """Watches keys during an `with` block. A client's watch() returns one.
 
     Its commands run at once. Those of multi() are queued, and run atomically at their execute(), or else at the end of
-    the block. Both raise WatchError if the transaction has not run and can start again.
+    the block. Both raise WatchError if the transaction has not run and can start again. The watch continues
+    after a broken connection or a failover, if the primary can tell whether the keys have changed meanwhile.
 
     After multi(), the transaction's own writes are queued too. If the caller ignores the result of multi(), as code
     for redis-py does, so are its reads. A queued command returns the transaction, and execute() returns the replies.

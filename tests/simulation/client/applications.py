@@ -1,4 +1,4 @@
-"""What the tests of the client share: concurrent tasks, clients, and a refusal that the kit does not offer."""
+"""What the tests of the client share: concurrent tasks, clients, and faults."""
 
 import random
 
@@ -25,6 +25,20 @@ def refusing_only(servers, *commands):
     """Return a block in which these commands get LOADING, and the others of their pipeline run."""
     ports = [node.port for node in servers.nodes]
     return servers._ruled(Rule("refuse", ports, commands=commands, error=errors.LOADING.decode()))
+
+
+async def break_links(servers):
+    async with servers.clients_cut():
+        await anyio.sleep(0.01)
+
+
+async def kill_primary(servers):
+    """In a cluster, this is the primary of the key `a`."""
+    servers.kill(servers.primary_of("a") if isinstance(servers, LocalCluster) else servers.primary)
+
+
+async def fail_over(servers):
+    servers.failover(*["a"] * isinstance(servers, LocalCluster))
 
 
 async def together(*functions):

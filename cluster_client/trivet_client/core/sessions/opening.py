@@ -16,9 +16,6 @@ from trivet_wire.reply_reader import ErrorReply
 _OPEN: Final = pack_command(("RECEIPTS", "OPEN", "SYNC"))
 # The answers of a node with asynchronous replication, and of servers and proxies that do not know the command.
 _NO_SESSIONS_CODES: Final = frozenset({"NOSYNC", "ERR", "NOPERM"})
-# A proxy without RESP3 may close the connection at a command that it does not know. A node does that only by chance,
-# so this counts only at a fixed address that has never given a session.
-_HANG_UPS_MAX: Final = 2
 # An ID cannot be guessed. A shorter reply, such as OK, comes from a server that has not understood the request.
 _SHORTEST_ID_BYTES: Final = 16
 
@@ -40,10 +37,7 @@ def cover(machine: Machine, link: Link, calls: Sequence[Call], options: Options)
 def _answered(machine: Machine, link: Link, session: Session, exchange: Exchange) -> None:
     offer = machine.nodes.sessions_at(link.address)
     if not exchange.replies:
-        has_hung_up = exchange.is_sent and link.failure is not None and not isinstance(link.failure, TimeoutError)
-        may_be_proxy = link.options.protocol == 2 and not machine.knows_replicas and not offer.was_accepted
-        offer.hang_ups = offer.hang_ups + 1 if has_hung_up and may_be_proxy else 0
-        offer.are_refused = offer.hang_ups >= _HANG_UPS_MAX
+        offer.note_no_answer(link, exchange, machine.knows_replicas)
         return
     (reply,) = exchange.replies
     offer.hang_ups = 0
