@@ -198,10 +198,15 @@ def test_celery_needs_only_the_url(project):
     assert re.findall(r"succeeded in .*s: (\w+)", (project.folder / "worker.log").read_text()) == ["None", "3", "5"]
 
 
-def test_a_slow_failover_needs_the_timeout_of_the_page():
+def test_only_resp2_needs_the_timeout_of_the_page_for_a_slow_failover():
     (option,) = re.findall(r"`(\?socket_timeout=\d+)`", PAGE)
     with LocalSentinels(proxy=True, sync=True, down_after_ms=8000, server="simulated") as servers:
-        with Redis.from_url(servers.proxy_url + option) as patient, servers.primary_paused():
-            assert patient.incr("count") == 1
-        with Redis.from_url(servers.proxy_url) as default, servers.primary_paused(), pytest.raises(TimeoutError):
-            default.incr("count")
+        for count, query in enumerate(("", f"{option}&protocol=2"), 1):
+            with Redis.from_url(servers.proxy_url + query) as patient:
+                patient.ping()
+                with servers.primary_paused():
+                    assert patient.incr("count") == count
+        with Redis.from_url(servers.proxy_url, protocol=2) as hasty:
+            hasty.ping()
+            with servers.primary_paused(), pytest.raises(TimeoutError):
+                hasty.incr("count")

@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import tomllib
 from contextlib import suppress
 from pathlib import Path
 from typing import Never
@@ -78,6 +79,24 @@ def create_conda_prefix(prefix: Path, package: str, version: str) -> None:
     create = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
     command = [*create, f"--prefix={prefix}", f"{package}={version}"]
     subprocess.run(command, env=machine_environment(), check=True, timeout=_DOWNLOAD_SECONDS)
+
+
+def install_extra_apart(extra: str) -> Path:
+    """Return a directory in the cache with the packages of an extra that conflicts with the tests' environment."""
+    check_download()
+    packages = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"][extra]
+    target = CACHE / re.sub(r"[^\w.]+", "-", " ".join([sys.implementation.cache_tag, *packages]))
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f"{target.name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (target / "complete").exists():
+            shutil.rmtree(target, ignore_errors=True)
+            command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-warn-conflicts", "--target", target]
+            done = subprocess.run([*command, *packages], env=machine_environment(), check=False)
+            if done.returncode != 0:
+                give_up(f"needs the extra {extra}, which pip could not install")
+            (target / "complete").touch()
+    return target
 
 
 def which(program: str) -> str | None:

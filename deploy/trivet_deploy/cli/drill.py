@@ -28,6 +28,7 @@ from trivet_deploy.cli.application_options import application_options, make_appl
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.drill import DrillOptions, run_drill
 from trivet_deploy.drills.faults import DURATION_S
+from trivet_deploy.drills.frameworks.drill import Plan as FrameworksPlan
 from trivet_deploy.drills.progress import Progress
 from trivet_deploy.drills.recording import Recording
 from trivet_deploy.drills.report.files import Report
@@ -111,7 +112,10 @@ def drill(
     junit: Path | None,
     key: str | None,
     faults: int,
+    outages: int,
+    restarts: int,
     frameworks: tuple[str, ...],
+    arq_directory: Path | None,
     **application: Any,
 ) -> None:
     """Break servers on purpose, and see what an application notices.
@@ -121,7 +125,8 @@ def drill(
     """
     drill_frameworks.check_options(click.get_current_context(), scenarios)
     if drill_frameworks.NAME in scenarios:
-        raise SystemExit(0 if drill_frameworks.run(target, frameworks, faults, _first_seed(seed)) else 1)
+        plan = FrameworksPlan(faults, outages, restarts)
+        raise SystemExit(0 if drill_frameworks.run(target, frameworks, arq_directory, plan, _first_seed(seed)) else 1)
     named = _named(scenarios)
     _check_options(named, target, sync, duration_s)
     shard_key = None if key is None else os.fsencode(key)

@@ -1,24 +1,30 @@
 """`trivet drill frameworks`. It has its own servers, programs and table, so it shares few options with other drills."""
 
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Final
 
+import attrs
 import click
 import trio
 from click.core import ParameterSource
 from rich.console import Console
 
 from trivet_deploy.drills.frameworks.catalog import FRAMEWORKS, Framework
-from trivet_deploy.drills.frameworks.drill import REPLIES_PER_FAULT, SETUPS, Outcome, Setup, run_drill
+from trivet_deploy.drills.frameworks.drill import REPLIES_PER_FAULT, SETUPS, Outcome, Plan, Setup, run_drill
 from trivet_deploy.drills.frameworks.report import print_outcome
+from trivet_deploy.drills.frameworks.strikes import OUTAGE_S
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import Terminal
 from trivet_wire.failures import unwrap_group
 
 NAME: Final = "frameworks"
-EXPLANATION: Final = "Task queues and Django's sessions run through failovers and lost replies, with only a URL."
-_OWN_OPTIONS: Final = ("faults", "frameworks")
+EXPLANATION: Final = (
+    "Task queues and Django's sessions run through failovers, outages and lost replies, with only a URL."
+)
+_OWN_OPTIONS: Final = ("faults", "outages", "restarts", "frameworks", "arq_directory")
+_INSTALLATION: Final = "pip install 'trivet[frameworks]' installs all but arq, for which there is --arq-dir"
 _SHARED_OPTIONS: Final = ("scenarios", "target", "seed", "sync")
 
 
@@ -31,14 +37,38 @@ def framework_options(command: Callable[..., None]) -> Callable[..., None]:
         metavar="N",
         help=f"How often the primary fails in the drill {NAME}. {REPLIES_PER_FAULT} replies are lost after each.",
     )
+    outages = click.option(
+        "--outages",
+        type=click.IntRange(0),
+        default=3,
+        show_default=True,
+        metavar="N",
+        help=f"How many further failovers in the drill {NAME} take {OUTAGE_S} seconds.",
+    )
+    restarts = click.option(
+        "--proxy-restarts",
+        "restarts",
+        type=click.IntRange(0),
+        default=5,
+        show_default=True,
+        metavar="N",
+        help=f"How often the drill {NAME} ends the proxy with SIGTERM, and starts it again.",
+    )
+    arq = click.option(
+        "--arq-dir",
+        "arq_directory",
+        type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),
+        metavar="DIR",
+        help="Where `pip install --target DIR arq` has put arq, with the older redis-py that it needs.",
+    )
     frameworks = click.option(
         "--framework",
         "frameworks",
         type=click.Choice(list(FRAMEWORKS)),
         multiple=True,
-        help=f"Run this framework in the drill {NAME}. Repeatable.  [default: all but celery-results]",
+        help=f"Run this framework in the drill {NAME}. Repeatable.  [default: all that are installed]",
     )
-    return faults(frameworks(command))
+    return faults(outages(restarts(frameworks(arq(command)))))
 
 
 def check_options(context: click.Context, scenarios: Sequence[str]) -> None:
@@ -55,17 +85,19 @@ def check_options(context: click.Context, scenarios: Sequence[str]) -> None:
         raise click.UsageError(f"the drill {NAME} runs on the targets {' and '.join(SETUPS)}")
     elif "sync" in given and context.params["target"] == "redis":
         raise click.UsageError("--sync cannot run on redis: only Trivet replicates synchronously")
+    elif "restarts" in given and context.params["target"] == "redis":
+        raise click.UsageError("--proxy-restarts cannot run on redis, which has no proxy")
 
 
-def run(target: str, names: Sequence[str], faults: int, seed: int) -> bool:
+def run(target: str, names: Sequence[str], arq_directory: Path | None, plan: Plan, seed: int) -> bool:
     """Return whether the drill has passed on `target`. For any other than SETUPS, Trivet decides, and Redis follows."""
     console = Terminal()
-    frameworks = _installed(names, console)
+    frameworks = _installed(names, arq_directory, console)
     verdicts = []
     for name in [target] if target in SETUPS else SETUPS:
         console.rule(f"{NAME} on {name}, seed {seed}")
         try:
-            outcome = trio.run(_run_until_signal, SETUPS[name], frameworks, faults, seed, console)
+            outcome = trio.run(_run_until_signal, SETUPS[name], frameworks, plan, seed, console)
         except LocalServerError as error:
             console.print(f"This drill failed: {error}", style="red")
             verdicts.append(False)
@@ -81,11 +113,12 @@ def _is_given(context: click.Context, name: str) -> bool:
     return context.get_parameter_source(name) is ParameterSource.COMMANDLINE
 
 
-def _installed(names: Sequence[str], console: Console) -> list[Framework]:
+def _installed(names: Sequence[str], arq_directory: Path | None, console: Console) -> list[Framework]:
     """Raises ClickException if a named framework is missing, or all are."""
-    wanted = [each for each in FRAMEWORKS.values() if each.name in names or (each.is_default and not names)]
+    known = FRAMEWORKS | {"arq": attrs.evolve(FRAMEWORKS["arq"], directory=arq_directory)}
+    wanted = [each for each in known.values() if each.name in names or not names]
     if missing := [each.name for each in wanted if not each.is_installed]:
-        text = f"not installed: {', '.join(missing)}. pip install 'trivet[frameworks]' installs all"
+        text = f"not installed: {', '.join(missing)}. {_INSTALLATION}"
         if names or len(missing) == len(wanted):
             raise click.ClickException(text)
         console.print(text)
@@ -93,12 +126,10 @@ def _installed(names: Sequence[str], console: Console) -> list[Framework]:
 
 
 async def _run_until_signal(
-    setup: Setup, frameworks: Sequence[Framework], faults: int, seed: int, console: Console
+    setup: Setup, frameworks: Sequence[Framework], plan: Plan, seed: int, console: Console
 ) -> Outcome | None:
     outcome = None
     with unwrap_group(LocalServerError):
         async with until_signal():
-            outcome = await run_drill(
-                setup, frameworks, faults, seed, lambda line: console.print(line, highlight=False)
-            )
+            outcome = await run_drill(setup, frameworks, plan, seed, lambda line: console.print(line, highlight=False))
     return outcome

@@ -107,6 +107,14 @@ class LocalSentinels(BreakableGroup):
         with failing_as(f"{front.name} does not answer"):
             return info_fields(front.call("PROXY", "INFO"))
 
+    def restart_proxy(self) -> None:
+        """End the proxy with SIGTERM, start it again, and return when it knows the primary."""
+        front = self._started_front()
+        front.process.stop()
+        with self.environment.uninterrupted():
+            (front.process,) = self.backend.start([front.spec])
+        self._wait_until(lambda: self._front_problem(self._primary_port()), [front])
+
     @property
     def sentinels(self) -> list[tuple[str, int]]:
         """The hosts and ports of the sentinels, as clients expect them."""

@@ -1,6 +1,8 @@
 """The frameworks of the drill. Their workers have the default settings, except for the number of processes."""
 
+import importlib.machinery
 import importlib.util
+from pathlib import Path
 from typing import Final
 
 import attrs
@@ -15,13 +17,14 @@ class Framework:
     package     what must be installed
     worker      the arguments of `python -m` that start a worker, with `{}` for the program; empty if there is none
     commands    those by which it sends and fetches jobs. The drill loses their replies
+    directory   has the package and its own redis-py, if these are not in this environment
     """
 
     name: str
     package: str
     worker: str
     commands: tuple[str, ...]
-    is_default: bool = True
+    directory: Path | None = None
 
     @property
     def program(self) -> str:
@@ -29,6 +32,8 @@ class Framework:
 
     @property
     def is_installed(self) -> bool:
+        if self.directory is not None:
+            return importlib.machinery.PathFinder.find_spec(self.package, [str(self.directory)]) is not None
         return all(importlib.util.find_spec(package) for package in (self.package, "redis"))
 
 
@@ -41,7 +46,8 @@ FRAMEWORKS: Final = {
         Framework("dramatiq", "dramatiq", "dramatiq {} --processes 1", ("EVALSHA",)),
         Framework("huey", "huey", "huey.bin.huey_consumer {}.huey", ("LPUSH", "BRPOP")),
         Framework("django", "django", "", ("SET",)),
-        # It waits for messages of pub/sub, which no receipt covers.
-        Framework("celery-results", "celery", _CELERY_WORKER, ("LPUSH", "BRPOP", "PUBLISH"), is_default=False),
+        # Its caller waits for messages of pub/sub.
+        Framework("celery-results", "celery", _CELERY_WORKER, ("LPUSH", "BRPOP", "PUBLISH")),
+        Framework("arq", "arq", "arq {}.WORKER", ("WATCH", "EXISTS", "PSETEX")),
     )
 }

@@ -31,6 +31,7 @@ def note(entry: Entry, number: int, *details: object) -> None:
 class Tally:
     """What a ledger says. A job whose call has failed may run or not, but it must not run twice."""
 
+    calls: int = 0
     sent: set[int] = attrs.field(factory=set)
     runs: Counter[int] = attrs.field(factory=Counter)
     errors: list[str] = attrs.field(factory=list)
@@ -53,6 +54,7 @@ def read(path: Path) -> Tally:
         if entry == Entry.RAN:
             tally.runs[int(number)] += 1
             continue
+        tally.calls += 1
         tally.longest_call_s = max(tally.longest_call_s, float(details[0]))
         if entry == Entry.SENT:
             tally.sent.add(int(number))

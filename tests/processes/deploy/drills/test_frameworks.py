@@ -6,33 +6,39 @@ import pytest
 from click.testing import CliRunner
 
 from tests.support.processes import require_redis_server
+from tests.support.tools import install_extra_apart
 from trivet_deploy.cli.drill import drill
 from trivet_deploy.drills.frameworks import ledger
 from trivet_deploy.drills.frameworks.drill import Result
 from trivet_deploy.drills.frameworks.ledger import Entry
 
-NAMES = ["celery", "rq", "dramatiq", "huey", "django"]
+NAMES = ["celery", "rq", "dramatiq", "huey", "django", "celery-results", "arq"]
 
 
-def run(options):
+def run(options, *more):
     """Return the result, and by framework: jobs, failed calls, errors of the worker, lost jobs, and repeated ones."""
-    result = CliRunner().invoke(drill, ["frameworks", *options.split()], catch_exceptions=False)
-    rows = re.findall(r"(?m)^│ (\w+) +│((?: +\d+ │){5})", result.output)
+    result = CliRunner().invoke(drill, ["frameworks", *options.split(), *more], catch_exceptions=False)
+    rows = re.findall(r"(?m)^│ ([\w-]+) +│((?: +\d+ │){5})", result.output)
     return result, {name: [int(cell) for cell in re.findall(r"\d+", cells)] for name, cells in rows}
 
 
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(
-    "faults", [pytest.param(3, marks=pytest.mark.long), pytest.param(20, marks=pytest.mark.release)]
+    ("faults", "outages", "restarts"),
+    [pytest.param(3, 1, 1, marks=pytest.mark.long), pytest.param(20, 3, 5, marks=pytest.mark.release)],
 )
-def test_a_url_is_enough(faults):
-    result, rows = run(f"--target no-cluster --faults {faults}")
+def test_a_url_is_enough(faults, outages, restarts):
+    options = f"--target no-cluster --faults {faults} --outages {outages} --proxy-restarts {restarts}"
+    result, rows = run(options, "--arq-dir", str(install_extra_apart("arq")))
     assert {name: counts[1:] for name, counts in rows.items()} == dict.fromkeys(NAMES, [0] * 4), result.output
     assert min(counts[0] for counts in rows.values()) >= 5 * faults
     assert re.search(rf"(?m)^failovers: {faults} \(kill \d+, partition \d+, pause \d+\)", result.output)
     assert f"lost replies: {5 * faults} (" in result.output
+    (outage_s,) = re.findall(rf"(?m)^outages: {outages} .* median ([\d.]+) s", result.output)
+    assert float(outage_s) > 14
+    assert f"restarts of the proxy: {restarts}, " in result.output
     (seen,) = re.findall(r"the proxy counts failovers: (\d+), receipts used: (\d+)", result.output)
-    assert int(seen[0]) >= faults
+    assert int(seen[0]) >= faults + outages
     assert int(seen[1]) >= faults
     assert result.exit_code == 0
 
@@ -40,7 +46,7 @@ def test_a_url_is_enough(faults):
 @pytest.mark.release
 def test_lost_replies_show_on_redis():
     require_redis_server()
-    result, rows = run("--target redis --faults 2 --framework huey")
+    result, rows = run("--target redis --faults 2 --outages 0 --framework huey")
     assert sum(rows["huey"][3:]) > 0, result.output
     assert result.exit_code == 1
 
@@ -62,6 +68,17 @@ def test_the_verdict_on_a_ledger(tmp_path, monkeypatch, entries, passed):
     assert Result("any", ledger.read(tmp_path / "ledger"), complaints=[]).passed == passed
 
 
+def test_a_restart_of_the_proxy_excuses_only_errors():
+    errors = ["ConnectionError"]
+    assert Result("any", ledger.Tally(), [], restart_errors=errors).passed
+    assert not Result("any", ledger.Tally(sent={1}), [], restart_errors=errors).passed
+
+
+def test_a_directory_without_arq(tmp_path):
+    result, _ = run("--framework arq --arq-dir", str(tmp_path))
+    assert (result.exit_code, "not installed: arq" in result.output) == (1, True), result.output
+
+
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -69,6 +86,8 @@ def test_the_verdict_on_a_ledger(tmp_path, monkeypatch, entries, passed):
         ("frameworks --rounds 2", "does not take --rounds"),
         ("frameworks --target docker", "no-cluster and redis"),
         ("frameworks --target redis --sync", "only Trivet"),
+        ("frameworks --target redis --proxy-restarts 1", "has no proxy"),
+        ("kill-primary --outages 1", "--outages is only for"),
         ("kill-primary --faults 3", "--faults is only for"),
     ],
 )

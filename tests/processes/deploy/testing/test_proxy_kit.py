@@ -26,6 +26,10 @@ def test_each_write_counts_once_through_all_faults(server):
         for count, fault in enumerate(faults, 3):
             with fault():
                 assert client.incr("count") == count
+        servers.restart_proxy()
+        assert servers.proxy_info()["total_failovers"] == "0"
+        with client_of(servers) as newcomer:
+            assert newcomer.get("count") == b"5"
         assert servers.clean()
         assert (servers.proxy_url, client.get("count")) == (url, None)
 

@@ -4,7 +4,8 @@ from typing import Final
 
 from trivet_deploy.drills.frameworks.programs.with_celery import app, task
 
-_PATIENCE_S: Final = 20
+# Longer than an outage of the drill, and than the time for which the proxy holds requests.
+_PATIENCE_S: Final = 40
 
 app.conf.result_backend = app.conf.broker_url
 
