@@ -20,6 +20,12 @@ def servers(request):
         yield running
 
 
+@pytest.fixture(scope="module")
+def proxied():
+    with LocalSentinels(sync=True, proxy=True) as running:
+        yield running
+
+
 @pytest.mark.parametrize("protocol", [2, 3])
 async def test_a_lost_reply_comes_from_its_receipt(shell, servers, protocol):
     async with connect(shell, servers, protocol=protocol, retry_timeout_s=PATIENCE_S) as client:
@@ -86,3 +92,14 @@ async def test_no_increment_is_lost_or_doubled_when_the_primary_dies(shell, serv
     async with connect(shell, servers, retry_timeout_s=PATIENCE_S) as client:
         await together(kill, *[count] * 8)
         assert sorted(replies) == list(range(1, 1 + int(await client.get(key))))
+
+
+@pytest.mark.shells("asyncio")
+@pytest.mark.parametrize("protocol", [2, 3])
+async def test_a_proxy_that_refuses_bookmarks_serves_a_watch_a_subscription_and_xread(shell, proxied, protocol):
+    key = new_key("a")
+    async with shell.Client.from_url(proxied.proxy_url, protocol=protocol) as client, client.subscribe(key) as messages:
+        async with client.watch(key) as transaction:
+            assert await transaction.xread({key: "$"}, block=10) == {}
+            transaction.multi().publish(key, "m")
+        assert ((await messages.get_message(PATIENCE_S)).data, messages.gaps) == (b"m", 0)

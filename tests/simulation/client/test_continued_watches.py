@@ -189,6 +189,7 @@ async def under_chaos(shell, servers):
         assert not machine_of(client).jobs
 
 
+@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(2))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_no_fault_aborts_a_transaction_or_hides_a_change(shell, trivet_sentinels):
