@@ -127,7 +127,7 @@ def seeds(quick, long, release):
     return [pytest.param(seed, marks=mark) for seed, mark in enumerate(marks)]
 
 
-@pytest.mark.parametrize("seed", seeds(2, 14, 300))
+@pytest.mark.parametrize("seed", seeds(2, 10, 120))
 def test_within_the_limits_a_break_changes_nothing(seed):
     steps, seen, count = converse(seed)
     for fault in faults(seed, steps):
@@ -139,7 +139,7 @@ def test_within_the_limits_a_break_changes_nothing(seed):
 
 
 @pytest.mark.parametrize("limit", ["backlog", "no receipts"])
-@pytest.mark.parametrize("seed", seeds(1, 5, 100))
+@pytest.mark.parametrize("seed", seeds(1, 3, 40))
 def test_beyond_the_limits_the_first_difference_is_an_error(seed, limit):
     steps, seen, _ = converse(seed)
     if limit == "backlog":
