@@ -512,6 +512,7 @@ class Engine:
         if depth == 0:
             server.caller = None
             server.tracking.deferred.clear()
+            server.pubsub.deferred.clear()
         client.reply.unmute()
         client.reply.error(b"ERR internal error, see the log of the server")
         client.flags |= CLOSE_AFTER_REPLY

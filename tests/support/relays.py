@@ -12,6 +12,7 @@ from trivet_wire.replies import encode_command
 from trivet_wire.requests import RequestParser
 
 NO_RECEIPTS = {b"RECEIPTS": b"-ERR unknown command 'RECEIPTS'\r\n"}
+NO_BOOKMARKS = {b"RECEIPTS BOOKMARKS": b"-ERR unknown subcommand 'BOOKMARKS'\r\n"}
 
 
 def encoded(lines):
@@ -87,10 +88,13 @@ class Scene:
         self.settle()
 
     def settle(self):
-        while sum(client.exchange() for client in self.clients):
+        for _ in range(10_000):
+            if not sum(client.exchange() for client in self.clients):
+                return
             if self.budget == 0:
                 self.budget = -1
                 self.on_budget()
+        raise AssertionError("the proxy and the node talk for ever")
 
     def passed(self, data):
         if self.budget >= 0:
@@ -146,4 +150,7 @@ class Client:
         parser.feed(b"" if self.scene.is_frozen else self.scene.passed(b"".join(self.relay.to_primary)))
         self.relay.to_primary.clear()
         errors = self.scene.errors
-        return b"".join(errors.get(each[0]) or self.link.send_request(*each) for each in iter(parser.next, None))
+        return b"".join(
+            errors.get(each[0]) or errors.get(b" ".join(each[:2])) or self.link.send_request(*each)
+            for each in iter(parser.next, None)
+        )

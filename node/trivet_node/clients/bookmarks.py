@@ -9,7 +9,7 @@ from trivet_node.clients.client import Client
 
 
 @final
-class Bookmarks:
+class BookmarkedClients:
     def __init__(self) -> None:
         # The clients that watch or have subscribed, by their IDs. The first one has the oldest bookmark.
         self.clients: OrderedDict[int, Client] = OrderedDict()

@@ -66,6 +66,8 @@ class PubSub:
         self.shard_channels: Subscriptions = Subscriptions(self.counts)
         # How often PUBLISH and SPUBLISH have run. They change no data, but need receipts.
         self.published: i64 = 0
+        # The messages for the client whose EXEC runs. They would split its reply.
+        self.deferred: list[bytes] = []
 
     def forget(self, client: Client) -> None:
         """Remove all subscriptions of a client."""

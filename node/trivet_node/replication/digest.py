@@ -30,9 +30,13 @@ _ALL_DATABASES: Final = -1
 
 @final
 class Digest:
-    """The stream after the offset `begin`, up to and including `end`. At `begin` it has selected `database`."""
+    """The stream after the offset `begin`, up to and including `end`. At `begin` it has selected `database`.
 
-    def __init__(self, begin: int, database: int) -> None:
+    Only change_of() needs `has_keys`, which costs most of the time and memory.
+    """
+
+    def __init__(self, begin: int, database: int, has_keys: bool) -> None:
+        self._has_keys: bool = has_keys
         self.begin: int = begin
         self.end: int = begin
         # The latest command that has changed data, or may have.
@@ -51,9 +55,13 @@ class Digest:
         # The latest command whose keys are unknown.
         self._unknown_at: int = _NEVER
 
-    def has_boundary(self, offset: int, database: int) -> bool:
-        """Return whether a command ends at `offset`, with this database selected. -1: a SELECT follows."""
-        return offset in self._boundaries and database in (-1, self._boundaries[offset])
+    def can_serve(self, offset: int, database: int, needs_keys: bool) -> bool:
+        """Return whether a command ends at `offset`, with this database selected (-1: a SELECT follows).
+
+        If not, another client may have invented the bookmark at which this digest begins.
+        """
+        is_boundary = offset in self._boundaries and database in (-1, self._boundaries[offset])
+        return is_boundary and (self._has_keys or not needs_keys)
 
     def extend(self, data: bytes, table: dict[bytes, Command]) -> bool:
         """Add the next bytes of the stream. Return whether they are whole commands."""
@@ -95,10 +103,10 @@ class Digest:
             self._message_offsets.append(self.end)
         elif name not in _WITHOUT_KEYS:
             self.written_at = self.end
-            if command is not None and command.has_keys():
-                self._add_keys(command, name, arguments)
-            else:
+            if command is None or not command.has_keys():
                 self._add_keyless(name, arguments)
+            elif self._has_keys:
+                self._add_keys(command, name, arguments)
 
     def _add_keyless(self, name: str, arguments: list[bytes]) -> None:
         if name in ("flushdb", "flushall"):

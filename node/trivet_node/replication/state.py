@@ -23,6 +23,8 @@ class Replication:
         self.role: Role = role
         self.history: History = History(replication_id)
         self.backlog: Backlog | None = None
+        # A bookmark has created the backlog, and no replica has connected since.
+        self.has_backlog_without_replica: bool = False
         # Of the end of the backlog, for clients that continue from a bookmark.
         self.digest: Digest | None = None
         self.digest_used_ms: int = 0

@@ -9,7 +9,7 @@ from mypy_extensions import i64
 from trivet_node.changes import Changes
 from trivet_node.clients import limits
 from trivet_node.clients.blocking import BlockedClients
-from trivet_node.clients.bookmarks import Bookmarks
+from trivet_node.clients.bookmarks import BookmarkedClients
 from trivet_node.clients.client import CLOSE_NOW, HAS_REFUSALS, PENDING, PRIMARY, TRACKING, UNAUTHENTICATED, Client
 from trivet_node.clients.pause import Pauses
 from trivet_node.clients.pubsub import PubSub
@@ -126,7 +126,7 @@ class Server:
         self.pubsub: PubSub = PubSub()
         # The IDs of the clients that watch a key.
         self.watchers: set[int] = set()
-        self.bookmarks: Bookmarks = Bookmarks()
+        self.bookmarks: BookmarkedClients = BookmarkedClients()
         self.stats: Stats = Stats()
         self.debug: DebugSwitches = DebugSwitches()
         self.stopwatch: Stopwatch = Stopwatch(clock or Clock())

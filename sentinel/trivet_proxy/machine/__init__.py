@@ -7,7 +7,7 @@ incoming.py      sorts the frames of the link
 delivery.py      gives the client its replies
 handshake.py     the steps of a new link
 breaks.py        what a broken link does to the requests in flight
-doubts.py        the requests that get an error after a break, such as WAIT
+outdated.py      the requests that get an error after a break, such as WAIT
 notifications.py tells a client that its reply is late
 draining.py      how a relay ends when the proxy shuts down
 hold.py          how long a client has waited for a primary

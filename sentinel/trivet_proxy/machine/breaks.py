@@ -69,7 +69,8 @@ def take_receipts(relay: RelayState, reply: bytes) -> None:
     relay.proxy.resumed_sessions += 1
     restored = _restored(relay)
     relay.in_flight, relay.in_doubt = relay.in_doubt, relay.in_flight
-    for receipt in relay.session.receipts(reply):
+    # The proxy's own requests have numbers, too. They are never in flight together with those of the client.
+    for receipt in relay.session.receipts(reply) if relay.in_flight else []:
         if receipt is None:
             relay.give_up()
             return

@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import commands, doubts, notifications
+from trivet_proxy.machine import commands, notifications, outdated
 from trivet_proxy.machine.bookmarks import OF_IDS, OF_WATCH, text_in
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.replies import ERROR, PUSH
@@ -60,13 +60,12 @@ def deliver_frame(relay: RelayState, frame: bytes) -> None:
 def _take_plain(relay: RelayState, batch: Batch, frames: bytes, count: i64) -> None:
     relay.reply(batch, frames)
     if batch.arguments:
-        relay.proxy.scripts.note_eval(relay.state.user, batch.arguments[1], frames)
+        relay.proxy.scripts.note_eval(relay.state.user, batch.arguments[1], frames, relay.bookmarks.are_sent)
     transaction = relay.transaction
     if transaction.is_open:
         transaction.note_plain(len(frames), count)
     else:
         relay.caching = None
-    relay.has_unawaited_replies = batch.wait is None or not batch.wait.waits_for_replicas or transaction.is_open
     if relay.count_replies(batch, count) and transaction.is_open:
         transaction.add(batch)
 
@@ -89,9 +88,7 @@ def _take_special(relay: RelayState, batch: Batch, reply: bytes) -> None:
         _apply_queued(relay, reply)
     elif batch.kind >= commands.SETTING and not transaction.is_open:
         _apply(relay, batch, reply)
-    if batch.kind == commands.EXEC:
-        relay.has_unawaited_replies = True
-    elif batch.kind >= commands.SETTING and not transaction.is_open:
+    if batch.kind >= commands.SETTING and not transaction.is_open:
         notifications.note_hello(relay, batch, reply)
     transaction.note(batch, reply, relay.state.database)
     if not transaction.is_open and batch.kind != commands.CACHING:
@@ -114,8 +111,8 @@ def _apply(relay: RelayState, batch: Batch, reply: bytes) -> None:
     relay.is_admitted = True
     relay.state.apply(batch.arguments)
     relay.proxy.scripts.apply(relay.state.user, batch.arguments)
-    relay.proxy.events.apply(relay.state.user, relay.bookmarks.process, batch.arguments)
-    doubts.note_id(relay, batch.arguments, reply)
+    relay.proxy.events.apply(relay.id, relay.state.user, relay.bookmarks.process, batch.arguments)
+    outdated.note_id(relay, batch.arguments, reply)
     if batch.kind == commands.CACHING:
         relay.caching = batch
     elif batch.kind == commands.LOGIN:

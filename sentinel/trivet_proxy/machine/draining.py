@@ -6,6 +6,7 @@ pipelines:
     COLLECTING   The relay sends and delivers nothing, until the client is quiet because it waits for its replies.
     FINISHING    It serves the requests that it has, and ignores further ones. A blocked request is withdrawn: a new
                  link resumes the session, which fences the old one, and tells whether the request has taken an element.
+                 Inside a pipeline, it then times out at once, so that the earlier requests are not repeated.
     LINGERING    All is answered. Closing a socket with unread input would destroy the replies that are still in it.
 
 The client then finds its connection closed, without an error. Libraries connect again after that, and repeat safely.
@@ -43,12 +44,13 @@ def step(relay: RelayState, heard_at_ms: int) -> None:
 
 def _finish(relay: RelayState) -> None:
     first = relay.first_waiting()
-    if first is None or (first.is_withdrawn and relay.unsent and first is relay.unsent[0]):
+    is_unsent = len(relay.unsent) != 0 and first is relay.unsent[0]
+    if first is None or (first.is_withdrawn and is_unsent and not relay.is_inside_pipeline):
         relay.unsent.clear()
         _enter(relay, LINGERING)
         return
     wait = first.wait
-    if wait is None or wait.waits_for_replicas or not relay.is_flying():
+    if wait is None or wait.waits_for_replicas or first.is_withdrawn or not relay.is_flying():
         return
     # The node answers at once if it has an element. Without receipts, only the reply can tell whether it had one.
     has_blocked = relay.proxy.now_ms - max(relay.draining_since_ms, relay.replied_at_ms) >= QUIET_MS

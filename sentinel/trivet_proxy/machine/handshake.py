@@ -14,7 +14,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import answers, commands, doubts
+from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.breaks import NO_BOOKMARKS, break_link, invalidate_keys, take_receipts
 from trivet_proxy.machine.replies import ERROR, NULLS, text_of
 from trivet_proxy.machine.requests import Batch, batch_of
@@ -66,11 +66,18 @@ def prepare(relay: RelayState) -> bool:
     return True
 
 
+def ends_session(relay: RelayState, kind: i64) -> bool:
+    """A session belongs to one user. And a connection that only listens could not resume it."""
+    if relay.transaction.is_open:
+        return False
+    return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not relay.state.is_resp3)
+
+
 def _ask_for_link(relay: RelayState) -> None:
     proxy = relay.proxy
     # A bookmark leaves the backlog after a while, so a watch does not wait for the client's next request.
-    needs_link = relay.state.listens() or _has_watch(relay) or relay.size() > STRANGER_MAX_BYTES
-    if not (relay.unsent or relay.in_doubt or needs_link):
+    needs_link = relay.state.listens() or _has_watch(relay) or relay.id == proxy.events.relay_id
+    if not (relay.unsent or relay.in_doubt or needs_link or relay.size() > STRANGER_MAX_BYTES):
         relay.hold.end()
         return
     relay.hold.begin()
@@ -136,7 +143,7 @@ def _needs_no_receipt(relay: RelayState) -> bool:
 
 
 def _uses_data(relay: RelayState) -> bool:
-    if relay.state.only_listens():
+    if relay.state.only_listens() or (relay.unsent and ends_session(relay, relay.unsent[0].kind)):
         return False
     if relay.transaction.is_open or relay.caching is not None or _has_watch(relay):
         return True
@@ -177,7 +184,7 @@ def _wait_for_others(relay: RelayState) -> bool:
     if relay.waits_until_ms is None:
         relay.waits_until_ms = proxy.now_ms + SUBSCRIBERS_FIRST_MS
     if not proxy.scripts.are_loaded(user, relay.generation):
-        batch = None if user in proxy.scripts.loading else proxy.scripts.begin_loading(user)
+        batch = None if user in proxy.scripts.loading else proxy.scripts.begin_loading(user, relay.bookmarks.are_sent)
         if batch is not None:
             relay.generation = proxy.scripts.generation
             relay.send_own(batch)
@@ -195,6 +202,7 @@ def take_reply(relay: RelayState, batch: Batch, reply: bytes) -> None:
     if reply.startswith(answers.REFUSALS):
         _fail(relay, "it", reply)
     elif kind == commands.OWN_PROBE and not reply.startswith(b"-NOAUTH"):
+        relay.warn("it is on another host, and the primary has no password (protected-mode)")
         relay.fail(answers.PROTECTED_MODE)
     elif (
         reply.startswith(answers.TRANSIENT_ERRORS)
@@ -237,8 +245,8 @@ def _take_process(relay: RelayState, reply: bytes) -> None:
     bookmarks = relay.bookmarks
     former = bookmarks.process
     bookmarks.take_answer(reply, to_bytes(str(relay.proxy.primary)))
-    if bookmarks.process != former:
-        doubts.note_new_process(relay)
+    if former and bookmarks.process != former and not bookmarks.is_synchronous:
+        relay.may_have_lost_writes = True
     if bookmarks.is_behind and not bookmarks.are_sent:
         relay.lose_messages(NO_BOOKMARKS)
 

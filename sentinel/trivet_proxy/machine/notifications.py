@@ -66,6 +66,7 @@ def note_hello(relay: RelayState, batch: Batch, reply: bytes) -> None:
         if len(hellos) > _HELLOS_MAX:
             del hellos[next(iter(hellos))]
     elif batch.is_answered_in_advance:
+        relay.warn("the primary refuses its HELLO, which the proxy has answered in advance")
         relay.fail(reply[1:-2])
 
 

@@ -31,8 +31,8 @@ class Proxy:
         self.events: EventsSetting = EventsSetting()
         # The replies to the latest requests HELLO 3, by the digests of the requests.
         self.hellos: dict[bytes, bytes] = {}
-        # The results of CLIENT ID that name a replaced link.
-        self.outdated_ids: set[bytes] = set()
+        # The results of CLIENT ID that name a replaced link, by the IDs of their relays.
+        self.outdated_ids: dict[int, bytes] = {}
         # The IDs of the relays that need Relay.tick(), of those that wait for a primary, and of the subscribers among
         # these.
         self.timed: dict[int, None] = {}

@@ -43,7 +43,7 @@ class Batch:
         # The client gets no reply: because of CLIENT REPLY, or because it has one (notifications.py).
         self.is_muted: bool = False
         self.is_answered_in_advance: bool = False
-        # It must not be sent again: see draining.py.
+        # It must not block again: see draining.py.
         self.is_withdrawn: bool = False
         # If another request was sent in its place: the reply for the client.
         self.substitute: bytes = b""

@@ -2,6 +2,9 @@
 
 Any break may mean such a primary, so it begins a new generation. One connection of each user then loads that user's
 scripts, and the user's other new connections wait for it. So no script is sent with the rights of another user.
+
+Nodes since 0.6, which the proxy knows by their bookmarks, replicate scripts themselves. Between two such nodes the
+proxy carries no script of EVAL, because SCRIPT LOAD would make the node keep it for ever.
 """
 
 from typing import Final, final
@@ -21,11 +24,11 @@ class _Latest:
     """The latest scripts, within the limits."""
 
     def __init__(self) -> None:
-        # (user, script), the oldest first.
-        self.entries: dict[tuple[bytes, bytes], None] = {}
+        # (user, script), the oldest first; True if it has come by EVAL, and the node has replicated it.
+        self.entries: dict[tuple[bytes, bytes], bool] = {}
         self._bytes: int = 0
 
-    def add(self, user: bytes, script: bytes) -> bool:
+    def add(self, user: bytes, script: bytes, is_replicated: bool) -> bool:
         """Return whether there is a new entry."""
         entry = (user, script)
         is_new = entry not in self.entries
@@ -35,7 +38,7 @@ class _Latest:
             return False
         else:
             self._bytes += len(script)
-        self.entries[entry] = None
+        self.entries[entry] = is_replicated
         while len(self.entries) > SCRIPTS_MAX or self._bytes > SCRIPTS_MAX_BYTES:
             oldest = next(iter(self.entries))
             del self.entries[oldest]
@@ -62,14 +65,14 @@ class Scripts:
         if command == [b"script", b"flush"]:
             self._of_load, self._of_eval, self._loaded = _Latest(), _Latest(), {}
         elif command == [b"script", b"load"]:
-            self._add(self._of_load, user, arguments[2])
+            self._add(self._of_load, user, arguments[2], False)
 
-    def note_eval(self, user: bytes, script: bytes, reply: bytes) -> None:
+    def note_eval(self, user: bytes, script: bytes, reply: bytes, is_replicated: bool) -> None:
         if not reply.startswith(_NOT_LOADED):
-            self._add(self._of_eval, user, script)
+            self._add(self._of_eval, user, script, is_replicated)
 
-    def _add(self, latest: _Latest, user: bytes, script: bytes) -> None:
-        if latest.add(user, script):
+    def _add(self, latest: _Latest, user: bytes, script: bytes, is_replicated: bool) -> None:
+        if latest.add(user, script, is_replicated):
             self.additions += 1
         self._loaded.setdefault(user, self.generation)
 
@@ -77,9 +80,13 @@ class Scripts:
         """Return whether a connection that was made in `generation` finds the scripts of `user`."""
         return self._loaded.get(user, generation) >= generation
 
-    def begin_loading(self, user: bytes) -> Batch | None:
-        """Return the requests that load the scripts of `user`, or None if there are none."""
-        known = self._of_load.entries | self._of_eval.entries
+    def begin_loading(self, user: bytes, has_replicated: bool) -> Batch | None:
+        """Return the requests that load the scripts of `user`, or None if there are none.
+
+        `has_replicated`: the primary has the scripts that another node has replicated.
+        """
+        evaluated = [entry for entry, flag in self._of_eval.entries.items() if not (flag and has_replicated)]
+        known = dict.fromkeys([*self._of_load.entries, *evaluated])
         requests = [encode_command([b"SCRIPT", b"LOAD", script]) for owner, script in known if owner == user]
         if not requests:
             del self._loaded[user]

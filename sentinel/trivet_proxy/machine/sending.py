@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import answers, commands, doubts, handshake, notifications
+from trivet_proxy.machine import answers, commands, handshake, notifications, outdated
 from trivet_proxy.machine.client_state import ClientState
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.requests import Batch
@@ -16,7 +16,7 @@ from trivet_wire.waits import Wait
 def advance(relay: RelayState) -> None:
     """Send or answer the requests that need not wait."""
     while not relay.is_closed and not relay.is_alone:
-        if relay.unsent and relay.unsent[0].is_withdrawn:
+        if relay.unsent and relay.unsent[0].is_withdrawn and not relay.is_inside_pipeline:
             break
         if relay.is_ready:
             if not relay.unsent:
@@ -32,7 +32,7 @@ def advance(relay: RelayState) -> None:
             relay.send(batch, b"" if batch.wait is None or relay.in_flight else _continued(relay, batch, batch.wait))
         elif relay.in_flight:
             break
-        elif relay.session.is_attached and _ends_session(relay, kind):
+        elif relay.session.is_attached and handshake.ends_session(relay, kind):
             relay.is_ready = False
             relay.send_own(relay.session.close())
         else:
@@ -41,12 +41,14 @@ def advance(relay: RelayState) -> None:
 
 def _is_pipelined(relay: RelayState, batch: Batch) -> bool:
     if batch.kind == PLAIN:
-        return not doubts.is_doubtful_wait(relay, batch)
+        return not outdated.is_outdated_wait(relay, batch)
     return batch.kind <= commands.UNWATCH and not relay.transaction.has_lost_watch
 
 
 def _continued(relay: RelayState, batch: Batch, wait: Wait) -> bytes:
     """Return a blocking request with the rest of its timeout. The result is empty if the request stays as it is."""
+    if batch.is_withdrawn:
+        return encode_command(wait.at_once())
     waited_ms = relay.waited_ms(batch)
     return encode_command(wait.after(waited_ms)) if waited_ms != 0 or relay.breaks != 0 else b""
 
@@ -54,13 +56,6 @@ def _continued(relay: RelayState, batch: Batch, wait: Wait) -> bytes:
 def _is_local(relay: RelayState, kind: i64) -> bool:
     """Return whether the proxy answers a request without the primary."""
     return kind >= commands.RESET or (kind >= commands.REPLY_MODE and not relay.transaction.is_open)
-
-
-def _ends_session(relay: RelayState, kind: i64) -> bool:
-    """A session belongs to one user. And a connection that only listens could not resume it."""
-    if relay.transaction.is_open:
-        return False
-    return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not relay.state.is_resp3)
 
 
 def _next_unsent(relay: RelayState) -> Batch:
@@ -81,10 +76,10 @@ def _start_alone(relay: RelayState, batch: Batch) -> None:
         relay.kept_bytes -= len(batch.data)
         _answer(relay, batch)
         return
-    doubt = None if transaction.is_open else doubts.take_doubt(relay, batch)
-    if doubt is not None:
+    error = None if transaction.is_open else outdated.take_error(relay, batch)
+    if error is not None:
         relay.kept_bytes -= len(batch.data)
-        relay.reply(batch, answers.error(doubt))
+        relay.reply(batch, answers.error(error))
         return
     instead = batch.substitute = b""
     if transaction.is_open and (kind >= commands.LOGIN or (kind != PLAIN and batch.arguments[0].lower() == b"hello")):

@@ -32,7 +32,7 @@ WANTED: Final = 1
 CONNECTING: Final = 2
 UP: Final = 3
 
-# The phases of a shutdown: see draining.py.
+# The phases of a shutdown: see draining.py. Each request tests them, so they are no Enum.
 SERVING: Final = 0
 COLLECTING: Final = 1
 FINISHING: Final = 2
@@ -70,10 +70,9 @@ class RelayState:
         # The number of the FAILING_OVER that no FAILED_OVER has followed, or 0.
         self.announced: i64 = 0
         self.announced_at_ms: int = 0
-        # For doubts.py: the client's result of CLIENT ID; it has had replies since its last WAIT; they may be void.
+        # For outdated.py: the client's result of CLIENT ID, and whether its next WAIT gets an error.
         self.known_id: bytes = b""
-        self.has_unawaited_replies: bool = False
-        self.doubts_writes: bool = False
+        self.may_have_lost_writes: bool = False
         self.draining: i64 = SERVING
         self.draining_since_ms: int = 0
 
@@ -87,6 +86,8 @@ class RelayState:
         # The time of the client's last reply, and the breaks since.
         self.replied_at_ms: int = 0
         self.breaks: i64 = 0
+        # Further requests were waiting at the client's last reply.
+        self.is_inside_pipeline: bool = False
         # Unless this is empty, no further request is sent, and the unsent ones get this error.
         self.refusal: bytes = b""
         # When the client has left or was refused.
@@ -168,6 +169,7 @@ class RelayState:
         self.in_flight.popleft()
         if not is_own:
             self.kept_bytes -= len(batch.data)
+            self.is_inside_pipeline = len(self.in_flight) != 0 or len(self.unsent) != 0
         if self.is_alone and not self.in_flight:
             self.is_alone = False
         return True
@@ -185,7 +187,7 @@ class RelayState:
         self.bookmarks.take_held()
         self.bookmarks.is_behind, self.transaction.is_behind = self.state.is_subscribed, False
         if self.known_id:
-            self.proxy.outdated_ids.add(self.known_id)
+            self.proxy.outdated_ids[self.id] = self.known_id
         self.waits_until_ms = None
 
     def may_have_run(self, has_receipts: bool) -> bool:
@@ -231,7 +233,7 @@ class RelayState:
         self.unsent.clear()
         self.in_doubt.clear()
         self.hold.close()
-        self.proxy.outdated_ids.discard(self.known_id)
+        self.proxy.outdated_ids.pop(self.id, None)
         self.proxy.clients -= 1
 
     def warn(self, reason: str) -> None:

@@ -120,24 +120,30 @@ def test_a_break_does_not_undo_what_an_operator_has_set_on_the_same_node():
     assert client.send("CONFIG GET notify-keyspace-events") == [[b"notify-keyspace-events", b""]]
 
 
-@pytest.mark.parametrize(("before", "fails"), [("SET k 1", True), ("SET k 1;WAIT 0 0", False)])
-def test_without_sync_wait_does_not_vouch_for_writes_at_the_former_primary(before, fails):
+@pytest.mark.parametrize("before", ["SET k 1", "SET k 1;WAIT 0 0"])
+def test_without_sync_wait_does_not_vouch_for_writes_at_the_former_primary(before):
     scene = replicated()
     client = scene.connect()
     client.send(before)
     scene.fail_over()
     scene.recover()
     first, _, second = client.send("WAIT 0 0;SET k 2;WAIT 0 0")
-    assert (first.startswith("ERR The primary has changed") if fails else first == 0, second) == (True, 0)
+    assert (first.startswith("ERR The primary has changed"), second) == (True, 0)
+    scene.break_links()
+    assert client.send("WAIT 0 0") == [0]
 
 
 @pytest.mark.parametrize("request_", ["CLIENT KILL ID {}", "CLIENT UNBLOCK {}", "CLIENT TRACKING ON REDIRECT {}"])
 def test_the_id_of_a_replaced_link_hits_no_other_client(request_):
     scene = replicated()
+    for _ in range(5):
+        scene.node.connect()
     worker, admin = scene.connect(), scene.connect()
     (old_id,) = worker.send("CLIENT ID")
     scene.fail_over()
     scene.recover()
+    # One of these gets the same number from the new primary.
+    assert old_id in [scene.connect().send("CLIENT ID")[0] for _ in range(8)]
     assert admin.send(request_.format(old_id))[0].startswith("ERR The proxy has replaced the connection")
     (new_id,) = worker.send("CLIENT ID")
     assert admin.send(request_.format(new_id))[0] in (0, 1, b"OK")
@@ -164,3 +170,52 @@ def test_a_connection_with_a_session_subscribes_while_writes_are_paused():
     client.send("INCR n")
     scene.node.run("CLIENT PAUSE 10000 WRITE")
     assert client.send("SUBSCRIBE a") == [[b"subscribe", b"a", 1]]
+
+
+def test_keyspace_events_go_on_for_another_user_than_the_one_who_has_set_them():
+    scene = replicated()
+    for node in (scene.node, scene.replication.replica):
+        node.run("ACL SETUSER ann on >pw ~* &* +@all -config")
+    scene.connect().send("CONFIG SET notify-keyspace-events E$")
+    client = scene.connect()
+    client.send("AUTH ann pw;SUBSCRIBE __keyevent@0__:set")
+    scene.fail_over()
+    scene.recover()
+    scene.node.run("SET k 1")
+    assert client.read() == [[b"message", b"__keyevent@0__:set", b"k"]]
+
+
+def test_a_script_that_a_new_connection_loads_during_a_pause_reaches_the_replica():
+    scene = replicated()
+    scene.node.run("CLIENT PAUSE 100 WRITE")
+    (sha,) = scene.connect().send("SCRIPT LOAD 'return 1'")
+    scene.wait(200)
+    scene.fail_over()
+    assert scene.node.call("EVALSHA", sha, 0) == 1
+
+
+def test_a_break_does_not_make_the_scripts_of_eval_permanent():
+    scene = Scene()
+    client = scene.connect()
+    client.send("EVAL 'return 1' 0")
+    scene.break_links()
+    client.send("PING")
+    shared = scene.node.server.scripts.shared
+    assert [shared.is_loaded(sha) for sha in shared.shas()] == [False]
+
+
+def test_a_break_while_the_proxy_loads_scripts_gives_the_client_no_reply_of_that():
+    for budget in range(1, 600, 7):
+        scene = Scene()
+        client = scene.connect()
+        client.send("SCRIPT LOAD 'return 1'")
+        scene.break_links()
+        scene.node.run("SCRIPT FLUSH")
+        scene.budget = budget
+        replies = client.send("GET k")
+        scene.wait(100)
+        assert replies + client.read() == [None], budget
+
+
+def test_a_timeout_of_very_many_digits_is_for_the_node_to_refuse():
+    assert Scene().connect().send(f"BLPOP l {'9' * 400}")[0].startswith("ERR timeout")

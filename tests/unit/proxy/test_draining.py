@@ -90,3 +90,11 @@ def test_a_request_in_doubt_gets_its_receipt_from_the_next_primary():
         scene.wait(TICK_MS)
     scene.recover()
     assert until_closed(scene, client) == [1]
+
+
+def test_a_blocked_request_inside_a_pipeline_times_out_early():
+    scene = Scene()
+    client = scene.connect()
+    assert client.send("INCR n;BRPOP l 30;INCR n") == [1]
+    client.relay.shut_down()
+    assert until_closed(scene, client) == [None, 2]

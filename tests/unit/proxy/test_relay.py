@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 
-from tests.support.relays import NO_RECEIPTS, Scene
+from tests.support.relays import NO_BOOKMARKS, NO_RECEIPTS, Scene
 from trivet_proxy.machine.breaks import BREAKS_MAX
 from trivet_proxy.machine.scripts import SCRIPTS_MAX
 
@@ -99,7 +99,7 @@ def test_a_setting_in_the_receipt_of_a_transaction_reaches_the_new_link(setting,
 
 
 def test_a_script_that_is_known_from_a_receipt_reaches_the_new_primary():
-    scene = Scene()
+    scene = Scene(errors=NO_BOOKMARKS)
     client = scene.connect()
     client.send("PING")
     lose_reply(client, f'EVAL "{SCRIPT}" 0')
@@ -204,17 +204,19 @@ def test_a_refused_request_fails_its_transaction(request_):
 
 
 @pytest.mark.parametrize("load", [f'SCRIPT LOAD "{SCRIPT}"', f'EVAL "{SCRIPT}" 0', f'MULTI;EVAL "{SCRIPT}" 0;EXEC'])
-def test_a_new_primary_gets_the_scripts(load):
-    scene = Scene()
+@pytest.mark.parametrize(("before", "after"), [(NO_BOOKMARKS, NO_BOOKMARKS), (NO_BOOKMARKS, {}), ({}, NO_BOOKMARKS)])
+def test_a_new_primary_gets_the_scripts_that_older_nodes_do_not_replicate(load, before, after):
+    scene = Scene(errors=before)
     loader, caller = scene.connect(), scene.connect()
     loader.send(f"{load};DEL n")
+    scene.errors = after
     scene.node.run("SCRIPT FLUSH")
     scene.break_links()
     assert caller.send(f"MULTI;EVALSHA {SHA} 0;EXEC")[-1] == [1]
 
 
 def test_scripts_of_eval_do_not_displace_loaded_ones():
-    scene = Scene()
+    scene = Scene(errors=NO_BOOKMARKS)
     client = scene.connect()
     client.send(f'SCRIPT LOAD "{SCRIPT}";' + ";".join(f"EVAL 'return {n}' 0" for n in range(SCRIPTS_MAX + 1)))
     scene.node.run("SCRIPT FLUSH")
@@ -291,3 +293,8 @@ def test_a_monitor_ends_with_its_link():
     assert monitor.read()[-1].endswith(b'"INCR" "n"')
     scene.break_links()
     assert monitor.relay.is_closed
+
+
+@pytest.mark.parametrize("before", ["WATCH k", "HELLO 3;CLIENT TRACKING ON OPTIN;CLIENT CACHING YES"])
+def test_a_login_ends_a_session_that_the_next_request_would_need(before):
+    assert scene_with_user().connect().send(f"{before};AUTH ann pw;ACL WHOAMI")[-1] == b"ann"

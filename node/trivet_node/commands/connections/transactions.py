@@ -19,7 +19,7 @@ from trivet_node.command import (
     CommandError,
     KeySpec,
 )
-from trivet_node.server.connections import acl
+from trivet_node.server.connections import acl, pubsub
 from trivet_node.server.execution.execute import call_observed
 from trivet_node.server.replication import bookmarks
 from trivet_node.server.state import Server
@@ -89,6 +89,8 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
             client.reply.error(_RULES_CHANGED + _REASONS[denial.reason])
         server.limit_output(client)
         PROGRESS.step()
+    if server.pubsub.deferred and server.call_depth == 1:
+        pubsub.send_deferred(server, client)
     # While the commands ran, CLIENT LIST still showed the transaction.
     discard_transaction(server, client)
     # Each command has propagated its own changes.

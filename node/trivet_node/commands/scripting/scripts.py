@@ -29,7 +29,8 @@ def load(server: Server, client: Client, arguments: list[bytes]) -> None:
         script = add_script(server, arguments[2], is_evictable=False)
     except ScriptError as error:
         raise CommandError(error.text) from None
-    if client.numbering is not None:
+    # During a pause, a proxy's new connection has no session yet.
+    if client.numbering is not None or client.wants_bookmarks:
         sharing.share(server, script)
     client.reply.bulk(script.sha)
 

@@ -6,7 +6,7 @@ output limit is closed at once, not after the burst: one script can publish any 
 
 from typing import Final
 
-from trivet_node.clients.client import CLOSE_NOW, CLOSING, SUBSCRIBED, Client
+from trivet_node.clients.client import CLOSE_NOW, CLOSING, IN_TRANSACTION, SUBSCRIBED, Client
 from trivet_node.clients.pubsub import Subscriptions
 from trivet_node.server.state import Server
 from trivet_wire.glob import glob_match
@@ -29,6 +29,14 @@ def deliver(server: Server, channel: bytes, message: bytes) -> int:
 def deliver_to_shard(server: Server, channel: bytes, message: bytes) -> int:
     """Send a message to the subscribers of a shard channel on this node. Return their number."""
     return _send(server, server.pubsub.shard_channels, channel, [b"smessage", channel, message])
+
+
+def send_deferred(server: Server, client: Client) -> None:
+    """Send a client the messages that its own transaction has caused. The reply to EXEC is complete."""
+    for push in server.pubsub.deferred:
+        client.reply.push_encoded(push)
+    server.pubsub.deferred.clear()
+    server.limit_output(client)
 
 
 def confirm(client: Client, kind: bytes, name: bytes | None) -> None:
@@ -66,6 +74,8 @@ def _send(server: Server, subscriptions: Subscriptions, name: bytes, parts: list
         reply = client.reply
         if reply.protocol == RESP2:
             reply.push_encoded(array)
+        elif client.flags & IN_TRANSACTION != 0 and client is server.caller and server.call_depth > 1:
+            server.pubsub.deferred.append(as_push(array))
         else:
             push = push or as_push(array)
             reply.push_encoded(push)

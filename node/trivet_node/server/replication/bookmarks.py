@@ -35,6 +35,7 @@ _EVENTS: Final = b"NOHISTORY Keyspace events since the bookmark are lost, or are
 # The state of a watch is this, or one digit for each key: whether it exists.
 _BROKEN: Final = b"broken"
 _EXISTS: Final = 49
+_OFFSET_MAX: Final = 2**60
 _RENEWED_EACH_TICK: Final = 200
 # A bookmark is renewed between two ticks when the stream has grown by this part of the backlog.
 _BACKLOG_SHARE: Final = 8
@@ -50,7 +51,7 @@ class _Bookmark:
         parts = text.split(b":")
         offset = parse_integer(parts[1]) if len(parts) == 4 else None
         database = parse_integer(parts[2]) if len(parts) == 4 else None
-        if offset is None or database is None or offset < 0:
+        if offset is None or database is None or not 0 <= offset < _OFFSET_MAX:
             raise CommandError(_INVALID)
         self.history_id: bytes = parts[0]
         self.offset: int = offset
@@ -141,7 +142,7 @@ def continue_watch(server: Server, client: Client, text: bytes) -> None:
         return
     if len(bookmark.state) < len(watch.keys):
         raise CommandError(_INVALID)
-    digest = _digest_since(server, bookmark)
+    digest = _digest_since(server, bookmark, needs_keys=True)
     changes: set[int] = set()
     for place, digit in zip(list(watch.keys), bookmark.state, strict=False):
         changes.add(digest.change_of(place[0], place[1], digit == _EXISTS, bookmark.offset))
@@ -160,7 +161,7 @@ def missed_messages(server: Server, client: Client, text: bytes) -> list[list[by
     former_events = parse_integer(bookmark.state)
     if former_events is None or server.cluster is not None:
         raise CommandError(_INVALID)
-    digest = _digest_since(server, bookmark)
+    digest = _digest_since(server, bookmark, needs_keys=False)
     events = int(server.event_classes)
     if former_events | events != 0 and may_receive_events(client):
         has_happened = digest.written_at > bookmark.offset or (former_events | events) & KEY_MISS != 0
@@ -186,7 +187,8 @@ def _depends_on_primary(server: Server, client: Client) -> bool:
 
 def _bookmark(server: Server, client: Client, state: bytes) -> bytes:
     history = server.replication.history
-    count_offsets(server)
+    if count_offsets(server):
+        server.replication.has_backlog_without_replica = True
     server.bookmarks.note(client, history.offset)
     return b"%b:%d:%d:%b" % (history.resume_id(), history.offset, server.propagation.selected, state)
 
@@ -216,7 +218,7 @@ def _renew(server: Server, client: Client) -> None:
         server.mark_pending(client)
 
 
-def _digest_since(server: Server, bookmark: _Bookmark) -> Digest:
+def _digest_since(server: Server, bookmark: _Bookmark, needs_keys: bool) -> Digest:
     """Return a digest of all that follows the bookmark, and perhaps more. Raises CommandError."""
     replication = server.replication
     backlog, offset = replication.backlog, bookmark.offset
@@ -227,9 +229,12 @@ def _digest_since(server: Server, bookmark: _Bookmark) -> Digest:
     if offset <= server.bookmarks.incomplete_until:
         raise CommandError(_UNKNOWN_CHANGES)
     digest = replication.digest
-    # Another client may have invented the bookmark at which that digest begins.
-    if digest is None or not digest.has_boundary(offset, bookmark.database) or not backlog.has(digest.begin + 1):
-        digest = Digest(offset, bookmark.database)
+    if (
+        digest is None
+        or not digest.can_serve(offset, bookmark.database, needs_keys)
+        or not backlog.has(digest.begin + 1)
+    ):
+        digest = Digest(offset, bookmark.database, needs_keys)
     if not digest.extend(backlog.since(digest.end + 1), server.propagated_commands):
         raise CommandError(_INVALID)
     replication.digest, replication.digest_used_ms = digest, int(server.keyspace.now_ms)

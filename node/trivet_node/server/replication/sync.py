@@ -233,7 +233,8 @@ def _start_full_sync(server: Server, replica: Replica) -> None:
     # Only a replica that wants the stream has the writes since the snapshot began.
     others = [other for other in others if other.wants_stream or not replica.wants_stream]
     replication.replicas.add(replica, WAITS_FOR_SNAPSHOT)
-    if count_offsets(server):
+    if count_offsets(server) or replication.has_backlog_without_replica:
+        replication.has_backlog_without_replica = False
         server.log.notice(
             f"Replication backlog created, my new replication IDs are '{replication.history.id.decode()}' and "
             f"'{replication.history.previous_id.decode()}'",

@@ -158,7 +158,7 @@ def test_an_invented_bookmark_misleads_no_other_client():
     for shift in range(-30, 30):
         exec_after(node, "WATCH k", b"%b:%d:5:%b" % (history, int(offset) + shift, state))
         assert exec_after(node, "WATCH k", bookmark) is None
-    for text in (b"", b"a:b:c:d", b"a:-1:0:0", history + b":" + offset + b":0:"):
+    for text in (b"", b"a:b:c:d", b"a:-1:0:0", b"%b:%d:0:0" % (history, 2**63 - 1), history + b":" + offset + b":0:"):
         assert exec_after(node, "WATCH k", text).startswith("ERR This is no bookmark")
 
 
@@ -199,3 +199,22 @@ def test_a_pause_lets_sessions_close_and_decline_without_a_write():
     assert node.connect().call("RECEIPTS", "RESUME", session, 0, 0, "NOWAIT") is None
     assert connection.run_all("RECEIPTS CLOSE\nRECEIPTS OPEN NOWAIT\nRECEIPTS OPEN") == [b"OK", None]
     assert node.server.replication.history.offset == offset
+
+
+def test_the_first_replica_causes_a_snapshot_of_the_history_although_a_bookmark_has_begun_it():
+    primary = ReplicationNode("a")
+    marked(primary, "SUBSCRIBE a")
+    synchronized(ReplicationNode("b"), primary)
+    assert primary.server.snapshots.is_for_history
+
+
+def test_script_load_has_no_receipt():
+    node = Shard().primary
+    session, _ = node.connect().run_all("RECEIPTS OPEN\nSCRIPT LOAD 'return 1'")
+    assert node.call("RECEIPTS", "RESUME", session, 0, 1) == [0, []]
+
+
+def test_the_messages_of_a_transaction_follow_its_reply():
+    node = Shard().primary
+    replies = node.first.run_all("HELLO 3\nSUBSCRIBE a\nMULTI\nPUBLISH a x\nINCR n\nEXEC")
+    assert replies[-2:] == [[1, 1], [b"message", b"a", b"x"]]

@@ -6,7 +6,7 @@ from trivet_proxy.machine.replies import text_of
 from trivet_proxy.machine.requests import Batch
 from trivet_proxy.machine.state import RelayState
 
-_WRITES_IN_DOUBT: Final = (
+_LOST_WRITES: Final = (
     b"ERR The primary has changed or restarted, so earlier writes of this connection may be lost. "
     b"Synchronous replication would keep them."
 )
@@ -15,31 +15,24 @@ _OUTDATED_ID: Final = b"ERR The proxy has replaced the connection with this ID. 
 _BEFORE_ID: Final[dict[bytes, bytes]] = {b"unblock": b"unblock", b"kill": b"id", b"tracking": b"redirect"}
 
 
-def note_new_process(relay: RelayState) -> None:
-    """Note that the link leads to another process than the last one did."""
-    if relay.has_unawaited_replies and not relay.bookmarks.is_synchronous:
-        relay.doubts_writes = True
-
-
 def note_id(relay: RelayState, arguments: list[bytes], reply: bytes) -> None:
     """Note a request that has succeeded, and may be CLIENT ID."""
     if len(arguments) == 2 and arguments[1].lower() == b"id" and arguments[0].lower() == b"client":
-        relay.proxy.outdated_ids.discard(relay.known_id)
         relay.known_id = text_of(reply) or b""
-        relay.proxy.outdated_ids.discard(relay.known_id)
+        relay.proxy.outdated_ids.pop(relay.id, None)
 
 
-def is_doubtful_wait(relay: RelayState, batch: Batch) -> bool:
-    return relay.doubts_writes and batch.wait is not None and batch.wait.waits_for_replicas
+def is_outdated_wait(relay: RelayState, batch: Batch) -> bool:
+    return relay.may_have_lost_writes and batch.wait is not None and batch.wait.waits_for_replicas
 
 
-def take_doubt(relay: RelayState, batch: Batch) -> bytes | None:
+def take_error(relay: RelayState, batch: Batch) -> bytes | None:
     """Return the error for a request that must not be sent. The next WAIT concerns only later writes."""
-    if is_doubtful_wait(relay, batch):
-        relay.doubts_writes = relay.has_unawaited_replies = False
-        return _WRITES_IN_DOUBT
+    if is_outdated_wait(relay, batch):
+        relay.may_have_lost_writes = False
+        return _LOST_WRITES
     words = [word.lower() for word in batch.arguments] if relay.proxy.outdated_ids else []
     if len(words) < 3 or words[0] != b"client" or words[1] not in _BEFORE_ID:
         return None
     ids = [words[at + 1] for at in range(1, len(words) - 1) if words[at] == _BEFORE_ID[words[1]]]
-    return None if relay.proxy.outdated_ids.isdisjoint(ids) else _OUTDATED_ID
+    return None if set(ids).isdisjoint(relay.proxy.outdated_ids.values()) else _OUTDATED_ID
