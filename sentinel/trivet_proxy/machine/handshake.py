@@ -183,12 +183,14 @@ def _wait_for_others(relay: RelayState) -> bool:
     proxy, user = relay.proxy, relay.state.user
     if relay.waits_until_ms is None:
         relay.waits_until_ms = proxy.now_ms + SUBSCRIBERS_FIRST_MS
-    if not proxy.scripts.are_loaded(user, relay.generation):
-        batch = None if user in proxy.scripts.loading else proxy.scripts.begin_loading(user, relay.bookmarks.are_sent)
+    scripts = proxy.scripts
+    if not scripts.are_loaded(user, relay.generation) and user not in scripts.loading:
+        batch = scripts.begin_loading(user, relay.bookmarks.are_sent)
         if batch is not None:
-            relay.generation = proxy.scripts.generation
+            relay.generation = scripts.generation
             relay.send_own(batch)
-    elif not proxy.resubscribing or relay.id in proxy.resubscribing or proxy.now_ms >= relay.waits_until_ms:
+    is_next = not proxy.resubscribing or relay.id in proxy.resubscribing or proxy.now_ms >= relay.waits_until_ms
+    if is_next and scripts.are_loaded(user, relay.generation):
         relay.has_waited = True
         return True
     relay.hold.begin()

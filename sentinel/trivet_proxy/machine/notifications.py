@@ -22,6 +22,7 @@ from trivet_proxy.machine.state import RelayState
 CHECK_MS: Final = 250
 LATE_MS: Final = 250
 RENEWAL_MS: Final = 1000
+_BLOCKED_MS: Final = 2000
 _HELLO_LATE_MS: Final = 500
 _HELLOS_MAX: Final = 1000
 _ID_FIELD: Final = re.compile(rb"\$2\r\nid\r\n:[0-9]+")
@@ -46,7 +47,11 @@ def check(relay: RelayState) -> None:
     if first is not None and late_ms >= _HELLO_LATE_MS:
         _answer_hello(relay, first)
     is_late = late_ms >= LATE_MS and (relay.hold.is_on or late_ms < proxy.hold_timeout_ms)
-    if first is None or not is_late or not _is_wanted(relay, first):
+    if (
+        first is None
+        or not (is_late or (late_ms < LATE_MS and _may_time_out_early(relay, first)))
+        or not _is_wanted(relay, first)
+    ):
         relay.end_announcement()
     elif relay.announced == 0 or proxy.now_ms - relay.announced_at_ms >= RENEWAL_MS:
         relay.end_announcement()
@@ -75,6 +80,16 @@ def _late_ms(relay: RelayState, first: Batch) -> int:
     if first.wait is None:
         return waited_ms
     return waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else -1
+
+
+def _may_time_out_early(relay: RelayState, first: Batch) -> bool:
+    """Return whether a blocked request needs pushes although it is not late.
+
+    After FAILED_OVER, redis-py uses the timeout with which its pool was created, for good. A worker of rq has raised
+    its timeout later, and blocks for minutes.
+    """
+    was_announced = relay.announced_at_ms != 0
+    return was_announced and first.wait is not None and not relay.has_left and relay.waited_ms(first) >= _BLOCKED_MS
 
 
 def _is_wanted(relay: RelayState, first: Batch) -> bool:

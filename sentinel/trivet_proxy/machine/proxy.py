@@ -41,6 +41,9 @@ class Proxy:
         # The bytes of the held relays that are not admitted yet and exceed STRANGER_MAX_BYTES, by their IDs.
         self.held_strangers: dict[int, int] = {}
         self.warnings: list[str] = []
+        # For draining.py: when the shutdown has begun, and when any client has last sent bytes.
+        self.stopping_since_ms: int | None = None
+        self.heard_at_ms: int = now_ms
         self.clients: int = 0
         self.connections_received: int = 0
         self.failovers: int = 0

@@ -19,7 +19,6 @@ from trivet_proxy.machine.state import (
     DOWN,
     FINISHING,
     LINGERING,
-    SERVING,
     STRANGER_MAX_BYTES,
     UP,
     RelayState,
@@ -51,7 +50,7 @@ class Relay(RelayState):
         self._heard_at_ms: int = proxy.now_ms
 
     def from_client(self, data: bytes) -> None:
-        self._heard_at_ms = self.proxy.now_ms
+        self._heard_at_ms = self.proxy.heard_at_ms = self.proxy.now_ms
         if self.is_closed or self.refusal or self.draining >= FINISHING:
             return
         self.kept_bytes += self.splitter.split(data, self.unsent, self.proxy.now_ms)
@@ -117,7 +116,7 @@ class Relay(RelayState):
             self.proxy.hold_timeouts += 1
             self.warn(f"no primary has served it for {held_ms} ms (hold-timeout)")
             self.fail(answers.HOLD_TIMEOUT)
-        elif self.draining != SERVING:
+        elif self.proxy.stopping_since_ms is not None:
             draining.step(self, self._heard_at_ms)
         self._advance()
 
@@ -126,6 +125,11 @@ class Relay(RelayState):
         if self.announced != 0 or self.unsent or self.in_flight or self.in_doubt:
             notifications.check(self)
         return len(self.to_client) != 0
+
+    def settle(self) -> None:
+        """Call this when Proxy.stopping_since_ms is set."""
+        if not self.is_closed:
+            self.hold.keep_ticking()
 
     def shut_down(self) -> None:
         """End the connection as soon as each request that has run has its reply."""

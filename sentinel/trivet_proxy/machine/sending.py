@@ -2,12 +2,13 @@
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import answers, commands, handshake, notifications, outdated
+from trivet_proxy.machine import answers, commands, draining, handshake, notifications, outdated
 from trivet_proxy.machine.client_state import ClientState
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.requests import Batch
 from trivet_proxy.machine.state import RelayState
 from trivet_proxy.machine.transaction import DISCARD_REQUEST, SPOILER, Transaction
+from trivet_wire import errors
 from trivet_wire.http_requests import HTTP_WARNING
 from trivet_wire.replies import encode_command
 from trivet_wire.waits import Wait
@@ -16,7 +17,7 @@ from trivet_wire.waits import Wait
 def advance(relay: RelayState) -> None:
     """Send or answer the requests that need not wait."""
     while not relay.is_closed and not relay.is_alone:
-        if relay.unsent and relay.unsent[0].is_withdrawn and not relay.is_inside_pipeline:
+        if relay.proxy.stopping_since_ms is not None and draining.withholds_next(relay):
             break
         if relay.is_ready:
             if not relay.unsent:
@@ -93,7 +94,10 @@ def _start_alone(relay: RelayState, batch: Batch) -> None:
 
 def _answer(relay: RelayState, batch: Batch) -> None:
     kind = batch.kind
-    if kind == commands.REPLY_MODE:
+    if kind in (commands.REPLY_MODE, commands.NOTIFICATIONS) and relay.state.is_subscribed and not relay.state.is_resp3:
+        name = b"|".join(batch.arguments[:2]).lower().decode()
+        relay.reply(batch, answers.error(errors.not_while_subscribed(name)))
+    elif kind == commands.REPLY_MODE:
         _set_reply_mode(relay, batch)
     elif kind == commands.NOTIFICATIONS:
         relay.reply(batch, notifications.switch(relay, batch.arguments))

@@ -20,6 +20,7 @@ from trivet_wire.units import MS_PER_S
 
 VERSION: Final = version("trivet")
 _TICK_S: Final = 0.02
+_SETTLING_POLL_S: Final = 0.005
 _CONNECT_TIMEOUT_S: Final = 2.0
 # Thousands of links at once would overflow the primary's queue of new connections.
 _CONNECTORS_MAX: Final = 64
@@ -93,8 +94,11 @@ class ProxyDriver:
             self._nursery.start_soon(self._drain)
 
     async def _drain(self) -> None:
-        self._reactor.drain()
+        self._reactor.settle()
         with self._host.cancel_scope(self._config.shutdown_timeout):
+            while not self._reactor.has_settled():
+                await self._host.sleep(_SETTLING_POLL_S)
+            self._reactor.drain()
             while self._reactor.connections() != 0:
                 await self._host.sleep(_TICK_S)
         self._exit()

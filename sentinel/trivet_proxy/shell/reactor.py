@@ -16,6 +16,7 @@ from mypy_extensions import i64
 
 from trivet_proxy.config.settings import Config
 from trivet_proxy.machine.answers import error
+from trivet_proxy.machine.draining import has_settled
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.relay import Relay
 from trivet_proxy.machine.state import CONNECTING, WANTED
@@ -104,6 +105,18 @@ class Reactor:
         for pair in [pair for pair in self._by_id.values() if pair.relay.check_lateness()]:
             self._flush(pair)
         self._report()
+
+    def settle(self) -> None:
+        """Begin the shutdown: hand out no more elements, and serve all else."""
+        self._set_time()
+        self._proxy.stopping_since_ms = self._proxy.now_ms
+        for pair in self._by_id.values():
+            pair.relay.settle()
+        self._report()
+
+    def has_settled(self) -> bool:
+        self._set_time()
+        return has_settled(self._proxy)
 
     def drain(self) -> None:
         """Accept no more clients, and let the relays end."""

@@ -3,9 +3,19 @@
 import pytest
 
 from tests.support.relays import NO_RECEIPTS, Scene, encoded
-from trivet_proxy.machine.draining import COLLECTING_MAX_MS, QUIET_MS
+from trivet_proxy.machine.draining import COLLECTING_MAX_MS, QUIET_MS, SETTLING_MAX_MS, SETTLING_MIN_MS, has_settled
 
 TICK_MS = 20
+
+
+def settle(client):
+    client.relay.proxy.stopping_since_ms = client.relay.proxy.now_ms
+    client.relay.settle()
+
+
+def shut_down(client):
+    settle(client)
+    client.relay.shut_down()
 
 
 def until_closed(scene, client, each_tick=lambda: None):
@@ -24,7 +34,7 @@ def test_a_request_in_flight_gets_its_reply_and_the_next_does_not_run():
     client = scene.connect()
     client.send("PING")
     client.write("INCR n")
-    client.relay.shut_down()
+    shut_down(client)
     while not (replies := client.read()):
         scene.wait(TICK_MS)
     client.write("INCR n")
@@ -37,7 +47,7 @@ def test_a_pipeline_that_arrives_in_parts_runs_whole():
     client = scene.connect()
     pipeline = encoded("INCR n") * 3
     client.relay.from_client(pipeline[:30])
-    client.relay.shut_down()
+    shut_down(client)
     scene.wait(2 * QUIET_MS)
     client.relay.from_client(pipeline[30:])
     assert until_closed(scene, client) == [1, 2, 3]
@@ -46,7 +56,7 @@ def test_a_pipeline_that_arrives_in_parts_runs_whole():
 def test_a_client_that_is_never_quiet_gets_the_replies_of_all_that_has_run():
     scene = Scene()
     client = scene.connect()
-    client.relay.shut_down()
+    shut_down(client)
     replies = until_closed(scene, client, lambda: client.write("INCR n"))
     assert replies == list(range(1, int(scene.node.run("GET n")) + 1))
     assert len(replies) <= COLLECTING_MAX_MS // TICK_MS
@@ -57,7 +67,7 @@ def test_an_element_reaches_its_worker_or_stays_in_the_list(push_at_ms):
     scene = Scene()
     worker = scene.connect()
     worker.send("BRPOP l 0")
-    worker.relay.shut_down()
+    shut_down(worker)
     replies = []
     for now_ms in range(0, 500, TICK_MS):
         if now_ms == push_at_ms:
@@ -73,7 +83,7 @@ def test_without_receipts_a_blocked_request_waits_for_its_reply():
     scene = Scene(errors=NO_RECEIPTS)
     worker = scene.connect()
     worker.send("BRPOP l 1")
-    worker.relay.shut_down()
+    shut_down(worker)
     assert until_closed(scene, worker) == [None]
 
 
@@ -85,7 +95,7 @@ def test_a_request_in_doubt_gets_its_receipt_from_the_next_primary():
     client.write("INCR n")
     client.link.send(b"".join(client.relay.to_primary))
     scene.fail_over()
-    client.relay.shut_down()
+    shut_down(client)
     for _ in range(50):
         scene.wait(TICK_MS)
     scene.recover()
@@ -96,5 +106,31 @@ def test_a_blocked_request_inside_a_pipeline_times_out_early():
     scene = Scene()
     client = scene.connect()
     assert client.send("INCR n;BRPOP l 30;INCR n") == [1]
-    client.relay.shut_down()
+    shut_down(client)
     assert until_closed(scene, client) == [None, 2]
+
+
+def test_while_the_proxy_settles_workers_finish_their_jobs_and_get_no_new_ones():
+    scene = Scene()
+    busy, blocked, producer = scene.connect(), scene.connect(), scene.connect()
+    assert producer.send("LPUSH l first") + busy.send("BRPOP l 0") + blocked.send("BRPOP l 0") == [1, [b"l", b"first"]]
+    for client in scene.clients:
+        settle(client)
+    scene.wait(QUIET_MS)
+    assert busy.send("SET result 1") + busy.send("BRPOP l 0") + producer.send("LPUSH l second") == [b"OK", 1]
+    for client in scene.clients:
+        client.relay.shut_down()
+    assert [until_closed(scene, client) for client in scene.clients] == [[], [], []]
+    assert scene.node.run("LRANGE l 0 -1") == [b"second"]
+
+
+@pytest.mark.parametrize(("is_busy", "expected_ms"), [(False, SETTLING_MIN_MS), (True, SETTLING_MAX_MS)])
+def test_settling_ends_in_a_quiet_moment_or_at_its_limit(is_busy, expected_ms):
+    scene = Scene()
+    client = scene.connect()
+    settle(client)
+    while not has_settled(scene.proxy):
+        if is_busy:
+            client.send("PING")
+        scene.wait(TICK_MS)
+    assert scene.proxy.now_ms == expected_ms

@@ -98,3 +98,19 @@ def test_a_new_connection_gets_its_hello_in_advance(password, result):
     scene.recover()
     replies = [each.split()[0] if isinstance(each, str) else each for each in names(client.read())]
     assert (replies[: len(result)], client.relay.is_closed) == (result, password != "pw")
+
+
+def test_after_an_announcement_a_long_blocked_request_keeps_its_client_waiting():
+    scene = Scene()
+    client = notified(scene)
+    scene.interrupt()
+    client.send("INCR n")
+    wait(scene, RENEWAL_MS)
+    scene.recover()
+    assert names(client.read())[-1] == 1
+    assert client.send("BLPOP l 400") == []
+    for _ in range(3):
+        wait(scene, 3000)
+        assert names(client.read())[-1] == BEGIN
+    scene.node.run("RPUSH l job")
+    assert names(client.read()) == [END, b"l"]
