@@ -41,23 +41,27 @@ def switch(relay: RelayState, arguments: list[bytes]) -> bytes:
 
 def check(relay: RelayState) -> None:
     """Begin, renew or end the announcement."""
-    first = relay.first_waiting()
+    first = None if relay.has_left else relay.first_waiting()
     proxy = relay.proxy
-    late_ms = -1 if first is None or relay.has_left else _late_ms(relay, first)
-    if first is not None and late_ms >= _HELLO_LATE_MS:
+    if first is not None and relay.waited_ms(first) >= _HELLO_LATE_MS:
         _answer_hello(relay, first)
-    is_late = late_ms >= LATE_MS and (relay.hold.is_on or late_ms < proxy.hold_timeout_ms)
-    if (
-        first is None
-        or not (is_late or (late_ms < LATE_MS and _may_time_out_early(relay, first)))
-        or not _is_wanted(relay, first)
-    ):
+    if first is None or not _needs_announcement(relay, first) or not _is_wanted(relay, first):
         relay.end_announcement()
     elif relay.announced == 0 or proxy.now_ms - relay.announced_at_ms >= RENEWAL_MS:
         relay.end_announcement()
         proxy.notifications += 1
         relay.announced, relay.announced_at_ms = proxy.notifications, proxy.now_ms
         relay.to_client.append(answers.failing_over(relay.announced))
+
+
+def may_time_out_early(relay: RelayState) -> bool:
+    """Return whether the client is blocked, and needs pushes even before its request is late.
+
+    After FAILED_OVER, redis-py uses the timeout with which its pool was created, for good. A worker of rq has raised
+    its timeout later, and blocks for minutes.
+    """
+    first = relay.first_waiting()
+    return relay.announced_at_ms != 0 and first is not None and first.wait is not None
 
 
 def note_hello(relay: RelayState, batch: Batch, reply: bytes) -> None:
@@ -75,21 +79,13 @@ def note_hello(relay: RelayState, batch: Batch, reply: bytes) -> None:
         relay.fail(reply[1:-2])
 
 
-def _late_ms(relay: RelayState, first: Batch) -> int:
-    waited_ms = relay.waited_ms(first)
-    if first.wait is None:
-        return waited_ms
-    return waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else -1
-
-
-def _may_time_out_early(relay: RelayState, first: Batch) -> bool:
-    """Return whether a blocked request needs pushes although it is not late.
-
-    After FAILED_OVER, redis-py uses the timeout with which its pool was created, for good. A worker of rq has raised
-    its timeout later, and blocks for minutes.
-    """
-    was_announced = relay.announced_at_ms != 0
-    return was_announced and first.wait is not None and not relay.has_left and relay.waited_ms(first) >= _BLOCKED_MS
+def _needs_announcement(relay: RelayState, first: Batch) -> bool:
+    waited_ms = late_ms = relay.waited_ms(first)
+    if first.wait is not None:
+        late_ms = waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else 0
+    if late_ms < LATE_MS:
+        return waited_ms >= _BLOCKED_MS and may_time_out_early(relay)
+    return relay.hold.is_on or late_ms < relay.proxy.hold_timeout_ms
 
 
 def _is_wanted(relay: RelayState, first: Batch) -> bool:

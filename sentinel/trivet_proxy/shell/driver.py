@@ -85,6 +85,10 @@ class ProxyDriver:
         finally:
             self._reactor.close_all()
 
+    def holds_clients(self) -> bool:
+        """Return whether a client waits for a primary, or depends on regular notifications."""
+        return bool(self.proxy.held) or self._reactor.notifies_blocked_client()
+
     def stop(self) -> None:
         """Let run() return once each request that has run has its reply. After a second call it returns at once."""
         if self._is_draining:

@@ -17,6 +17,7 @@ from mypy_extensions import i64
 from trivet_proxy.config.settings import Config
 from trivet_proxy.machine.answers import error
 from trivet_proxy.machine.draining import has_settled
+from trivet_proxy.machine.notifications import may_time_out_early
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.relay import Relay
 from trivet_proxy.machine.state import CONNECTING, WANTED
@@ -105,6 +106,9 @@ class Reactor:
         for pair in [pair for pair in self._by_id.values() if pair.relay.check_lateness()]:
             self._flush(pair)
         self._report()
+
+    def notifies_blocked_client(self) -> bool:
+        return any(may_time_out_early(pair.relay) for pair in self._by_id.values())
 
     def settle(self) -> None:
         """Begin the shutdown: hand out no more elements, and serve all else."""

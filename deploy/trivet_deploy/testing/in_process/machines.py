@@ -153,7 +153,7 @@ class GroupProxy(GroupMachine):
 
     @property
     def holds_clients(self) -> bool:
-        return self.is_running and self._driver is not None and bool(self._driver.proxy.held)
+        return self.is_running and self._driver is not None and self._driver.holds_clients()
 
     def terminate(self) -> None:
         self.kill()

@@ -77,7 +77,7 @@ class Quiet:
 
     def is_busy(self) -> bool:
         """Return whether a server is in the middle of a command, a proxy holds one, or a link is about to deliver."""
-        # The time for which a proxy holds requests is monotonic, and does not pass in a skip.
+        # The timers of a proxy do not fire in a skip.
         if any(isinstance(each, GroupProxy) and each.holds_clients for each in self._servers()):
             return True
         is_blocked = any(each.host and each.is_running and each.host.is_blocked for each in self._servers())

@@ -9,11 +9,13 @@ from typing import ClassVar, Final, TypeVar
 from greenlet import greenlet
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.simulation.clock import MachineClock
 from trivet_deploy.simulation.machine import Machine, World
 from trivet_deploy.simulation.process import SimulatedHost
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.ending import Ending
 from trivet_deploy.testing.in_process.backend import InProcessBackend
+from trivet_deploy.testing.in_process.machines import GroupProxy
 from trivet_deploy.testing.in_process.runner import RUNNING, Runner
 from trivet_deploy.testing.simulated import awaiting
 from trivet_deploy.testing.simulated.endless import TimeLimit
@@ -126,7 +128,8 @@ class SimulatedRunner(Runner):
         self.wait(lambda done: self._timeline.appoint(int(seconds * US_PER_S), done))
 
     def adopt(self, machine: Machine) -> None:
-        machine.clock = SkippingClock(self._scheduler)
+        # A proxy counts for how long a request has blocked, and no link of it times out by its clock.
+        machine.clock = (MachineClock if isinstance(machine, GroupProxy) else SkippingClock)(self._scheduler)
 
     def reserve_ports(self, count: int) -> list[int]:
         ports = list(

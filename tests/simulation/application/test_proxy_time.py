@@ -1,0 +1,35 @@
+"""The proxy counts the idle time that a simulation skips."""
+
+import threading
+import time
+
+import redis
+
+from trivet_deploy import LocalSentinels
+
+
+def test_a_worker_that_has_raised_its_timeout_blocks_for_long_after_a_failover():
+    with (
+        LocalSentinels(proxy=True, sync=True, server="simulated") as servers,
+        redis.Redis.from_url(servers.proxy_url) as worker,
+    ):
+        # As a worker of rq does.
+        worker.connection_pool.connection_kwargs["socket_timeout"] = 415
+        assert worker.blpop("jobs", 8) is None
+        with servers.primary_paused():
+            assert worker.incr("n") == 1
+        assert [worker.blpop("jobs", 8) for _ in range(2)] == [None, None]
+
+
+def test_a_blocked_request_keeps_its_deadline_through_a_late_failover():
+    with (
+        LocalSentinels(proxy=True, sync=True, server="simulated") as servers,
+        redis.Redis.from_url(servers.proxy_url, socket_timeout=500) as worker,
+    ):
+        failover = threading.Timer(60, servers.failover)
+        failover.start()
+        begin_s = time.monotonic()
+        assert worker.blpop("jobs", 100) is None
+        assert 100 <= time.monotonic() - begin_s < 101
+        failover.join()
+        assert servers.proxy_info()["total_failovers"] == "1"
