@@ -12,7 +12,7 @@ from typing import Final
 from trivet_client.arguments import pack_command
 from trivet_client.core import order
 from trivet_client.core.batch import Batch
-from trivet_client.core.bookmarks.asking import ask_for_commands
+from trivet_client.core.bookmarks.asking import ask_for_watch
 from trivet_client.core.bookmarks.latest import Bookmarks
 from trivet_client.core.cached_batch import CachedBatch
 from trivet_client.core.calls import RETRY_CODES, Call, Decision, TransactionCall
@@ -71,7 +71,7 @@ class WatchBatch(Batch):
             super()._send(address, calls, block_s)
             return
         link = self._borrow(address)
-        if self._is_continuable() and (bookmarks := ask_for_commands(self.machine, link, self._options)) is not None:
+        if self._is_continuable() and (bookmarks := ask_for_watch(self.machine, link, self._options)) is not None:
             bookmarks.text = b""
         self._submit(link, calls, block_s)
 

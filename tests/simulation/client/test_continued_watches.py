@@ -72,19 +72,33 @@ async def test_on_the_same_process_without_synchronous_replication(shell, trivet
     await check_that_only_a_change_aborts(shell, trivet_server, break_links)
 
 
+async def check_that_a_lost_write_ends_the_watch(client, servers):
+    await client.set("a", 1)
+    await anyio.sleep(1)
+    primary = servers.primary
+    async with client.watch("a") as transaction:
+        servers.partition([primary])
+        await client.set("a", 100)
+        assert await transaction.get("a") == b"100"
+        servers.kill(primary)
+        await anyio.sleep(0.1)
+        with pytest.raises(WatchError, match="without synchronous replication"):
+            await transaction.get("a")
+
+
 async def test_a_write_that_a_failover_has_lost_is_not_the_base_of_a_transaction(shell, trivet_sentinels):
     async with connect(shell, trivet_sentinels, retry_timeout_s=60) as client:
-        await client.set("a", 1)
-        await anyio.sleep(1)
-        primary = trivet_sentinels.primary
-        async with client.watch("a") as transaction:
-            trivet_sentinels.partition([primary])
-            await client.set("a", 100)
-            assert await transaction.get("a") == b"100"
-            trivet_sentinels.kill(primary)
-            await anyio.sleep(0.1)
-            with pytest.raises(WatchError, match="without synchronous replication"):
-                await transaction.get("a")
+        await check_that_a_lost_write_ends_the_watch(client, trivet_sentinels)
+
+
+@pytest.mark.trivet_sentinels(sync=True)
+async def test_a_pooled_link_notices_that_its_primary_has_left_synchronous_replication(shell, trivet_sentinels):
+    """The replica keeps its setting, so it reports `sync` after its promotion."""
+    async with connect(shell, trivet_sentinels, retry_timeout_s=60) as client:
+        assert await increase_across(client)
+        await client.config_set("replication-mode", "async")
+        await anyio.sleep(10)
+        await check_that_a_lost_write_ends_the_watch(client, trivet_sentinels)
 
 
 async def test_an_exec_that_a_former_primary_refuses_has_certainly_not_run(shell, trivet_server):
@@ -150,7 +164,9 @@ async def test_an_outage_ends_the_transaction_at_the_deadline(shell, trivet_serv
         assert not machine_of(client).jobs
 
 
-async def test_bookmarks_cost_one_request_for_each_link_and_no_round_trip(shell, trivet_server, monkeypatch):
+async def test_watches_in_quick_succession_ask_for_bookmarks_once_and_without_a_round_trip(
+    shell, trivet_server, monkeypatch
+):
     writes = []
 
     def take_output(link, take=Link.take_output):

@@ -1,7 +1,7 @@
 """After a break, the client asks the primary what has happened since a bookmark (docs/specification.md, "Bookmarks").
 
-Only links that watch, subscribe or wait in XREAD with `$` ask for bookmarks. They ask once, in the same write as their
-first such request, so it costs no round trip.
+Only links that watch, subscribe or wait in XREAD with `$` ask for bookmarks. They ask in the same write as their first
+such request, so it costs no round trip. A link asks again with a later WATCH, to learn the current replication mode.
 
 A watch or a subscription continues only on a node that has all that the former node has shown to any client. That is
 the same process, or any primary if both use synchronous replication. Otherwise a failover can lose a write that the

@@ -14,6 +14,16 @@ from trivet_wire.reply_reader import ErrorReply
 # Without a session, only a refusal tells that a write has not run. A closed connection would leave that in doubt.
 _FOR_COMMANDS: Final = pack_command(("RECEIPTS", "BOOKMARKS", "UNORDERED"))
 _FOR_MESSAGES: Final = pack_command(("RECEIPTS", "BOOKMARKS"))
+# The answer has the replication mode, which an operator can change while the link is in the pool.
+_ANSWER_VALID_S: Final = 1.0
+
+
+def ask_for_watch(machine: Machine, link: Link, options: Options) -> Bookmarks | None:
+    """As ask_for_commands(), for a link that begins a watch. It asks again if the answer is old."""
+    former = link.bookmarks
+    if former is not None and former.process and machine.host.now() - former.asked_at >= _ANSWER_VALID_S:
+        link.bookmarks = None
+    return ask_for_commands(machine, link, options)
 
 
 def ask_for_commands(machine: Machine, link: Link, options: Options) -> Bookmarks | None:
@@ -34,6 +44,7 @@ def ask_for_messages(machine: Machine, link: Link) -> Bookmarks:
 
 def _ask(machine: Machine, link: Link, request: bytes) -> Bookmarks:
     bookmarks = Bookmarks()
+    bookmarks.asked_at = machine.host.now()
     if machine.nodes.bookmarks_at(link.address).are_refused:
         bookmarks.refusal = ErrorReply("ERR the server closes the connection at RECEIPTS")
     else:

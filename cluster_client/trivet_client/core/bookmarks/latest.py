@@ -10,6 +10,7 @@ class Bookmarks:
     """`process` is empty until the node has agreed to send bookmarks."""
 
     def __init__(self) -> None:
+        self.asked_at = 0.0
         self.process = b""
         self.is_synchronous = False
         # The error with which the server has refused to send them.
