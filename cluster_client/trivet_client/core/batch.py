@@ -431,9 +431,11 @@ class Batch(Job):
         self._postponed, self._open = self._open, list(first_calls.values())
 
     def _shorten_block(self, waited_s: float) -> None:
+        """The first open call that blocks has begun to wait only after the answered calls of its link."""
         blocking = next((call for call in self._open if call.block_s), None)
         if blocking is not None:
-            blocking.shorten_block(waited_s)
+            answered = (call for call in self._tried if call.link is blocking.link and call.decision is _RETURN)
+            blocking.shorten_block(max(0.0, waited_s - sum(call.block_s for call in answered)))
 
     def _credit_waiting(self, now: float) -> None:
         """Count the time in which a blocking command waits for the limit of connections as a part of its timeout."""

@@ -6,7 +6,7 @@ from time import monotonic
 import anyio
 import pytest
 
-from tests.simulation.client.applications import connect, kill_primary, together
+from tests.simulation.client.applications import break_links, connect, kill_primary, together
 
 pytestmark = pytest.mark.trivet_seeds(1)
 
@@ -24,6 +24,24 @@ async def test_the_timeout_runs_on_during_a_failover(shell, trivet_sentinels, li
         await kill_primary(trivet_sentinels)
 
     async with connect(shell, trivet_sentinels) as client:
+        await together(wait, interfere)
+
+
+@pytest.mark.parametrize("break_at_s", [2, 6])
+async def test_the_wait_of_one_command_does_not_count_for_the_next_of_its_pipeline(shell, trivet_server, break_at_s):
+    async def wait():
+        pipeline = client.pipeline()
+        pipeline.xread({"a": "0"}, block=5000)
+        pipeline.xread({"b": "0"}, block=5000)
+        started_at = monotonic()
+        assert await pipeline.execute() == [{}, {}]
+        assert monotonic() - started_at == pytest.approx(10, abs=0.3)
+
+    async def interfere():
+        await anyio.sleep(break_at_s)
+        await break_links(trivet_server)
+
+    async with connect(shell, trivet_server) as client:
         await together(wait, interfere)
 
 
