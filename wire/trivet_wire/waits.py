@@ -17,7 +17,7 @@ NAMES: Final[tuple[bytes, ...]] = (*_POPS, *_REPLICA_WAITS, *_STREAM_READS)
 # The options of XREAD and XREADGROUP, with the numbers of their values.
 _STREAM_OPTIONS: Final[dict[bytes, int]] = {b"block": 1, b"count": 1, b"claim": 1, b"group": 2, b"noack": 0}
 # Redis 7.0 rounds 0.001 seconds down to no timeout.
-_SHORTEST_MS: Final = 2
+SHORTEST_MS: Final = 2
 _SECONDS: Final = re.compile(rb"([0-9]{1,12}(\.[0-9]*)?|\.[0-9]+)([eE][-+]?0?[0-9])?")
 _MILLISECONDS: Final = re.compile(rb"[1-9][0-9]{0,14}")
 
@@ -48,13 +48,13 @@ class Wait:
 
     def at_once(self) -> list[bytes]:
         """Return the request that looks at its keys, and then times out."""
-        return self._with_timeout(_SHORTEST_MS)
+        return self._with_timeout(SHORTEST_MS)
 
     def after(self, waited_ms: int) -> list[bytes]:
         """Return the request that waits for the rest of the time. If none is left, it looks at its keys once more."""
         if self.timeout_ms == 0:
             return list(self._arguments)
-        return self._with_timeout(max(_SHORTEST_MS, self.timeout_ms - waited_ms))
+        return self._with_timeout(max(SHORTEST_MS, self.timeout_ms - waited_ms))
 
     def _with_timeout(self, timeout_ms: int) -> list[bytes]:
         text = f"{timeout_ms // MS_PER_S}.{timeout_ms % MS_PER_S:03}" if self._has_seconds else str(timeout_ms)

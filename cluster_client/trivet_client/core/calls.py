@@ -16,7 +16,7 @@ from trivet_client.topology import Topology, first_slots
 from trivet_wire.addresses import Address
 from trivet_wire.reply_reader import ErrorReply, Reply
 from trivet_wire.units import MS_PER_S
-from trivet_wire.waits import NAMES, Wait, wait_of
+from trivet_wire.waits import NAMES, SHORTEST_MS, Wait, wait_of
 
 _CROSS_SLOT: Final = "CROSSSLOT Keys in request don't hash to the same slot"
 
@@ -31,8 +31,6 @@ _OWN_CONNECTION_CLIENT_SUBCOMMANDS: Final = frozenset(
 )
 # Without a key, these can change any key.
 _WRITES_TO_ANY_KEY: Final = frozenset({"FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL"})
-# Redis 7.0 rounds 0.001 seconds down to no timeout.
-_SHORTEST_BLOCK_S: Final = 0.002
 
 
 class Decision(enum.Enum):
@@ -122,7 +120,7 @@ class Call:
     def shorten_block(self, blocked_s: float) -> None:
         """Let the next attempt block only for the rest of the command's timeout."""
         if self.wait is not None and self.block_s < math.inf:
-            self.block_s = max(_SHORTEST_BLOCK_S, self.block_s - blocked_s)
+            self.block_s = max(SHORTEST_MS / MS_PER_S, self.block_s - blocked_s)
             self._continue(self.wait)
 
     def fix_ids(self, bookmark: bytes) -> None:
