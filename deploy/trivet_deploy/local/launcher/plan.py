@@ -301,7 +301,7 @@ def node_config(node: NodePlan, plan: ClusterPlan, folder: Path) -> str:
         ("appendonly", "yes" if shape.persistent else "no"),
     ]
     if plan.proxies:
-        # After a failover, watches and subscriptions continue from there.
+        # After a failover, watches and subscriptions continue from the backlog.
         lines.append(("repl-backlog-size", "16mb"))
     if shape.is_cluster:
         lines += [("cluster-enabled", "yes"), ("cluster-config-file", "nodes.conf"), *failover_settings(shape)]
