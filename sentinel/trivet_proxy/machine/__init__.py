@@ -6,6 +6,7 @@ sending.py       which request is sent when, and which the proxy answers itself
 incoming.py      sorts the frames of the link
 delivery.py      gives the client its replies
 handshake.py     the steps of a new link
+own_replies.py   the replies to those steps
 breaks.py        what a broken link does to the requests in flight
 outdated.py      the requests that get an error after a break, such as WAIT
 notifications.py tells a client that its reply is late

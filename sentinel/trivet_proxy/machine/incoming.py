@@ -2,7 +2,7 @@
 
 from mypy_extensions import i64
 
-from trivet_proxy.machine import handshake
+from trivet_proxy.machine import own_replies
 from trivet_proxy.machine.bookmarks import OF_MESSAGES, text_in
 from trivet_proxy.machine.delivery import deliver, deliver_frame
 from trivet_proxy.machine.state import UP, RelayState
@@ -44,6 +44,6 @@ def _release(relay: RelayState, bookmark: bytes) -> None:
 
 def _take(relay: RelayState, frame: bytes) -> None:
     if relay.awaits_own_replies() and not relay.state.is_unasked(frame):
-        handshake.take_reply(relay, relay.in_flight[0], frame)
+        own_replies.take_reply(relay, relay.in_flight[0], frame)
     else:
         deliver_frame(relay, frame)

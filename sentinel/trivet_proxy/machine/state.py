@@ -218,6 +218,14 @@ class RelayState:
             self.warn("its request may have run, and the reply is lost")
         self.close()
 
+    def lose_watch(self, reason: str) -> None:
+        """Let the client's next EXEC fail with an error."""
+        self.transaction.is_behind = False
+        if not self.transaction.has_lost_watch:
+            self.transaction.has_lost_watch = True
+            self.proxy.lost_watches += 1
+            self.proxy.warnings.append(f"The next EXEC of client {self.name} fails: its WATCH is lost ({reason}).")
+
     def lose_messages(self, reason: str) -> None:
         """Close a subscriber's connection, so that its library knows of the gap."""
         self.proxy.lost_subscriptions += 1
