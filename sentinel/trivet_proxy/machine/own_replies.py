@@ -58,9 +58,9 @@ def _take_result(relay: RelayState, kind: i64, reply: bytes) -> None:
 def _take_process(relay: RelayState, reply: bytes) -> None:
     """Handle the reply to RECEIPTS BOOKMARKS."""
     bookmarks = relay.bookmarks
-    former = bookmarks.process
+    former, was_synchronous = bookmarks.process, bookmarks.is_synchronous
     bookmarks.take_answer(reply, to_bytes(str(relay.proxy.primary)))
-    if former and bookmarks.process != former and not bookmarks.is_synchronous:
+    if former and bookmarks.process != former and not (was_synchronous and bookmarks.is_synchronous):
         relay.may_have_lost_writes = True
     if bookmarks.is_behind and not bookmarks.are_sent:
         relay.lose_messages(NO_BOOKMARKS)

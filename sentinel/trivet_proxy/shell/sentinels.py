@@ -54,7 +54,7 @@ class SentinelWatcher:
         self._on_report = on_report
         self._has_news = host.event()
         self._status = OK
-        self._rival = ""
+        self._rival: str | None = None
 
     async def run(self) -> None:
         while True:
@@ -116,7 +116,7 @@ class SentinelWatcher:
         # Only the first choice depends on this. A user with few rights may get an error.
         replicas = await connection.call("SENTINEL", "REPLICAS", name) if self._choice.address is None else []
         try:
-            rival = "" if isinstance(replicas, ErrorReply) else _rival_among(replicas)
+            rival = None if isinstance(replicas, ErrorReply) else _rival_among(replicas)
             epoch = int(as_dict(fields)[b"config-epoch"])
             primary = Address(named[0].decode(), int(named[1]))
         except (LookupError, TypeError, ValueError, AttributeError) as error:
@@ -125,19 +125,19 @@ class SentinelWatcher:
             self._status = OK
             self._host.log("notice", f"Sentinel {self._address} answers again")
         if rival and rival != self._rival:
-            doubt = f"names {primary}, but {rival} is a primary, too. Waiting for a majority of the sentinels"
+            doubt = f"names {primary}, but {rival} is a primary, too. Only a majority of the sentinels counts"
             self._host.log("warning", f"Sentinel {self._address} {doubt}")
         self._rival = rival
         self._choice.report(self._address, primary, epoch, self._host.monotonic_ms(), sees_rival=bool(rival))
         self._on_report()
 
 
-def _rival_among(replicas: Reply) -> str:
-    """Return the name of a live replica that calls itself a primary, or an empty text."""
+def _rival_among(replicas: Reply) -> str | None:
+    """Return the name of a live replica that calls itself a primary, if there is one."""
     for fields in map(as_dict, replicas):
         if fields.get(b"role-reported") == b"master" and b"s_down" not in fields[b"flags"]:
             return to_text(fields[b"name"])
-    return ""
+    return None
 
 
 def _status_after(error: Exception) -> str:

@@ -170,3 +170,17 @@ async def test_a_former_primary_refuses_a_message_that_the_new_primary_would_lac
                 await publish("a", 1)
         await anyio.sleep(30)
         assert await client.publish("a", 1) == 0
+
+
+@pytest.mark.long
+@pytest.mark.trivet_sentinels(sync=True)
+async def test_a_subscription_notices_that_its_primary_has_left_the_synchronous_mode(shell, trivet_sentinels):
+    async with connect(shell, trivet_sentinels, retry_timeout_s=60) as client, client.subscribe("a") as messages:
+        primary = trivet_sentinels.primary
+        await client.config_set("replication-mode", "async")
+        assert (await read_all(messages), await read_all(messages), messages.gaps) == ([], [], 0)
+        trivet_sentinels.partition([primary])
+        await during_a_break(client, "PUBLISH a lost")
+        trivet_sentinels.kill(primary)
+        await client.set("k", 1)
+        assert (await read_all(messages), messages.gaps) == ([], 1)

@@ -100,7 +100,8 @@ def send_bookmarks(server: Server, client: Client, arguments: list[bytes]) -> No
         raise CommandError(errors.READ_ONLY)
     client.wants_bookmarks = True
     client.takes_refusals = len(options) != 0
-    client.reply.bulk_array([server.run_id[:_PROCESS_DIGITS].encode(), server.config.replication_mode.encode()])
+    mode = b"sync" if server.held_replies.is_on else b"async"
+    client.reply.bulk_array([server.run_id[:_PROCESS_DIGITS].encode(), mode])
 
 
 def since(server: Server, client: Client, arguments: list[bytes]) -> None:

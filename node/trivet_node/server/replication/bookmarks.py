@@ -8,7 +8,7 @@ happened since (replication/digest.py). docs/specification.md has the protocol, 
     end_burst()                          after messages, and before the backlog forgets a client's bookmark
     tick()                               whenever the stream has grown, so that a new replica's backlog has it, too
     continue_watch() missed_messages()   RECEIPTS SINCE
-    step_down()                          this primary becomes a replica
+    step_down() end_mode()               this primary becomes a replica; synchronous replication ends
     refuse_stray_message()               PUBLISH on a replica
 """
 
@@ -39,6 +39,7 @@ _OFFSET_MAX: Final = 2**60
 _RENEWED_EACH_TICK: Final = 200
 # A bookmark is renewed between two ticks when the stream has grown by this part of the backlog.
 _BACKLOG_SHARE: Final = 8
+_UNREAD_MAX_BYTES: Final = 64 * 1024
 _DIGEST_KEPT_MS: Final = 2000
 _STRAY_MESSAGES_MS: Final = 30_000
 
@@ -124,6 +125,13 @@ def step_down(server: Server) -> None:
     server.bookmarks.overdue.clear()
 
 
+def end_mode(server: Server) -> None:
+    """Close the watchers and subscribers, who rely on synchronous replication. They continue, and learn of its end."""
+    for client in server.bookmarks.clients.values():
+        if (client.watch.keys or client.flags & SUBSCRIBED != 0) and client is not server.caller:
+            server.close_client(client, CLOSE_AFTER_REPLY)
+
+
 def refuse_stray_message(server: Server, client: Client) -> None:
     """Raise CommandError if the publisher of a message may still take this replica for the primary.
 
@@ -202,7 +210,12 @@ def _renew_older(server: Server, offset: int) -> None:
     bookmarks = server.bookmarks
     while bookmarks.clients and bookmarks.budget > 0 and bookmarks.oldest().bookmark_offset < offset:
         bookmarks.budget -= 1
-        _renew(server, bookmarks.oldest())
+        client = bookmarks.oldest()
+        if client.unsent_bytes < _UNREAD_MAX_BYTES:
+            _renew(server, client)
+        else:
+            # Otherwise bookmarks alone could fill its output buffer.
+            bookmarks.note(client, server.replication.history.offset)
 
 
 def _renew(server: Server, client: Client) -> None:

@@ -30,6 +30,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.connections import pause
 from trivet_node.server.persistence import aof
+from trivet_node.server.replication import bookmarks
 from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.slot_migration import slot_ledger
 from trivet_node.server.state import Server
@@ -97,6 +98,7 @@ def switch_off(server: Server) -> None:
     if server.held_replies.is_on:
         for client in server.held_replies.switch_off():
             server.mark_pending(client)
+        bookmarks.end_mode(server)
         pause.release_clients(server)
 
 

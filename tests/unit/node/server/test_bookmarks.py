@@ -218,3 +218,12 @@ def test_the_messages_of_a_transaction_follow_its_reply():
     node = Shard().primary
     replies = node.first.run_all("HELLO 3\nSUBSCRIBE a\nMULTI\nPUBLISH a x\nINCR n\nEXEC")
     assert replies[-2:] == [[1, 1], [b"message", b"a", b"x"]]
+
+
+def test_a_subscriber_that_does_not_read_gets_no_further_bookmarks():
+    node = Shard().primary
+    idle, _ = marked(node, "SUBSCRIBE a")
+    idle.client.unsent_bytes = 100_000
+    node.run("SET k 1")
+    node.tick(100)
+    assert idle.read() == []
