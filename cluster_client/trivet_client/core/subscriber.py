@@ -311,7 +311,8 @@ class Subscriber(Job):
         if is_refused:
             self._deliver_all(pending.held)
             if pending.topics:
-                self._has_gap, self._has_resumed, self._cause = True, True, f"{self._cause}, then {answer}"
+                self.inbox.append(self._gap(f"{self._cause}, then {answer}"))
+                self.signal.notify()
             self._deliver_all(early)
         else:
             (feed.bookmarks.text, missed), feed.held = answer, []

@@ -1,6 +1,7 @@
 """Lua 5.1 for scripts and function libraries, in a sandbox.
 
 registry.py      the known scripts and libraries
+shared.py        the scripts of sessions, which replicas and files have, too
 libraries.py     function libraries and their loader
 shebang.py       the first line of scripts and libraries
 lua_state.py     a Lua state with the sandbox

@@ -75,6 +75,7 @@ async def test_a_message_that_the_new_link_gets_before_the_refusal_follows_the_g
         async with trivet_server.clients_slow(20):
             found, _ = await together(partial(read_all, messages), publish)
         assert [(each.data, each.after_gap) for each in found] == [(b"received", True)]
+        assert messages.gaps == 1
 
 
 async def test_there_is_a_gap_beyond_the_output_limit(shell, trivet_server):

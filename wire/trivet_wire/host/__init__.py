@@ -6,6 +6,7 @@
     acceptor.py   accepts the connections of clients
     streams.py    connections that tasks can wait for
     tls.py        TLS for servers and for links between them
+    tls_sessions.py  resumes TLS sessions
     file_lock.py  the lock of a file with the identity of a process
     steps.py      named steps of protocols
 
