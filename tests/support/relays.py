@@ -13,6 +13,7 @@ from trivet_wire.requests import RequestParser
 
 NO_RECEIPTS = {b"RECEIPTS": b"-ERR unknown command 'RECEIPTS'\r\n"}
 NO_BOOKMARKS = {b"RECEIPTS BOOKMARKS": b"-ERR unknown subcommand 'BOOKMARKS'\r\n"}
+UNKNOWN = "OUTCOMEUNKNOWN The proxy has lost the reply. The request may have run."
 
 
 def encoded(lines):
@@ -29,7 +30,7 @@ class Scene:
     def __init__(self, budget=-1, errors=(), **settings):
         self.node, self.budget, self.errors = ReplicationNode("a", **settings), budget, dict(errors)
         self.settings, self.replication, self.on_budget = settings, None, self.break_links
-        self.is_frozen = False
+        self.is_frozen = self.is_synchronous = False
         self.proxy = Proxy("1", "mymaster", 0)
         self.proxy.follow(Address("127.0.0.1", 1))
         self.clients = []
@@ -44,7 +45,8 @@ class Scene:
                 client.relay.broken()
 
     def add_replica(self):
-        """From now on, no output leaves before a replica has the writes, as with synchronous replication."""
+        """From now on, the nodes claim to be synchronous, and no output leaves before a replica has the writes."""
+        self.is_synchronous = True
         replica = ReplicationNode(chr(ord(self.node.name) + 1), **self.settings)
         replica.advance(self.node.keyspace.now_ms - replica.keyspace.now_ms)
         self.replication = synchronized(replica, self.node)
@@ -140,6 +142,8 @@ class Client:
         has_requests = bool(relay.to_primary)
         replies = self.link.read_bytes() + self._forward()
         scene.end_burst()
+        if scene.is_synchronous:
+            replies = replies.replace(b"$5\r\nasync\r\n", b"$4\r\nsync\r\n")
         replies = scene.passed(replies + self.link.read_bytes())
         if replies:
             relay.from_primary(replies)

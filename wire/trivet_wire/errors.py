@@ -54,6 +54,8 @@ PROTECTED_MODE: Final = (
 )
 LOADING: Final = b"LOADING Redis is loading the dataset in memory"
 OUT_OF_MEMORY: Final = b"OOM command not allowed when used memory > 'maxmemory'."
+# The code of the error with which a proxy says that a request may have run.
+OUTCOME_UNKNOWN: Final = "OUTCOMEUNKNOWN"
 READ_ONLY: Final = b"READONLY You can't write against a read only replica."
 PRIMARY_DOWN: Final = b"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
 NO_REPLICAS: Final = b"NOREPLICAS Not enough good replicas to write."

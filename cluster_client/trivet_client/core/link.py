@@ -21,6 +21,7 @@ from trivet_client.errors import ConnectionRejected
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
 from trivet_wire.addresses import Address
+from trivet_wire.errors import OUTCOME_UNKNOWN
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, PushNotification, Reply, reply_reader
 
 WINDOW: Final = 2000
@@ -274,6 +275,9 @@ class Link:
                 continue
             if not sent:
                 self.close(ConnectionClosed("the server has sent a reply without a request"))
+                return
+            if type(reply) is ErrorReply and reply.code == OUTCOME_UNKNOWN:
+                self.close(ConnectionClosed("the proxy has lost the reply"))
                 return
             exchange = sent[0]
             replies = exchange.replies

@@ -5,6 +5,7 @@ from typing import Final
 from trivet_proxy.machine.commands import REFUSED
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.requests import Batch
+from trivet_wire import errors
 
 OK: Final = b"+OK\r\n"
 INVALIDATE_ALL: Final = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
@@ -13,6 +14,7 @@ TOO_MANY_BREAKS: Final = b"ERR The primary closes the connection at this request
 CLIENT_LEFT: Final = b"ERR The client has closed its side while the proxy held the request. The request has not run."
 REQUESTS_TOO_LARGE: Final = b"ERR The requests exceed client-query-buffer-limit of the proxy. The request has not run."
 REPLY_TOO_LARGE: Final = b"ERR The request has run, but its reply exceeds reply-buffer-limit of the proxy."
+OUTCOME_UNKNOWN: Final = errors.OUTCOME_UNKNOWN.encode() + b" The proxy has lost the reply. The request may have run."
 LOST_WATCH: Final = (
     b"EXECABORT Transaction discarded because of: the proxy has lost its connection to the primary, and cannot tell "
     b"whether the watched keys have changed."

@@ -35,7 +35,7 @@ def break_link(relay: RelayState) -> None:
         relay.fail(answers.CLIENT_LEFT)
     elif obstacle is not None:
         relay.warn(f"a new link cannot continue {obstacle}")
-        relay.close()
+        relay.end()
     elif relay.state.is_subscribed and not relay.bookmarks.text:
         relay.lose_messages(NO_BOOKMARKS)
     elif not relay.session.id:

@@ -35,17 +35,18 @@ MALFORMED: Final = 20
 OWN_PROBE: Final = 21
 OWN_BOOKMARKS: Final = 22
 OWN_RESTORE: Final = 23
-OWN_EVENTS: Final = 24
-OWN_MESSAGES_SINCE: Final = 25
-OWN_OPEN: Final = 26
-OWN_RESUME: Final = 27
-OWN_CLOSE: Final = 28
-OWN_ROLE: Final = 29
-OWN_SCRIPTS: Final = 30
-OWN_WATCH: Final = 31
-OWN_WATCH_SINCE: Final = 32
-OWN_MULTI: Final = 33
-OWN_REPLAY: Final = 34
+OWN_GET_EVENTS: Final = 24
+OWN_SET_EVENTS: Final = 25
+OWN_MESSAGES_SINCE: Final = 26
+OWN_OPEN: Final = 27
+OWN_RESUME: Final = 28
+OWN_CLOSE: Final = 29
+OWN_ROLE: Final = 30
+OWN_SCRIPTS: Final = 31
+OWN_WATCH: Final = 32
+OWN_WATCH_SINCE: Final = 33
+OWN_MULTI: Final = 34
+OWN_REPLAY: Final = 35
 
 
 def _names(text: str) -> list[bytes]:

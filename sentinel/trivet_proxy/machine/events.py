@@ -1,12 +1,12 @@
 """The setting notify-keyspace-events, if an application has set it through this proxy.
 
 Applications set it once, before they subscribe. It belongs to one process, so after a failover or a restart their
-events would stop. The next link of the same user sets it again.
+events would stop. The next link of the same user sets it again, unless the process has a value of its own.
 """
 
 from typing import Final, final
 
-from trivet_proxy.machine.commands import OWN_EVENTS
+from trivet_proxy.machine.commands import OWN_GET_EVENTS, OWN_SET_EVENTS
 from trivet_proxy.machine.requests import Batch, batch_of
 
 _NAME: Final = b"notify-keyspace-events"
@@ -30,8 +30,11 @@ class EventsSetting:
             if arguments[at].lower() == _NAME:
                 self.relay_id, self._user, self.process, self._value = relay_id, user, process, arguments[at + 1]
 
-    def request(self, user: bytes, process: bytes) -> Batch | None:
+    def question(self, user: bytes, process: bytes) -> Batch | None:
         """Return the request that a link of `user` must send to `process`, if any."""
         if user != self._user or process == self.process:
             return None
-        return batch_of(OWN_EVENTS, [b"CONFIG", b"SET", _NAME, self._value])
+        return batch_of(OWN_GET_EVENTS, [b"CONFIG", b"GET", _NAME])
+
+    def setting(self) -> Batch:
+        return batch_of(OWN_SET_EVENTS, [b"CONFIG", b"SET", _NAME, self._value])

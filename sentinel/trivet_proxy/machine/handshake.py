@@ -97,7 +97,7 @@ def _reads_from_end(relay: RelayState) -> bool:
 
 def _set_events(relay: RelayState) -> bool:
     """Take step 3. Return whether it has ended."""
-    batch = None if relay.has_set_events else relay.proxy.events.request(relay.state.user, relay.bookmarks.process)
+    batch = None if relay.has_set_events else relay.proxy.events.question(relay.state.user, relay.bookmarks.process)
     relay.has_set_events = True
     if batch is not None:
         relay.send_own(batch)

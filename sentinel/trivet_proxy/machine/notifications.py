@@ -5,6 +5,9 @@ After the push FAILING_OVER they use a longer timeout, until FAILED_OVER. The pr
 slow one, so it announces every late reply. It pushes only while a reply is due, and FAILED_OVER precedes the reply: a
 pool takes a connection with unread bytes for broken. Some clients count both pushes, so a renewal is a pair of them.
 
+A blocked request gets pushes only in trouble, because a client that waits for the socket by poll(), as Celery does,
+then reads until the reply comes.
+
 A new connection asks only after the reply to its HELLO. So the proxy answers a late HELLO 3 in advance, if a primary
 has accepted the same request before. The request still runs, and the connection ends with its error if it fails.
 """
@@ -23,6 +26,7 @@ CHECK_MS: Final = 250
 LATE_MS: Final = 250
 RENEWAL_MS: Final = 1000
 _BLOCKED_MS: Final = 2000
+_LONG_WAIT_MS: Final = 10_000
 _HELLO_LATE_MS: Final = 500
 _HELLOS_MAX: Final = 1000
 _ID_FIELD: Final = re.compile(rb"\$2\r\nid\r\n:[0-9]+")
@@ -61,7 +65,8 @@ def may_time_out_early(relay: RelayState) -> bool:
     its timeout later, and blocks for minutes.
     """
     first = relay.first_waiting()
-    return relay.announced_at_ms != 0 and first is not None and first.wait is not None
+    wait = None if first is None else first.wait
+    return relay.announced_at_ms != 0 and wait is not None and not 0 < wait.timeout_ms <= _LONG_WAIT_MS
 
 
 def note_hello(relay: RelayState, batch: Batch, reply: bytes) -> None:
@@ -83,9 +88,14 @@ def _needs_announcement(relay: RelayState, first: Batch) -> bool:
     waited_ms = late_ms = relay.waited_ms(first)
     if first.wait is not None:
         late_ms = waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else 0
-    if late_ms < LATE_MS:
-        return waited_ms >= _BLOCKED_MS and may_time_out_early(relay)
-    return relay.hold.is_on or late_ms < relay.proxy.hold_timeout_ms
+    proxy = relay.proxy
+    if late_ms >= LATE_MS:
+        proxy.note_silence(late_ms)
+        return relay.hold.is_on or late_ms < proxy.hold_timeout_ms
+    if first.wait is None:
+        return False
+    # It may have taken an element, which would be lost if the client gave up.
+    return relay.hold.is_on or proxy.suspects_primary() or (waited_ms >= _BLOCKED_MS and may_time_out_early(relay))
 
 
 def _is_wanted(relay: RelayState, first: Batch) -> bool:

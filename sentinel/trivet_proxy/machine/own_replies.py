@@ -34,8 +34,8 @@ def take_reply(relay: RelayState, batch: Batch, reply: bytes) -> None:
 def _take_result(relay: RelayState, kind: i64, reply: bytes) -> None:
     if kind == commands.OWN_BOOKMARKS:
         _take_process(relay, reply)
-    elif kind == commands.OWN_EVENTS and reply[0] != ERROR:
-        relay.proxy.events.process = relay.bookmarks.process
+    elif kind in (commands.OWN_GET_EVENTS, commands.OWN_SET_EVENTS):
+        _take_events(relay, kind, reply)
     elif kind == commands.OWN_MESSAGES_SINCE:
         _take_missed_messages(relay, reply)
     elif kind in (commands.OWN_OPEN, commands.OWN_RESUME) and reply.startswith(NULLS):
@@ -62,8 +62,20 @@ def _take_process(relay: RelayState, reply: bytes) -> None:
     bookmarks.take_answer(reply, to_bytes(str(relay.proxy.primary)))
     if former and bookmarks.process != former and not (was_synchronous and bookmarks.is_synchronous):
         relay.may_have_lost_writes = True
+        if relay.transaction.watches:
+            relay.lose_watch(
+                "without synchronous replication, the new primary may lack a write that the client has read"
+            )
     if bookmarks.is_behind and not bookmarks.are_sent:
         relay.lose_messages(NO_BOOKMARKS)
+
+
+def _take_events(relay: RelayState, kind: i64, reply: bytes) -> None:
+    events = relay.proxy.events
+    if kind == commands.OWN_GET_EVENTS and (reply[0] == ERROR or reply.endswith(b"$0\r\n\r\n")):
+        relay.send_own(events.setting())
+    elif reply[0] != ERROR:
+        events.process = relay.bookmarks.process
 
 
 def _take_missed_messages(relay: RelayState, reply: bytes) -> None:

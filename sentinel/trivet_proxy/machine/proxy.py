@@ -1,6 +1,6 @@
 """What all relays of a proxy share: the time, the limits, the primary's address, scripts and counters."""
 
-from typing import final
+from typing import Final, final
 
 from mypy_extensions import i64
 
@@ -10,6 +10,9 @@ from trivet_wire import fallbacks
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import to_bytes
 from trivet_wire.units import MS_PER_S
+
+_SUSPECT_SILENCE_MS: Final = 500
+_SUSPICION_MS: Final = 1500
 
 
 @final
@@ -24,6 +27,7 @@ class Proxy:
         self.sentinel_fields: dict[str, str] = {}
         self.now_ms: int = now_ms
         self._started_ms: int = now_ms
+        self._suspected_until_ms: int = now_ms
         self.hold_timeout_ms: int = 30_000
         self.requests_max_bytes: i64 = 2**30
         self.reply_max_bytes: i64 = 2**30
@@ -63,6 +67,15 @@ class Proxy:
             self.failovers += 1
         self.primary = primary
         self.scripts.generation += 1
+
+    def note_silence(self, silent_ms: int) -> None:
+        """Note that the primary has owed a reply to a client or a sentinel for so long."""
+        if _SUSPECT_SILENCE_MS <= silent_ms < self.hold_timeout_ms:
+            self._suspected_until_ms = self.now_ms + _SUSPICION_MS
+
+    def suspects_primary(self) -> bool:
+        """Return whether the primary may hang. A blocked request cannot show that by itself."""
+        return self.now_ms < self._suspected_until_ms
 
     def info(self) -> bytes:
         """Return the text of PROXY INFO."""

@@ -205,17 +205,29 @@ class RelayState:
         if self.is_flying() or self.may_have_run(has_receipts=False):
             self.give_up()
             return
-        waiting = sum([batch.count - batch.answered for batch in self.in_doubt + self.unsent if not batch.is_muted])
-        if not self.replies_are_off:
-            waiting += min(1, self.splitter.partial_bytes)
-            self.to_client.append(answers.error(error) * min(waiting, _ERRORS_MAX))
-        self.close()
+        self._close_with(error)
 
     def give_up(self) -> None:
-        """Close the client's connection without an error, which the client could read as "has not run"."""
+        """Tell the client that its requests may have run. After a mere closing, its library might repeat them."""
         if not self.has_left:
             self.proxy.unknown_outcomes += 1
             self.warn("its request may have run, and the reply is lost")
+        self._close_with(answers.OUTCOME_UNKNOWN)
+
+    def end(self) -> None:
+        """Close the client's connection, with errors only if it would not be safe to repeat its requests."""
+        waiting = self.in_flight if self.is_flying() else self.in_doubt
+        if not self.state.only_listens() and not can_repeat(waiting, self.transaction, False):
+            self.give_up()
+        self.close()
+
+    def _close_with(self, error: bytes) -> None:
+        batches = (self.in_flight if self.is_flying() else self.in_doubt) + self.unsent
+        waiting = sum([batch.count - batch.answered for batch in batches if not batch.is_muted])
+        if not self.replies_are_off and not self.is_closed:
+            waiting += min(1, self.splitter.partial_bytes)
+            self.end_announcement()
+            self.to_client.append(answers.error(error) * min(waiting, _ERRORS_MAX))
         self.close()
 
     def lose_watch(self, reason: str) -> None:
@@ -230,7 +242,7 @@ class RelayState:
         """Close a subscriber's connection, so that its library knows of the gap."""
         self.proxy.lost_subscriptions += 1
         self.warn(f"it may have missed messages ({reason})")
-        self.close()
+        self.end()
 
     def close(self) -> None:
         """End the client's connection. Its unsent requests never run."""

@@ -109,9 +109,7 @@ class ProxyDriver:
 
     def _exit(self) -> None:
         if waiting := self._reactor.connections():
-            self._host.log(
-                "warning", f"Closing {waiting} connections that have not finished. Their requests may have run"
-            )
+            self._host.log("warning", f"Closing {waiting} connections that have not finished")
         self._host.log("warning", "Proxy is now ready to exit, bye bye...")
         self._nursery.cancel_scope.cancel()
 
@@ -132,7 +130,9 @@ class ProxyDriver:
             await self._host.sleep(CHECK_MS / MS_PER_S)
             self._reactor.check_lateness()
 
-    def _follow(self) -> None:
+    def _follow(self, silent_ms: int) -> None:
+        self.proxy.now_ms = self._host.monotonic_ms()
+        self.proxy.note_silence(silent_ms)
         self.proxy.sentinel_fields = self._choice.info()
         primary, former = self._choice.address, self.proxy.primary
         if primary is None or primary == former:

@@ -80,6 +80,8 @@ class Reactor:
         for listener in self._listeners.values():
             listener.close()
         for pair in list(self._by_id.values()):
+            pair.relay.end()
+            pair.client.send(pair.relay.to_client)
             self._abandon(pair)
         self.poller.close()
 

@@ -34,7 +34,10 @@ _REFUSALS: Final = {
 
 
 class SentinelWatcher:
-    """Reports what one sentinel says to `choice`, and calls `on_report` after each attempt."""
+    """Reports what one sentinel says to `choice`, and calls `on_report` after each attempt.
+
+    The argument of that is the time for which the sentinel has waited for the primary's reply to a PING.
+    """
 
     def __init__(
         self,
@@ -44,7 +47,7 @@ class SentinelWatcher:
         address: Address,
         *,
         choice: PrimaryChoice,
-        on_report: Callable[[], None],
+        on_report: Callable[[int], None],
     ) -> None:
         self._host = host
         self._config = config
@@ -63,7 +66,7 @@ class SentinelWatcher:
                     await self._watch()
             except _FAILURES as error:
                 self._note_failure(error)
-            self._on_report()
+            self._on_report(0)
             await self._host.sleep(_RETRY_S)
 
     def _note_failure(self, error: Exception) -> None:
@@ -118,6 +121,7 @@ class SentinelWatcher:
         try:
             rival = None if isinstance(replicas, ErrorReply) else _rival_among(replicas)
             epoch = int(as_dict(fields)[b"config-epoch"])
+            silent_ms = int(as_dict(fields).get(b"last-ping-sent", 0))
             primary = Address(named[0].decode(), int(named[1]))
         except (LookupError, TypeError, ValueError, AttributeError) as error:
             raise ErrorReply("its reply is not that of a sentinel") from error
@@ -129,7 +133,7 @@ class SentinelWatcher:
             self._host.log("warning", f"Sentinel {self._address} {doubt}")
         self._rival = rival
         self._choice.report(self._address, primary, epoch, self._host.monotonic_ms(), sees_rival=bool(rival))
-        self._on_report()
+        self._on_report(silent_ms)
 
 
 def _rival_among(replicas: Reply) -> str | None:

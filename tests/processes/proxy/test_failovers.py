@@ -18,6 +18,7 @@ from tests.support.processes import (
     wait_until,
 )
 from tests.support.proxies import start_proxy, start_sentinel_of
+from tests.support.relays import UNKNOWN
 from trivet_deploy import LocalSentinels
 
 pytestmark = pytest.mark.long
@@ -162,7 +163,7 @@ def test_before_redis_no_write_is_repeated(tmp_path, stack):
     primary.send_signal(signal.SIGSTOP)
     writer.write("INCR n")
     reader.write("GET n")
-    assert (list(writer.replies), next(reader.replies)) == ([], b"3")
+    assert ([str(reply) for reply in writer.replies], next(reader.replies)) == ([UNKNOWN], b"3")
     assert idle.send("INCR n") == [4]
     assert newcomer.send("AUTH pw;SELECT 1;GET n")[-1] == b"4"
     assert proxy.info()["total_unknown_outcomes"] == "1"

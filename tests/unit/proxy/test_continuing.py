@@ -123,6 +123,7 @@ def test_a_break_does_not_undo_what_an_operator_has_set_on_the_same_node():
 @pytest.mark.parametrize("before", ["SET k 1", "SET k 1;WAIT 0 0"])
 def test_without_sync_wait_does_not_vouch_for_writes_at_the_former_primary(before):
     scene = replicated()
+    scene.is_synchronous = False
     client = scene.connect()
     client.send(before)
     scene.fail_over()
@@ -177,10 +178,10 @@ def test_keyspace_events_go_on_for_another_user_than_the_one_who_has_set_them():
     for node in (scene.node, scene.replication.replica):
         node.run("ACL SETUSER ann on >pw ~* &* +@all -config")
     scene.connect().send("CONFIG SET notify-keyspace-events E$")
-    client = scene.connect()
-    client.send("AUTH ann pw;SUBSCRIBE __keyevent@0__:set")
     scene.fail_over()
     scene.recover()
+    client = scene.connect()
+    client.send("AUTH ann pw;SUBSCRIBE __keyevent@0__:set")
     scene.node.run("SET k 1")
     assert client.read() == [[b"message", b"__keyevent@0__:set", b"k"]]
 
@@ -219,3 +220,38 @@ def test_a_break_while_the_proxy_loads_scripts_gives_the_client_no_reply_of_that
 
 def test_a_timeout_of_very_many_digits_is_for_the_node_to_refuse():
     assert Scene().connect().send(f"BLPOP l {'9' * 400}")[0].startswith("ERR timeout")
+
+
+@pytest.mark.parametrize(("fault", "runs"), [("interrupt", True), ("fail_over", False)])
+def test_without_sync_a_watch_continues_only_at_the_same_process(fault, runs):
+    scene = replicated()
+    scene.is_synchronous = False
+    client = scene.connect()
+    client.send("WATCH k")
+    getattr(scene, fault)()
+    scene.recover()
+    outcome = client.send("MULTI;INCR n;EXEC")[-1]
+    assert outcome == [1] if runs else outcome.startswith("EXECABORT")
+
+
+def test_a_new_primary_keeps_its_own_setting_for_keyspace_events():
+    scene = replicated()
+    client = scene.connect()
+    client.send("CONFIG SET notify-keyspace-events Ex")
+    scene.replication.replica.run("CONFIG SET notify-keyspace-events KEA")
+    scene.fail_over()
+    scene.recover()
+    assert client.send("CONFIG GET notify-keyspace-events") == [[b"notify-keyspace-events", b"AKE"]]
+
+
+def test_a_subscription_ends_at_once_if_the_missed_messages_exceed_the_output_limit():
+    scene = Scene()
+    scene.node.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 100000 0 0")
+    client = scene.connect()
+    client.send("SUBSCRIBE a")
+    scene.interrupt()
+    for _ in range(3):
+        scene.node.call("PUBLISH", "a", "x" * 40_000)
+    scene.recover()
+    assert (client.read(), client.relay.is_closed) == ([], True)
+    assert "exceed client-output-buffer-limit" in scene.proxy.warnings[-1]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.relays import NO_RECEIPTS, Scene, encoded
+from tests.support.relays import NO_RECEIPTS, UNKNOWN, Scene, encoded
 from trivet_proxy.machine.draining import COLLECTING_MAX_MS, QUIET_MS, SETTLING_MAX_MS, SETTLING_MIN_MS, has_settled
 
 TICK_MS = 20
@@ -134,3 +134,14 @@ def test_settling_ends_in_a_quiet_moment_or_at_its_limit(is_busy, expected_ms):
             client.send("PING")
         scene.wait(TICK_MS)
     assert scene.proxy.now_ms == expected_ms
+
+
+@pytest.mark.parametrize(("request_", "replies"), [("INCR n", [UNKNOWN]), ("GET n", [])])
+def test_at_the_end_of_the_shutdown_a_write_in_doubt_gets_an_error(request_, replies):
+    scene = Scene()
+    client = scene.connect()
+    client.send("PING")
+    client.write(request_)
+    scene.interrupt()
+    client.relay.end()
+    assert (client.read(), client.relay.is_closed) == (replies, True)

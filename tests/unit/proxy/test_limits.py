@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.relays import Scene, encoded
+from tests.support.relays import UNKNOWN, Scene, encoded
 from trivet_proxy.machine.relay import AT_ONCE_MS, ENDING_MS, QUICK_LINK_MS, QUIET_MS
 from trivet_proxy.machine.state import STRANGER_MAX_BYTES
 
@@ -26,7 +26,7 @@ def test_held_requests_fail_after_the_hold_timeout(is_frozen):
     assert (scene.proxy.clients, scene.proxy.held, scene.proxy.timed) == (0, set(), {})
 
 
-def test_a_write_in_doubt_gets_no_error_after_the_hold_timeout():
+def test_a_write_in_doubt_gets_an_error_that_says_so_after_the_hold_timeout():
     scene = Scene()
     client = scene.connect()
     client.send("PING")
@@ -34,7 +34,7 @@ def test_a_write_in_doubt_gets_no_error_after_the_hold_timeout():
     scene.proxy.primary = None
     scene.break_links()
     scene.wait(scene.proxy.hold_timeout_ms)
-    assert (client.read(), client.relay.is_closed, scene.proxy.unknown_outcomes) == ([], True, 1)
+    assert (client.read(), client.relay.is_closed, scene.proxy.unknown_outcomes) == ([UNKNOWN], True, 1)
 
 
 def test_too_many_requests_get_errors_after_the_earlier_replies():
@@ -152,7 +152,7 @@ def test_the_proxy_does_not_wait_for_ever_for_a_client_that_has_left():
     client.send("INCR n")
     client.relay.client_left()
     scene.wait(ENDING_MS)
-    assert (client.read(), scene.proxy.clients, scene.proxy.timed) == ([], 0, {})
+    assert (client.read(), scene.proxy.clients, scene.proxy.timed) == ([UNKNOWN], 0, {})
 
 
 def test_a_blocked_client_that_leaves_takes_no_element():

@@ -62,11 +62,27 @@ def test_a_blocked_request_is_late_only_after_its_timeout(timeout_s, is_late):
     scene = Scene()
     client = notified(scene)
     client.send(f"BLPOP l {timeout_s}")
-    scene.interrupt()
+    scene.is_frozen = True
     wait(scene, 2000)
     assert client.read() == []
     wait(scene, 500)
     assert names(client.read()) == [BEGIN] * is_late
+
+
+@pytest.mark.parametrize("sign", ["break", "late reply", "sentinel"])
+def test_a_blocked_client_is_kept_waiting_at_any_sign_of_trouble(sign):
+    scene = Scene()
+    worker, other = notified(scene), notified(scene)
+    worker.send("BLPOP l 0")
+    scene.is_frozen = True
+    if sign == "break":
+        scene.interrupt()
+    elif sign == "late reply":
+        other.send("INCR n")
+    else:
+        scene.proxy.note_silence(600)
+    wait(scene, 1000)
+    assert names(worker.read()) == [BEGIN]
 
 
 def test_the_announcements_for_a_hung_primary_end_after_the_hold_timeout():
@@ -80,7 +96,7 @@ def test_the_announcements_for_a_hung_primary_end_after_the_hold_timeout():
     assert client.read() == []
 
 
-@pytest.mark.parametrize(("password", "result"), [("pw", [END, b"OK", 1]), ("new", ["WRONGPASS"])])
+@pytest.mark.parametrize(("password", "result"), [("pw", [END, b"OK", 1]), ("new", [END, "WRONGPASS"])])
 def test_a_new_connection_gets_its_hello_in_advance(password, result):
     scene = Scene()
     scene.node.run("CONFIG SET requirepass pw")

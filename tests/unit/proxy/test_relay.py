@@ -1,10 +1,11 @@
 """A relay before a real engine: what a client sees of a broken link."""
 
 import hashlib
+import itertools
 
 import pytest
 
-from tests.support.relays import NO_BOOKMARKS, NO_RECEIPTS, Scene
+from tests.support.relays import NO_BOOKMARKS, NO_RECEIPTS, UNKNOWN, Scene
 from trivet_proxy.machine.breaks import BREAKS_MAX
 from trivet_proxy.machine.scripts import SCRIPTS_MAX
 
@@ -40,6 +41,7 @@ def test_a_break_at_any_byte_changes_no_reply(work, errors, step):
         scene = scene_with_user(budget, errors)
         client = scene.connect()
         replies = without_id(client.send(work))
+        replies = list(itertools.takewhile(lambda reply: reply != UNKNOWN, replies))
         assert errors or not client.relay.is_closed, budget
         assert replies == (expected[: len(replies)] if client.relay.is_closed else expected), budget
         assert scene.node.keyspace.dirty <= whole.node.keyspace.dirty, budget
@@ -52,7 +54,7 @@ def test_without_receipts_only_reads_are_repeated(work, is_closed):
     client.send("PING")
     client.write(work)
     scene.break_links()
-    assert client.read() == ([] if is_closed else [None])
+    assert client.read() == ([UNKNOWN] * len(work.split(";")) if is_closed else [None])
     assert (client.relay.is_closed, scene.proxy.unknown_outcomes) == (is_closed, is_closed)
 
 
@@ -67,9 +69,10 @@ def test_a_transaction_with_a_write_stays_in_doubt_wherever_its_replies_end(answ
     scene.budget = len(b"".join(client.relay.to_primary)) + sum(len(reply) + 3 for reply in replies)
     if not errors:
         scene.proxy.primary = None
-    assert client.read() == replies
+    received = client.read()
     scene.wait(scene.proxy.hold_timeout_ms)
-    assert (client.read(), scene.proxy.unknown_outcomes, scene.node.run("GET n")) == ([], 1, b"1")
+    assert received + client.read() == replies + [UNKNOWN] * (4 - answered)
+    assert (scene.proxy.unknown_outcomes, scene.node.run("GET n")) == (1, b"1")
 
 
 def lose_reply(client, request):
@@ -142,7 +145,7 @@ def test_a_command_that_can_act_without_a_receipt_is_never_repeated(request_, is
     client.send(f"MULTI;{request_}" if is_queued else "PING")
     client.write("EXEC" if is_queued else request_)
     scene.break_links()
-    assert (client.read(), client.relay.is_closed) == ([], True)
+    assert (client.read(), client.relay.is_closed) == ([UNKNOWN], True)
 
 
 @pytest.mark.parametrize("prefix", ["", "S"])

@@ -123,7 +123,6 @@ def since(server: Server, client: Client, arguments: list[bytes]) -> None:
         reply.array(len(missed))
         for message in missed:
             reply.bulk_array(message)
-            server.limit_output(client)
     else:
         raise CommandError(errors.SYNTAX)
 

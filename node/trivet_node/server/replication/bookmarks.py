@@ -25,11 +25,13 @@ from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.bookmarks import MESSAGES, WATCH, encode_bookmark
 from trivet_wire.glob import glob_match
+from trivet_wire.replies import encoded_size
 
 _INVALID: Final = b"ERR This is no bookmark of the connection's watched keys or subscriptions"
 _OTHER_HISTORY: Final = b"NOHISTORY This node lacks writes that precede the bookmark"
 _TOO_OLD: Final = b"NOHISTORY The replication backlog does not reach back to the bookmark (repl-backlog-size)"
 _UNKNOWN_CHANGES: Final = b"NOHISTORY The replication stream does not tell what has happened since the bookmark"
+_TOO_LARGE: Final = b"NOHISTORY The messages since the bookmark exceed client-output-buffer-limit"
 _EVENTS: Final = b"NOHISTORY Keyspace events since the bookmark are lost, or are switched off on this node"
 
 # The state of a watch is this, or one digit for each key: whether it exists.
@@ -40,6 +42,8 @@ _RENEWED_EACH_TICK: Final = 200
 # A bookmark is renewed between two ticks when the stream has grown by this part of the backlog.
 _BACKLOG_SHARE: Final = 8
 _UNREAD_MAX_BYTES: Final = 64 * 1024
+# Room for the bookmarks before and after the missed messages.
+_REPLY_START_BYTES: Final = 1024
 _DIGEST_KEPT_MS: Final = 2000
 _STRAY_MESSAGES_MS: Final = 30_000
 
@@ -185,6 +189,11 @@ def missed_messages(server: Server, client: Client, text: bytes) -> list[list[by
                 found.append([b"message", channel, message])
             found += [[b"pmessage", each, channel, message] for each in client.patterns if glob_match(each, channel)]
         PROGRESS.step()
+    # To close the client instead would make it ask again and again.
+    limit_bytes = server.config.client_output_buffer_limit.pubsub.hard_bytes
+    reply_bytes = _REPLY_START_BYTES + sum([encoded_size(message) for message in found])
+    if limit_bytes != 0 and int(client.unsent_bytes) + len(client.reply) + reply_bytes >= limit_bytes:
+        raise CommandError(_TOO_LARGE)
     return found
 
 
