@@ -56,9 +56,10 @@ def test_a_lone_sentinel_that_has_missed_a_failover_is_not_followed(tmp_path, st
     # Without the right to REPLICAOF, the stale sentinel cannot end the doubt by demoting the new primary.
     new.call("ACL", "SETUSER", "default", "-replicaof", "-slaveof")
     known = f"sentinel known-replica mymaster {HOST} {new.port}"
-    stale = stack.enter_context(start_sentinel_of(tmp_path, old.port, known))
     current = stack.enter_context(start_sentinel_of(tmp_path, new.port, "sentinel config-epoch mymaster 5"))
     current.kill()
+    # Only now, or it could hear from the other one.
+    stale = stack.enter_context(start_sentinel_of(tmp_path, old.port, known))
     proxy = stack.enter_context(start_proxy(tmp_path, [stale.port, current.port, free_port()]))
     line = stack.enter_context(proxy.connect())
     line.write("GET which")
