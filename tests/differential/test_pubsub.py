@@ -126,11 +126,8 @@ SCENES = {
         0 SUBSCRIBE x
         0 MULTI
         0 SUBSCRIBE a
-        0 PUBLISH x 1
         1 PUBLISH x 2
-        0 PUBLISH a 3
         0 SSUBSCRIBE a
-        0 SPUBLISH a 4
         0 EXEC
         0 MULTI
         0 PUNSUBSCRIBE
@@ -199,10 +196,7 @@ SCENES = {
         0 HELLO 3
         0 SUBSCRIBE __keyspace@0__:k __keyevent@0__:del
         0 SET k v
-        0 MULTI
-        0 SET k w
         0 DEL k
-        0 EXEC
         0~ CLIENT REPLY OFF
         0 SET k v
         0~ SET other v
@@ -289,8 +283,21 @@ def test_random_subscribers_receive_the_same_messages_as_from_redis(real: Socket
 
 
 def random_scene(seed: int) -> str:
-    """Return a scene in which clients subscribe, publish and change their protocol, also in transactions."""
+    """Return a scene in which clients subscribe, publish and change their protocol, also in transactions.
+
+    A client that may speak RESP3 publishes nothing in a transaction, because Redis 7.0 would put its own messages into
+    the reply to EXEC. test_redis_7_4.py compares that case.
+    """
     rng = random.Random(seed)
-    return "\n".join(
-        f"{rng.randrange(_CLIENTS)} {rng.choice(_REQUESTS).format(n=rng.choice('ab'))}" for _ in range(_LINES)
-    )
+    lines, with_resp3, in_transaction = [], set(), set()
+    for _ in range(_LINES):
+        client, request = rng.randrange(_CLIENTS), rng.choice(_REQUESTS).format(n=rng.choice("ab"))
+        if request == "HELLO 3":
+            with_resp3.add(client)
+        elif request == "MULTI":
+            in_transaction.add(client)
+        elif request in ("EXEC", "DISCARD", "RESET"):
+            in_transaction.discard(client)
+        if "PUBLISH" not in request or client not in with_resp3 & in_transaction:
+            lines.append(f"{client} {request}")
+    return "\n".join(lines)

@@ -1,6 +1,7 @@
 """Commands, options, settings and reply fields, compared with Redis 7.4. docs/compatibility.md lists the exceptions."""
 
 import re
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -321,3 +322,15 @@ def test_the_lag_of_a_group(pair, seed):
             converse(server, chosen)
         ours, real = (_record(server.call("XINFO", "GROUPS", "s")[0]) for server in pair)
         assert (ours[b"entries-read"], ours[b"lag"]) == (real[b"entries-read"], real[b"lag"]), (step, chosen)
+
+
+def test_the_messages_of_a_transaction_follow_its_reply(pair):
+    lines = ["CONFIG SET notify-keyspace-events KA", "SUBSCRIBE x __keyspace@0__:own", "MULTI", "PUBLISH x 1"]
+    lines += ["SUBSCRIBE a", "PUBLISH a 2", "SET own 1", "DEL own", "EXEC", 'CONFIG SET notify-keyspace-events ""']
+    received = []
+    for server in pair:
+        with socket.create_connection(server.address, 30) as connection, connection.makefile("rb") as stream:
+            connection.sendall("\r\n".join(["HELLO 3", "ECHO begin", *lines, "QUIT", ""]).encode())
+            received.append(stream.read().partition(b"begin")[2])
+    assert received[0] == received[1]
+    assert received[0].count(b"$7\r\nmessage\r\n") == 4
