@@ -121,13 +121,14 @@ class RelayState:
     def awaits_own_replies(self) -> bool:
         return self.is_alone and not self.is_flying()
 
+    def sent(self) -> deque[Batch]:
+        """Return the client's unanswered requests that were sent, on this link or on a broken one."""
+        return self.in_flight if self.is_flying() else self.in_doubt
+
     def first_waiting(self) -> Batch | None:
         """Return the client's requests that are answered next."""
-        if self.is_flying():
-            return self.in_flight[0]
-        if self.in_doubt:
-            return self.in_doubt[0]
-        return self.unsent[0] if self.unsent else None
+        waiting = self.sent() or self.unsent
+        return waiting[0] if waiting else None
 
     def waited_ms(self, first: Batch) -> int:
         """Return for how long these requests have been the next to be answered."""
@@ -191,8 +192,8 @@ class RelayState:
         self.waits_until_ms = None
 
     def may_have_run(self, has_receipts: bool) -> bool:
-        """Return whether a request in doubt can have changed the server. See can_repeat() for `has_receipts`."""
-        return not self.state.only_listens() and not can_repeat(self.in_doubt, self.transaction, has_receipts)
+        """Return whether a sent request can have changed the server. See can_repeat() for `has_receipts`."""
+        return not self.state.only_listens() and not can_repeat(self.sent(), self.transaction, has_receipts)
 
     def refuse(self, error: bytes) -> None:
         """Send no further request. The relay fails with `error` once the requests in flight have their replies."""
@@ -216,14 +217,12 @@ class RelayState:
 
     def end(self) -> None:
         """Close the client's connection, with errors only if it would not be safe to repeat its requests."""
-        waiting = self.in_flight if self.is_flying() else self.in_doubt
-        if not self.state.only_listens() and not can_repeat(waiting, self.transaction, False):
+        if self.may_have_run(has_receipts=False):
             self.give_up()
         self.close()
 
     def _close_with(self, error: bytes) -> None:
-        batches = (self.in_flight if self.is_flying() else self.in_doubt) + self.unsent
-        waiting = sum([batch.count - batch.answered for batch in batches if not batch.is_muted])
+        waiting = sum([batch.count - batch.answered for batch in self.sent() + self.unsent if not batch.is_muted])
         if not self.replies_are_off and not self.is_closed:
             waiting += min(1, self.splitter.partial_bytes)
             self.end_announcement()

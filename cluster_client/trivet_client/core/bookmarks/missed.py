@@ -11,7 +11,7 @@ from trivet_wire.reply_reader import ErrorReply, Reply
 
 T = TypeVar("T")
 
-# If the missed messages exceed the node's output limit, it closes each link that asks for them.
+# A node refuses missed messages above its hard output limit. Near that limit, it may still close each link that asks.
 _UNANSWERED_MAX: Final = 5
 
 

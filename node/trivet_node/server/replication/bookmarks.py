@@ -92,8 +92,8 @@ def messages_bookmark(server: Server, client: Client) -> bytes:
 def end_burst(server: Server) -> None:
     bookmarks = server.bookmarks
     for client in server.pending:
-        is_marked = client.reply.position() == client.bookmarked_output
-        if client.wants_bookmarks and client.flags & SUBSCRIBED != 0 and not is_marked:
+        gets_bookmarks = client.wants_bookmarks and client.flags & SUBSCRIBED != 0
+        if gets_bookmarks and client.reply.position() != client.bookmarked_output:
             bookmarks.overdue.append(client)
     if not _is_stream_complete(server):
         bookmarks.overdue = list(dict.fromkeys(bookmarks.overdue))
