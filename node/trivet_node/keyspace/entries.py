@@ -17,8 +17,9 @@ from librt.strings import BytesWriter, read_i64_le, write_i64_le
 from mypy_extensions import i64, mypyc_attr, u8
 
 from trivet_node.values.allocation import allocated_bytes, bytes_object_size
-from trivet_node.values.packed import NOT_PACKED, put_together, taken_apart
+from trivet_node.values.packed import put_together, taken_apart
 from trivet_node.values.sizes import memory_bytes
+from trivet_node.values.value import NOT_PACKED
 
 _KEY_MAX_BYTES: Final = 127
 _IS_NO_TEXT: Final = 128

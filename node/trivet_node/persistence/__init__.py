@@ -1,7 +1,8 @@
 """RDB files and DUMP payloads: keyspaces and values as bytes. Pure: the shell has the files and processes.
 
 rdb_writer.py rdb_reader.py    a whole keyspace
-rdb_types.py rdb_*.py          values, by type
+value_format.py                the interface for a type of value
+rdb_types.py rdb_*.py          values of any type; the format of each
 rdb_sink.py rdb_source.py      buffers with the format's lengths and strings
 rdb_format.py aux_fields.py    the constants of the format; fields about the file itself
 dump.py                        DUMP and FUNCTION DUMP payloads
@@ -12,5 +13,6 @@ aof.py aof_rewrites.py         when to write, sync and rewrite the append-only f
 aof_manifest.py                the list of its files
 aof_tail.py                    whether a crash has cut off its end
 aof_reader.py aof_writer.py    a keyspace as commands
+aof_streams.py                 a stream as commands
 slot_migration.py              the keys of some slots, as requests to another node
 """

@@ -5,7 +5,8 @@ older formats, and not if it is too large for a listpack. Then its first value c
 (Redis 7.0: rdb.c, RDB_TYPE_HASH, RDB_TYPE_HASH_LISTPACK and others.)
 """
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, final
 
 from mypy_extensions import i64
 
@@ -20,12 +21,14 @@ from trivet_node.persistence.rdb_hash_expiry import (
 )
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
+from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat, bucket_texts, in_groups
 from trivet_node.persistence.ziplist import MalformedPack
 from trivet_node.persistence.zipmap import zipmap_texts
 from trivet_node.values import listpack
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
+from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import Hash, from_listpack, from_pairs
 
 HASH: Final = 4
@@ -35,35 +38,52 @@ HASH_LISTPACK: Final = 16
 _TWICE: Final = "a hash has a field twice"
 
 
-def hash_rdb_type(value: Hash | ExpiringHash) -> i64:
-    """Return the RDB type for a hash."""
-    if isinstance(value, ExpiringHash):
-        return expiring_hash_rdb_type(value)
-    return HASH_LISTPACK if value.buckets is None else HASH
+@final
+class HashFormat(ValueFormat[Hash | ExpiringHash]):
+    def readable_types(self) -> list[int]:
+        return [HASH, HASH_ZIPMAP, HASH_ZIPLIST, HASH_LISTPACK, HASH_LISTPACK_EX, HASH_METADATA, HASH_VALKEY]
 
+    def rdb_type(self, value: Hash | ExpiringHash) -> i64:
+        if isinstance(value, ExpiringHash):
+            return expiring_hash_rdb_type(value)
+        return HASH_LISTPACK if value.buckets is None else HASH
 
-def write_hash(sink: RdbSink, value: Hash | ExpiringHash, part: i64) -> i64:
-    """Write a hash from bucket `part` on. Return the next part, or DONE."""
-    if isinstance(value, ExpiringHash):
-        return write_expiring(sink, value, part)
-    buckets = value.buckets
-    if buckets is None:
-        sink.string(value.pack)
+    def write(self, sink: RdbSink, value: Hash | ExpiringHash, part: i64, limits: EncodingLimits) -> i64:
+        """Write a hash from bucket `part` on."""
+        if isinstance(value, ExpiringHash):
+            return write_expiring(sink, value, part)
+        buckets = value.buckets
+        if buckets is None:
+            sink.string(value.pack)
+            return DONE
+        if part == 0:
+            sink.length(len(value))
+        while part < buckets.bucket_count():
+            pairs: list[bytes] = []
+            buckets.collect(part, pairs, True)
+            for text in pairs:
+                sink.string(text)
+            part += 1
+            if sink.is_full():
+                return part
         return DONE
-    if part == 0:
-        sink.length(len(value))
-    while part < buckets.bucket_count():
-        pairs: list[bytes] = []
-        buckets.collect(part, pairs, True)
-        for text in pairs:
-            sink.string(text)
-        part += 1
-        if sink.is_full():
-            return part
-    return DONE
+
+    def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Hash | ExpiringHash | None:
+        value = _read_hash(rdb_type, source, limits)
+        return value if len(value) > 0 else None
+
+    def commands(self, key: bytes, value: Hash | ExpiringHash) -> Iterator[list[bytes]]:
+        hashed = value if isinstance(value, Hash) else value.hash
+        parts = iter([hashed.pairs()]) if hashed.buckets is None else bucket_texts(hashed.buckets, True)
+        yield from in_groups([b"HMSET", key], parts, 2 * ELEMENTS_PER_COMMAND)
+        if isinstance(value, ExpiringHash):
+            for field in hashed.fields():
+                expires_at_ms = value.expiry_times.get(field)
+                if expires_at_ms != NO_EXPIRY:
+                    yield [b"HPEXPIREAT", key, b"%d" % expires_at_ms, b"FIELDS", b"1", field]
 
 
-def read_hash(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Hash | ExpiringHash:
+def _read_hash(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Hash | ExpiringHash:
     """Read a hash. It may be empty."""
     if rdb_type in (HASH_LISTPACK_EX, HASH_METADATA, HASH_VALKEY):
         return read_expiring(rdb_type, source, limits)

@@ -3,13 +3,15 @@
 (Redis 7.0: rdb.c, RDB_TYPE_LIST_QUICKLIST_2 and others.)
 """
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
+from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.list_nodes import Node
@@ -23,27 +25,43 @@ _PLAIN: Final = 1
 _PACKED: Final = 2
 
 
-def write_list(sink: RdbSink, value: List, part: i64, limits: EncodingLimits) -> i64:
-    """Write a list from node `part` on. Return the next part, or DONE."""
-    # Pack the ends only once: the limit, and so the number of nodes, can change between two parts.
-    is_first = part == 0
-    nodes = value.nodes(limits.list_max_listpack_size) if is_first else sink.list_nodes
-    if is_first:
-        sink.length(len(nodes))
-    while part < len(nodes):
-        node = nodes[part]
-        sink.length(_PLAIN if node.is_plain else _PACKED)
-        sink.string(node.data)
-        part += 1
-        if sink.is_full():
-            if is_first:
-                sink.list_nodes = [each.copy() for each in nodes]
-            return part
-    sink.list_nodes = []
-    return DONE
+@final
+class ListFormat(ValueFormat[List]):
+    def readable_types(self) -> list[int]:
+        return [LIST, LIST_ZIPLIST, LIST_QUICKLIST, LIST_QUICKLIST_2]
+
+    def rdb_type(self, value: List) -> i64:
+        return LIST_QUICKLIST_2
+
+    def write(self, sink: RdbSink, value: List, part: i64, limits: EncodingLimits) -> i64:
+        """Write a list from node `part` on."""
+        # Pack the ends only once: the limit, and so the number of nodes, can change between two parts.
+        is_first = part == 0
+        nodes = value.nodes(limits.list_max_listpack_size) if is_first else sink.list_nodes
+        if is_first:
+            sink.length(len(nodes))
+        while part < len(nodes):
+            node = nodes[part]
+            sink.length(_PLAIN if node.is_plain else _PACKED)
+            sink.string(node.data)
+            part += 1
+            if sink.is_full():
+                if is_first:
+                    sink.list_nodes = [each.copy() for each in nodes]
+                return part
+        sink.list_nodes = []
+        return DONE
+
+    def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> List | None:
+        value = _read_list(rdb_type, source, limits)
+        return value if len(value) > 0 else None
+
+    def commands(self, key: bytes, value: List) -> Iterator[list[bytes]]:
+        for start in range(0, len(value), ELEMENTS_PER_COMMAND):
+            yield [b"RPUSH", key, *value.values(start, min(start + ELEMENTS_PER_COMMAND, len(value)))]
 
 
-def read_list(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> List:
+def _read_list(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> List:
     """Read a list. It may be empty."""
     limit = limits.list_max_listpack_size
     if rdb_type == LIST_ZIPLIST:

@@ -1,12 +1,14 @@
 """Sets in RDB files: an intset, a listpack, or separate members. (Redis 7.0: rdb.c, RDB_TYPE_SET and others.)"""
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
+from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat, bucket_texts, in_groups
 from trivet_node.values import intset, listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.sets import Set, from_intset, from_members
@@ -20,35 +22,46 @@ _AT_ONCE_MAX: Final = 16384
 _TWICE: Final = "a set has a member twice"
 
 
-def set_rdb_type(value: Set) -> i64:
-    """Return the RDB type for a set."""
-    return SET_INTSET if value.is_intset else SET
+@final
+class SetFormat(ValueFormat[Set]):
+    def readable_types(self) -> list[int]:
+        return [SET, SET_INTSET, SET_LISTPACK]
 
+    def rdb_type(self, value: Set) -> i64:
+        return SET_INTSET if value.is_intset else SET
 
-def write_set(sink: RdbSink, value: Set, part: i64) -> i64:
-    """Write a set from bucket `part` on. Return the next part, or DONE."""
-    if value.is_intset:
-        sink.string(value.pack)
+    def write(self, sink: RdbSink, value: Set, part: i64, limits: EncodingLimits) -> i64:
+        """Write a set from bucket `part` on."""
+        if value.is_intset:
+            sink.string(value.pack)
+            return DONE
+        if part == 0:
+            sink.length(len(value))
+        buckets = value.buckets
+        if buckets is None:
+            for member in value.members():
+                sink.string(member)
+            return DONE
+        while part < buckets.bucket_count():
+            members: list[bytes] = []
+            buckets.collect(part, members, False)
+            for member in members:
+                sink.string(member)
+            part += 1
+            if sink.is_full():
+                return part
         return DONE
-    if part == 0:
-        sink.length(len(value))
-    buckets = value.buckets
-    if buckets is None:
-        for member in value.members():
-            sink.string(member)
-        return DONE
-    while part < buckets.bucket_count():
-        members: list[bytes] = []
-        buckets.collect(part, members, False)
-        for member in members:
-            sink.string(member)
-        part += 1
-        if sink.is_full():
-            return part
-    return DONE
+
+    def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Set | None:
+        value = _read_set(rdb_type, source, limits)
+        return value if len(value) > 0 else None
+
+    def commands(self, key: bytes, value: Set) -> Iterator[list[bytes]]:
+        parts = iter([value.members()]) if value.buckets is None else bucket_texts(value.buckets, False)
+        return in_groups([b"SADD", key], parts, ELEMENTS_PER_COMMAND)
 
 
-def read_set(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Set:
+def _read_set(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Set:
     """Read a set. It may be empty."""
     most = limits.set_max_intset_entries
     if rdb_type == SET_INTSET:

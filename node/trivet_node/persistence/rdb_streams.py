@@ -9,14 +9,18 @@ Other IDs are encoded as two lengths. Fields in brackets exist since Redis 7.0; 
 (Redis 7.0: rdb.c, RDB_TYPE_STREAM_LISTPACKS_2 and RDB_TYPE_STREAM_LISTPACKS.)
 """
 
+from collections.abc import Iterator
 from typing import Final, final
 
 from mypy_extensions import i64
 
+from trivet_node.persistence.aof_streams import stream_commands
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.persistence.rdb_unsupported import unsupported
+from trivet_node.persistence.value_format import ValueFormat
+from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.stream_groups import Consumer, Group, Pending
 from trivet_node.values.stream_ids import (
     HALF_MAX,
@@ -45,32 +49,46 @@ _TIME_BYTES: Final = 8
 _ENTRIES_PER_STEP: Final = 1000
 
 
-def write_stream(sink: RdbSink, value: Stream, part: i64) -> i64:
-    """Write a stream from `part` on. Return the next part, or DONE.
+@final
+class StreamFormat(ValueFormat[Stream]):
+    def readable_types(self) -> list[int]:
+        return [STREAM, STREAM_2, STREAM_3, STREAM_4, STREAM_5]
 
-    The first parts are the chunks of its nodes. The counters are the next part, followed by those of _write_groups().
-    """
-    nodes = value.closed_nodes()
-    if part == 0:
-        sink.length(nodes.size)
-    count: i64 = len(nodes.chunks)
-    while part < count:
-        chunk = nodes.chunks[part]
-        for node_id, pack in zip(chunk.keys, chunk.values, strict=True):
-            assert isinstance(pack, bytes)
-            sink.string(id_bytes(node_id))
-            sink.string(pack)
-        part += 1
-        if sink.is_full():
-            return part
-    if part == count:
-        sink.number(value.length)
-        for entry_id in (value.last_id(), value.first_id, value.max_deleted_id):
-            _write_id(sink, entry_id)
-        sink.number(value.entries_added & HALF_MAX)
-        sink.length(len(value.groups))
-        part += 1
-    return _write_groups(sink, value, part, count + 1)
+    def rdb_type(self, value: Stream) -> i64:
+        return STREAM_2
+
+    def write(self, sink: RdbSink, value: Stream, part: i64, limits: EncodingLimits) -> i64:
+        """Write a stream from `part` on.
+
+        The first parts are the chunks of its nodes. The next has the counters. Those of _write_groups() follow.
+        """
+        nodes = value.closed_nodes()
+        if part == 0:
+            sink.length(nodes.size)
+        count: i64 = len(nodes.chunks)
+        while part < count:
+            chunk = nodes.chunks[part]
+            for node_id, pack in zip(chunk.keys, chunk.values, strict=True):
+                assert isinstance(pack, bytes)
+                sink.string(id_bytes(node_id))
+                sink.string(pack)
+            part += 1
+            if sink.is_full():
+                return part
+        if part == count:
+            sink.number(value.length)
+            for entry_id in (value.last_id(), value.first_id, value.max_deleted_id):
+                _write_id(sink, entry_id)
+            sink.number(value.entries_added & HALF_MAX)
+            sink.length(len(value.groups))
+            part += 1
+        return _write_groups(sink, value, part, count + 1)
+
+    def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Stream | None:
+        return _read_stream(rdb_type, source)
+
+    def commands(self, key: bytes, value: Stream) -> Iterator[list[bytes]]:
+        return stream_commands(key, value)
 
 
 def _write_groups(sink: RdbSink, value: Stream, part: i64, begin: i64) -> i64:
@@ -136,7 +154,7 @@ def _write_id(sink: RdbSink, entry_id: int) -> None:
     sink.number(sequence_of(entry_id))
 
 
-def read_stream(rdb_type: int, source: RdbSource) -> Stream:
+def _read_stream(rdb_type: int, source: RdbSource) -> Stream:
     return _StreamReader(rdb_type, source).read()
 
 

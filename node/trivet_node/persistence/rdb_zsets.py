@@ -4,7 +4,8 @@
 """
 
 import math
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, final
 
 from librt.strings import BytesWriter, read_f64_le, write_f64_le
 from mypy_extensions import i64
@@ -12,10 +13,12 @@ from mypy_extensions import i64
 from trivet_node.persistence.rdb_format import DONE
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
+from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat, in_groups
 from trivet_node.values import listpack, zset_packs
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.zsets import SortedSet, from_items, from_listpack
+from trivet_wire.replies import format_double
 
 ZSET: Final = 3
 ZSET_2: Final = 5
@@ -28,37 +31,56 @@ _TEXT_INFINITY: Final = 254
 _TEXT_MINUS_INFINITY: Final = 255
 
 
-def zset_rdb_type(value: SortedSet) -> i64:
-    """Return the RDB type for a sorted set."""
-    return ZSET_LISTPACK if value.order is None else ZSET_2
+@final
+class SortedSetFormat(ValueFormat[SortedSet]):
+    def readable_types(self) -> list[int]:
+        return [ZSET, ZSET_2, ZSET_ZIPLIST, ZSET_LISTPACK]
 
+    def rdb_type(self, value: SortedSet) -> i64:
+        return ZSET_LISTPACK if value.order is None else ZSET_2
 
-def write_zset(sink: RdbSink, value: SortedSet, part: i64) -> i64:
-    """Write a sorted set in descending order, after the first `part` members. Return the next part, or DONE."""
-    order = value.order
-    if order is None:
-        sink.string(value.pack)
+    def write(self, sink: RdbSink, value: SortedSet, part: i64, limits: EncodingLimits) -> i64:
+        """Write a sorted set in descending order, after the first `part` members."""
+        order = value.order
+        if order is None:
+            sink.string(value.pack)
+            return DONE
+        if part == 0:
+            sink.length(order.size)
+        left = order.size - part
+        while left > 0:
+            start = max(left - _STEP, 0)
+            members: list[bytes] = []
+            scores: list[float] = []
+            order.collect(start, left, members, scores)
+            index: i64 = len(members)
+            while index > 0:
+                index -= 1
+                sink.string(members[index])
+                sink.raw(_binary(scores[index]))
+            left = start
+            if sink.is_full():
+                return order.size - left
         return DONE
-    if part == 0:
-        sink.length(order.size)
-    left = order.size - part
-    while left > 0:
-        start = max(left - _STEP, 0)
+
+    def read(self, rdb_type: int, source: RdbSource, limits: EncodingLimits) -> SortedSet | None:
+        value = _read_zset(rdb_type, source, limits)
+        return value if len(value) > 0 else None
+
+    def commands(self, key: bytes, value: SortedSet) -> Iterator[list[bytes]]:
+        return in_groups([b"ZADD", key], _scores(value), 2 * ELEMENTS_PER_COMMAND)
+
+
+def _scores(value: SortedSet) -> Iterator[list[bytes]]:
+    """Yield the scores of a sorted set with their members in parts."""
+    for start in range(0, len(value), ELEMENTS_PER_COMMAND):
         members: list[bytes] = []
         scores: list[float] = []
-        order.collect(start, left, members, scores)
-        index: i64 = len(members)
-        while index > 0:
-            index -= 1
-            sink.string(members[index])
-            sink.raw(_binary(scores[index]))
-        left = start
-        if sink.is_full():
-            return order.size - left
-    return DONE
+        value.collect(start, min(start + ELEMENTS_PER_COMMAND, len(value)), members, scores)
+        yield [word for pair in zip(map(format_double, scores), members, strict=True) for word in pair]
 
 
-def read_zset(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> SortedSet:
+def _read_zset(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> SortedSet:
     """Read a sorted set. It may be empty."""
     if rdb_type == ZSET_LISTPACK:
         return _from_pack(source.listpack(), source, limits)

@@ -1,6 +1,8 @@
 """The values of keys. They know no clients and no settings.
 
-    types.py sizes.py encoding_limits.py    type names, encodings and copies; their memory; size limits of the encodings
+    value.py                                the interface of all types but strings
+    types.py sizes.py digests.py            operations on any value; its memory; the arithmetic of its digest
+    encoding_limits.py                      size limits of the encodings
     packed.py                               small collections as a kind and bytes
     draws.py progress.py                    random draws without repeats; the progress of long commands
     preserved_string.py fixed_point.py      a long string as it was at one moment; doubles with fixed digits

@@ -19,12 +19,15 @@ Expiration".)
 from random import Random
 from typing import Final, final
 
-from mypy_extensions import mypyc_attr
+from mypy_extensions import i64, mypyc_attr
 
+from trivet_node.values.allocation import instance_bytes
 from trivet_node.values.buckets import Buckets
+from trivet_node.values.digests import HASH_TYPE, hash_of, hash_of_digest, mix_pair, mix_type
 from trivet_node.values.draws import draw_texts
-from trivet_node.values.expiry_times import ExpiryTimes
+from trivet_node.values.expiry_times import NO_EXPIRY, ExpiryTimes
 from trivet_node.values.hashes import NO_FIELDS, Hash
+from trivet_node.values.value import NOT_PACKED, TypeName, Value
 
 # Commands refuse later expiry times. (Redis: HFE_MAX_ABS_TIME_MSEC.)
 FIELD_EXPIRY_MAX_MS: Final = 2**46 - 1
@@ -32,11 +35,14 @@ FIELD_EXPIRY_MAX_MS: Final = 2**46 - 1
 _FAILED_SAMPLES_MAX: Final = 50
 # For more than a third of all fields, sample from a list at once.
 _LARGE_FRACTION: Final = 3
+# A database also lists each expiring hash by its earliest time.
+_INDEX_ENTRY_BYTES: Final = 128
+_FIELD_EXPIRES_HASH: Final = hash_of(b"!!hexpire!!")
 
 
 @final
 @mypyc_attr(acyclic=True)
-class ExpiringHash:
+class ExpiringHash(Value):
     """A hash and the expiry times of its fields, in Unix milliseconds. Only existing fields have one."""
 
     def __init__(self, hashed: Hash) -> None:
@@ -47,14 +53,36 @@ class ExpiringHash:
         """Return the number of fields, including expired ones."""
         return len(self.hash)
 
+    def type_name(self) -> TypeName:
+        return b"hash"
+
     def encoding(self) -> bytes:
-        """Return the name for OBJECT ENCODING."""
         return b"listpackex" if self.hash.buckets is None else b"hashtable"
 
     def copy(self) -> "ExpiringHash":
         other = ExpiringHash(self.hash.copy())
         other.expiry_times = self.expiry_times.copy()
         return other
+
+    def memory_bytes(self) -> i64:
+        return _EXPIRING_HASH_BYTES + self.hash.memory_bytes() + self.expiry_times.memory_bytes()
+
+    def recount_bytes(self) -> i64:
+        return _EXPIRING_HASH_BYTES + self.hash.recount_bytes() + self.expiry_times.recount_bytes()
+
+    def part_lists(self) -> list[list[object]]:
+        return self.expiry_times.part_lists() + self.hash.part_lists()
+
+    def packed(self) -> tuple[i64, bytes]:
+        return NOT_PACKED, b""
+
+    def digest(self, start: int) -> int:
+        found = mix_type(start, HASH_TYPE)
+        pairs = self.hash.pairs()
+        for index in range(0, len(pairs), 2):
+            mark = 0 if self.expiry_times.get(pairs[index]) == NO_EXPIRY else _FIELD_EXPIRES_HASH
+            found ^= hash_of_digest(mix_pair(pairs[index], pairs[index + 1]) ^ mark)
+        return found
 
     def is_expired(self, field: bytes, now_ms: int) -> bool:
         return 0 <= self.expiry_times.get(field) < now_ms
@@ -134,3 +162,6 @@ class ExpiringHash:
         """Remove `field` and its expiry time. Return whether it existed."""
         self.expiry_times.drop(field)
         return self.hash.remove(field)
+
+
+_EXPIRING_HASH_BYTES: Final = instance_bytes(ExpiringHash(Hash())) + _INDEX_ENTRY_BYTES

@@ -10,10 +10,13 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack
+from trivet_node.values.allocation import bytes_object_size, instance_bytes
 from trivet_node.values.buckets import Buckets
+from trivet_node.values.digests import HASH_TYPE, hash_of_digest, mix_pair, mix_type
 from trivet_node.values.draws import draw_positions, draw_texts
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.progress import PROGRESS
+from trivet_node.values.value import NOT_PACKED, PACKED_HASH, TypeName, Value
 
 # No listpack exceeds this size, even if the limits allow it.
 _LARGEST_PACK: Final = 1 << 30
@@ -24,7 +27,7 @@ NO_FIELDS: Final[frozenset[bytes]] = frozenset()
 
 @final
 @mypyc_attr(acyclic=True)
-class Hash:
+class Hash(Value):
     """A hash. `buckets` is None while it is small; then `pack` is its listpack."""
 
     def __init__(self) -> None:
@@ -38,8 +41,10 @@ class Hash:
     def is_empty(self) -> bool:
         return self.buckets.size == 0 if self.buckets is not None else len(self.pack) == listpack.FIRST + 1
 
+    def type_name(self) -> TypeName:
+        return b"hash"
+
     def encoding(self) -> bytes:
-        """Return the name for OBJECT ENCODING."""
         return b"listpack" if self.buckets is None else b"hashtable"
 
     def copy(self) -> "Hash":
@@ -48,6 +53,26 @@ class Hash:
         if self.buckets is not None:
             other.buckets = self.buckets.copy()
         return other
+
+    def memory_bytes(self) -> i64:
+        buckets = self.buckets
+        return _HASH_BYTES + (bytes_object_size(self.pack) if buckets is None else buckets.memory_bytes())
+
+    def recount_bytes(self) -> i64:
+        return self.memory_bytes() if self.buckets is None else _HASH_BYTES + self.buckets.recount_bytes()
+
+    def part_lists(self) -> list[list[object]]:
+        return [] if self.buckets is None else self.buckets.part_lists()
+
+    def packed(self) -> tuple[i64, bytes]:
+        return PACKED_HASH if self.buckets is None else NOT_PACKED, self.pack
+
+    def digest(self, start: int) -> int:
+        found = mix_type(start, HASH_TYPE)
+        pairs = self.pairs()
+        for index in range(0, len(pairs), 2):
+            found ^= hash_of_digest(mix_pair(pairs[index], pairs[index + 1]))
+        return found
 
     def get(self, field: bytes) -> bytes | None:
         """Return the value of `field`, or None."""
@@ -249,3 +274,6 @@ def _every_second(pack: bytes, at: i64) -> list[bytes]:
         if at < stop:
             at = listpack.after(pack, at)
     return found
+
+
+_HASH_BYTES: Final = instance_bytes(Hash())

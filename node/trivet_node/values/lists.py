@@ -5,13 +5,16 @@ if few values are left. OBJECT ENCODING is always "quicklist", as in Redis 7.0. 
 list-max-listpack-size.
 """
 
-from typing import Final, final
+from typing import Final, cast, final
 
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack
+from trivet_node.values.allocation import bytes_object_size, instance_bytes
+from trivet_node.values.digests import LIST_TYPE, mix, mix_type
 from trivet_node.values.list_nodes import Node
 from trivet_node.values.long_lists import LongList, Search, long_list
+from trivet_node.values.value import NOT_PACKED, PACKED_LIST, TypeName, Value
 
 _SHORT_MAX_BYTES: Final = 2048
 # A long list with this many values becomes short again, unless their total size is larger than the next constant.
@@ -23,7 +26,7 @@ _EXTENDED_AT_ONCE: Final = 8192
 
 @mypyc_attr(acyclic=True)
 @final
-class List:
+class List(Value):
     """A list of strings. Indices count from 0 at the head."""
 
     def __init__(self) -> None:
@@ -38,8 +41,10 @@ class List:
         long = self.long
         return listpack.count(self.pack) if long is None else long.length()
 
+    def type_name(self) -> TypeName:
+        return b"list"
+
     def encoding(self) -> bytes:
-        """Return the name for OBJECT ENCODING."""
         return b"quicklist"
 
     def copy(self) -> "List":
@@ -48,6 +53,25 @@ class List:
         if self.long is not None:
             other.long = self.long.copy()
         return other
+
+    def memory_bytes(self) -> i64:
+        long = self.long
+        return _LIST_BYTES + (bytes_object_size(self.pack) if long is None else long.memory_bytes())
+
+    def recount_bytes(self) -> i64:
+        return self.memory_bytes() if self.long is None else _LIST_BYTES + self.long.recount_bytes()
+
+    def part_lists(self) -> list[list[object]]:
+        return [] if self.long is None else [cast("list[object]", self.long.nodes)]
+
+    def packed(self) -> tuple[i64, bytes]:
+        return PACKED_LIST if self.long is None else NOT_PACKED, self.pack
+
+    def digest(self, start: int) -> int:
+        found = mix_type(start, LIST_TYPE)
+        for item in self.values(0, len(self)):
+            found = mix(found, item)
+        return found
 
     def push(self, value: bytes, at_head: bool, limit: i64) -> None:
         """Add a value at one end."""
@@ -187,3 +211,6 @@ def from_nodes(nodes: list[Node]) -> List:
 
 def _is_short(node: Node) -> bool:
     return not node.is_plain and len(node.data) <= _SHORT_MAX_BYTES
+
+
+_LIST_BYTES: Final = instance_bytes(List())

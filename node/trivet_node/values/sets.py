@@ -11,9 +11,12 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import intset, listpack
+from trivet_node.values.allocation import bytes_object_size, instance_bytes
 from trivet_node.values.buckets import Buckets
+from trivet_node.values.digests import SET_TYPE, hash_of, mix_type
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
+from trivet_node.values.value import NOT_PACKED, PACKED_INTSET, PACKED_SET, TypeName, Value
 
 # The limits of the listpack. Clients cannot see this encoding.
 _PACKED_MEMBERS: Final = 64
@@ -26,7 +29,7 @@ _LARGEST_INTSET: Final = 1 << 30
 
 @final
 @mypyc_attr(acyclic=True)
-class Set:
+class Set(Value):
     """A set. `pack` is an intset if `is_intset`, else a listpack. If there are `buckets`, it is empty."""
 
     def __init__(self) -> None:
@@ -42,8 +45,10 @@ class Set:
     def is_empty(self) -> bool:
         return len(self) == 0
 
+    def type_name(self) -> TypeName:
+        return b"set"
+
     def encoding(self) -> bytes:
-        """Return the name for OBJECT ENCODING."""
         return b"intset" if self.is_intset else b"hashtable"
 
     def copy(self) -> "Set":
@@ -53,6 +58,27 @@ class Set:
         if self.buckets is not None:
             other.buckets = self.buckets.copy()
         return other
+
+    def memory_bytes(self) -> i64:
+        buckets = self.buckets
+        return _SET_BYTES + (bytes_object_size(self.pack) if buckets is None else buckets.memory_bytes())
+
+    def recount_bytes(self) -> i64:
+        return self.memory_bytes() if self.buckets is None else _SET_BYTES + self.buckets.recount_bytes()
+
+    def part_lists(self) -> list[list[object]]:
+        return [] if self.buckets is None else self.buckets.part_lists()
+
+    def packed(self) -> tuple[i64, bytes]:
+        if self.buckets is not None:
+            return NOT_PACKED, b""
+        return PACKED_INTSET if self.is_intset else PACKED_SET, self.pack
+
+    def digest(self, start: int) -> int:
+        found = mix_type(start, SET_TYPE)
+        for member in self.members():
+            found ^= hash_of(member)
+        return found
 
     def has(self, member: bytes) -> bool:
         if self.buckets is not None:
@@ -187,3 +213,6 @@ def from_members(members: list[bytes], max_intset_entries: i64) -> Set:
             created._convert_to_table([])
     created.add_all(members, 0, max_intset_entries)
     return created
+
+
+_SET_BYTES: Final = instance_bytes(Set())

@@ -19,6 +19,7 @@ from mypy_extensions import i64
 
 from trivet_node.values import listpack
 from trivet_node.values.allocation import LONG_NUMBER_BYTES, bytes_object_size, instance_bytes
+from trivet_node.values.digests import STREAM_TYPE, mix, mix_type
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.id_map import Cursor, IdMap
 from trivet_node.values.progress import PROGRESS
@@ -35,6 +36,7 @@ from trivet_node.values.stream_ids import (
 )
 from trivet_node.values.stream_node import NodeCursor, NodeWriter, live_count, with_deleted
 from trivet_node.values.stream_radix import radix_nodes
+from trivet_node.values.value import NOT_PACKED, TypeName, Value
 
 # The size limit of an entry, and of a node if the settings allow more.
 NODE_BYTES_MAX: Final = 1 << 30
@@ -47,7 +49,7 @@ _CLOSED_MAX_BYTES: Final = 4096
 
 
 @final
-class Stream:
+class Stream(Value):
     """A stream. Other modules may read its fields, but change it only through methods or when they load it."""
 
     def __init__(self) -> None:
@@ -68,8 +70,10 @@ class Stream:
     def __len__(self) -> int:
         return self.length
 
+    def type_name(self) -> TypeName:
+        return b"stream"
+
     def encoding(self) -> bytes:
-        """Return the name for OBJECT ENCODING."""
         return b"stream"
 
     def memory_bytes(self) -> i64:
@@ -231,7 +235,6 @@ class Stream:
         return self._radix_nodes
 
     def part_lists(self) -> list[list[object]]:
-        """Return the lists that contain the parts of the stream, for lazy freeing."""
         found = [cast("list[object]", self._nodes.chunks)]
         for group in self.groups.values():
             found.append(cast("list[object]", group.pending.chunks))
@@ -273,6 +276,19 @@ class Stream:
         for group in self.groups.values():
             other._tally.total -= group.order_bytes()
         return other
+
+    def packed(self) -> tuple[i64, bytes]:
+        return NOT_PACKED, b""
+
+    def digest(self, start: int) -> int:
+        """Consumer groups do not matter, as in Redis."""
+        found = mix_type(start, STREAM_TYPE)
+        cursor = EntryCursor(self, SMALLEST_ID, LARGEST_ID, backwards=False)
+        while cursor.next():
+            found = mix(found, b"%d.%d" % (cursor.node.milliseconds, cursor.node.sequence))
+            for text in cursor.pairs():
+                found = mix(found, text)
+        return found
 
     def _untallied_bytes(self) -> i64:
         size: i64 = _STREAM_BYTES + self._nodes.memory_bytes() + _NODE_OBJECTS_BYTES * self._nodes.size
@@ -441,6 +457,14 @@ class EntryCursor:
             else:
                 self._nodes.seek_first()
         self._is_inside: bool = False
+
+    def pairs(self) -> list[bytes]:
+        """Return field, value, field, value ... of the current entry."""
+        node = self.node
+        contents = node.contents()
+        if node.has_same_fields():
+            return [text for pair in zip(node.master_fields(), contents, strict=True) for text in pair]
+        return contents
 
     def entry_id(self) -> int:
         """Return the ID of the current entry."""

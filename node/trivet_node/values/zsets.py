@@ -13,12 +13,16 @@ from librt.vecs import vec
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack, zset_packs
+from trivet_node.values.allocation import bytes_object_size, instance_bytes
 from trivet_node.values.buckets import Buckets
+from trivet_node.values.digests import ZSET_TYPE, hash_of_digest, mix_pair, mix_type
 from trivet_node.values.doubles import score_at
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.lex_range import LexRange
 from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 from trivet_node.values.ranked import COPIED_MAX_BYTES, Block, Ranked
+from trivet_node.values.value import NOT_PACKED, PACKED_SORTED_SET, TypeName, Value
+from trivet_wire.replies import format_double
 
 # Results of add().
 UNCHANGED: Final = 0
@@ -28,7 +32,7 @@ UPDATED: Final = 2
 
 @final
 @mypyc_attr(acyclic=True)
-class SortedSet:
+class SortedSet(Value):
     """A sorted set. from_listpack() and from_items() create it. No score is NaN."""
 
     def __init__(self, pack: bytes) -> None:
@@ -41,8 +45,10 @@ class SortedSet:
         order = self.order
         return listpack.count(self.pack) >> 1 if order is None else order.size
 
+    def type_name(self) -> TypeName:
+        return b"zset"
+
     def encoding(self) -> bytes:
-        """Return the name for OBJECT ENCODING."""
         return b"listpack" if self.order is None else b"skiplist"
 
     def copy(self) -> "SortedSet":
@@ -53,6 +59,32 @@ class SortedSet:
             other.scores = scores.copy()
             other.order = order.copy()
         return other
+
+    def memory_bytes(self) -> i64:
+        scores = self.scores
+        order = self.order
+        if scores is None or order is None:
+            return _SORTED_SET_BYTES + bytes_object_size(self.pack)
+        return _SORTED_SET_BYTES + scores.memory_bytes() + order.memory_bytes()
+
+    def recount_bytes(self) -> i64:
+        if self.scores is None or self.order is None:
+            return self.memory_bytes()
+        return _SORTED_SET_BYTES + self.scores.recount_bytes() + self.order.recount_bytes()
+
+    def part_lists(self) -> list[list[object]]:
+        if self.scores is None or self.order is None:
+            return []
+        return [*self.scores.part_lists(), cast("list[object]", self.order.blocks)]
+
+    def packed(self) -> tuple[i64, bytes]:
+        return PACKED_SORTED_SET if self.order is None else NOT_PACKED, self.pack
+
+    def digest(self, start: int) -> int:
+        found = mix_type(start, ZSET_TYPE)
+        for member, score in self.items():
+            found ^= hash_of_digest(mix_pair(member, format_double(score)))
+        return found
 
     def score(self, member: bytes) -> float | None:
         """Return the score of a member, or None."""
@@ -261,3 +293,6 @@ def from_items(items: list[tuple[bytes, float]], limits: EncodingLimits) -> Sort
     large = SortedSet(b"")
     large._store_large(pairs)
     return large
+
+
+_SORTED_SET_BYTES: Final = instance_bytes(SortedSet(b""))

@@ -10,7 +10,7 @@ from trivet_deploy.tables import key_text
 from trivet_node.keyspace.databases import flush_all
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.values.expiry_times import NO_EXPIRY
-from trivet_node.values.types import type_name
+from trivet_node.values.types import type_name, value_length
 
 
 @attrs.define
@@ -87,12 +87,8 @@ class Summary:
         prefix, separator, _ = key.partition(self._separator)
         self.prefixes[prefix + separator if separator else b""].add(memory)
         if len(self._largest) < self._count or memory > self._largest[0].memory:
-            large = LargeKey(memory, database, key, name, _size_of(value))
+            large = LargeKey(memory, database, key, name, value_length(value))
             if len(self._largest) < self._count:
                 heapq.heappush(self._largest, large)
             else:
                 heapq.heapreplace(self._largest, large)
-
-
-def _size_of(value: Any) -> int:
-    return len(str(value)) if isinstance(value, int) else len(value)

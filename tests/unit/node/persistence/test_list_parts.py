@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.node import TestNode
 from trivet_node.persistence.rdb_format import DONE
-from trivet_node.persistence.rdb_lists import write_list
+from trivet_node.persistence.rdb_lists import ListFormat
 from trivet_node.persistence.rdb_sink import RdbSink
 
 
@@ -16,12 +16,12 @@ def written(command_between_steps):
         node.call("LPUSH" if number % 2 else "RPUSH", "list", b"%d" % number + b"x" * 2000)
     value, limits = node.keyspace.database(0).find_raw(b"list"), node.server.encoding_limits
     sink, file = RdbSink(False), io.BytesIO()
-    part = write_list(sink, value, 0, limits)
+    part = ListFormat().write(sink, value, 0, limits)
     assert part != DONE
     while part != DONE:
         file.write(sink.take())
         node.call(*command_between_steps.split())
-        part = write_list(sink, value, part, limits)
+        part = ListFormat().write(sink, value, part, limits)
     return file.getvalue() + sink.take()
 
 
