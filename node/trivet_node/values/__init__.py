@@ -15,6 +15,7 @@
     sets.py intset.py
     zsets.py zset_packs.py ranked.py lex_range.py partial_sort.py geohash.py geo_area.py
     streams.py stream_*.py id_map.py
+    json/                                   JSON documents and their paths
 
 Small collections are one `bytes` object in Redis' own layout: listpack.py, intset.py. Large ones are tables
 (buckets.py).

@@ -1,0 +1,166 @@
+"""Say what is wrong with a text that the fast parser has refused, and where.
+
+Clients compare these texts, so they are RedisJSON's, which come from serde_json. A position names the last byte that
+was read.
+"""
+
+import math
+import re
+from typing import Final, NoReturn, final
+
+from trivet_node.values.progress import PROGRESS
+
+_SPACE: Final = re.compile(rb"[ \t\r\n]*")
+_PLAIN: Final = re.compile(rb'[^"\\\x00-\x1f]*')
+_DIGITS: Final = re.compile(rb"[0-9]*")
+_HEX: Final = re.compile(rb"[0-9a-fA-F]{4}")
+_WORDS: Final[dict[bytes, bytes]] = {b"t": b"true", b"f": b"false", b"n": b"null"}
+_HIGH_SURROGATES: Final = range(0xD800, 0xDC00)
+_LOW_SURROGATES: Final = range(0xDC00, 0xE000)
+
+
+def describe_error(text: bytes, max_depth: int) -> bytes:
+    """Return the error reply for a text that is no JSON, or is nested too deeply."""
+    scanner = _Scanner(text)
+    try:
+        scanner.document(max_depth)
+    except ValueError as error:
+        line = text.count(b"\n", 0, scanner.position) + 1
+        column = scanner.position - text.rfind(b"\n", 0, scanner.position) - 1
+        return f"{error} at line {line} column {column}".encode()
+    return b"ERR invalid JSON"
+
+
+@final
+class _Scanner:
+    """Reads a text up to its first error, and raises ValueError there."""
+
+    def __init__(self, text: bytes) -> None:
+        self._text: bytes = text
+        self.position: int = 0
+
+    def document(self, max_depth: int) -> None:
+        self._value(self._token("a value"), max_depth)
+        self._skip(_SPACE)
+        if self._peek():
+            self._fail_at_next("trailing characters")
+
+    def _value(self, first: bytes, allowed: int) -> None:
+        PROGRESS.step()
+        if first in (b"[", b"{"):
+            if allowed == 0:
+                raise ValueError("recursion limit exceeded")
+            self._container(first == b"{", allowed - 1)
+        elif first == b'"':
+            self._string()
+        elif first == b"-" or first.isdigit():
+            self._number(first)
+        elif first in _WORDS:
+            for letter in _WORDS[first][1:]:
+                if self._take("a value")[0] != letter:
+                    raise ValueError("expected ident")
+        else:
+            raise ValueError("expected value")
+
+    def _container(self, is_object: bool, allowed: int) -> None:
+        inside, closing = ("an object", b"}") if is_object else ("a list", b"]")
+        token = self._token(inside)
+        while token != closing:
+            self._value(self._name(token) if is_object else token, allowed)
+            token = self._token(inside)
+            if token == b",":
+                token = self._token("a value")
+                if token == closing:
+                    raise ValueError("trailing comma")
+            elif token != closing:
+                raise ValueError(f"expected `,` or `{closing.decode()}`")
+
+    def _name(self, first: bytes) -> bytes:
+        """Read the name of a member and the colon. Return the first byte of the value."""
+        if first != b'"':
+            raise ValueError("key must be a string")
+        self._string()
+        if self._token("an object") != b":":
+            raise ValueError("expected `:`")
+        return self._token("a value")
+
+    def _string(self) -> None:
+        while True:
+            PROGRESS.step()
+            self._skip(_PLAIN)
+            byte = self._take("a string")
+            if byte == b'"':
+                return
+            if byte != b"\\":
+                raise ValueError("control character (\\u0000-\\u001F) found while parsing a string")
+            byte = self._take("a string")
+            if byte == b"u":
+                self._code_point()
+            elif byte not in b'"\\/bfnrt':
+                raise ValueError("invalid escape")
+
+    def _code_point(self) -> None:
+        code = self._hex()
+        if code in _HIGH_SURROGATES:
+            if self._take("a string") != b"\\" or self._take("a string") != b"u":
+                raise ValueError("unexpected end of hex escape")
+            if self._hex() in _LOW_SURROGATES:
+                return
+        elif code not in _LOW_SURROGATES:
+            return
+        raise ValueError("lone leading surrogate in hex escape")
+
+    def _hex(self) -> int:
+        digits = b"".join([self._take("a string") for _ in range(4)])
+        if _HEX.fullmatch(digits) is None:
+            raise ValueError("invalid escape")
+        return int(digits, 16)
+
+    def _number(self, first: bytes) -> None:
+        begin = self.position - 1
+        if (self._digit() if first == b"-" else first) == b"0" and self._peek().isdigit():
+            self._fail_at_next("invalid number")
+        self._skip(_DIGITS)
+        if self._accept(b"."):
+            self._digit()
+            self._skip(_DIGITS)
+        if self._accept(b"eE"):
+            self._accept(b"+-")
+            self._digit()
+            self._skip(_DIGITS)
+        if math.isinf(float(self._text[begin : self.position])):
+            raise ValueError("number out of range")
+
+    def _digit(self) -> bytes:
+        digit = self._take("a value")
+        if not digit.isdigit():
+            raise ValueError("invalid number")
+        return digit
+
+    def _accept(self, choices: bytes) -> bool:
+        is_next = self._peek() != b"" and self._peek() in choices
+        self.position += is_next
+        return is_next
+
+    def _token(self, inside: str) -> bytes:
+        self._skip(_SPACE)
+        return self._take(inside)
+
+    def _take(self, inside: str) -> bytes:
+        byte = self._peek()
+        if not byte:
+            raise ValueError(f"EOF while parsing {inside}")
+        self.position += 1
+        return byte
+
+    def _peek(self) -> bytes:
+        return self._text[self.position : self.position + 1]
+
+    def _skip(self, pattern: re.Pattern[bytes]) -> None:
+        found = pattern.match(self._text, self.position)
+        assert found is not None
+        self.position = found.end()
+
+    def _fail_at_next(self, reason: str) -> NoReturn:
+        self.position += 1
+        raise ValueError(reason)
