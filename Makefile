@@ -73,10 +73,7 @@ format: $(VENV)/test-installed
 	$(VENV)/bin/ruff check --fix .
 
 docs: $(VENV)/docs-installed
-	$(VENV)/bin/python docs/tools/commands_page.py
-	$(VENV)/bin/python docs/tools/settings_page.py
-	$(VENV)/bin/python docs/tools/command_line_page.py
-	$(VENV)/bin/python -m docs.tools.api_pages
+	$(VENV)/bin/python -m docs.tools.generate
 	$(VENV)/bin/python -m docs.tools.site
 
 picture: $(VENV)/installed

@@ -22,6 +22,8 @@ _GROUPS: Final = {
     "sorted-set": "Sorted sets",
     "geo": "Geo",
     "stream": "Streams",
+    "json": "JSON",
+    "search": "Search",
     "transactions": "Transactions",
     "scripting": "Scripts and functions",
     "pubsub": "Publish and subscribe",
@@ -45,7 +47,7 @@ def commands_page(entries: dict[str, dict[str, Any]]) -> str:
     for name, entry in sorted(entries.items()):
         if name not in containers:
             rows[entry["group"]].append(_row(name, entry))
-    parts = ["\n".join([f"## {title}\n", *_TABLE_HEAD, *rows[group], ""]) for group, title in _GROUPS.items()]
+    parts = ["\n".join([f"## {_GROUPS[group]}\n", *_TABLE_HEAD, *each, ""]) for group, each in rows.items() if each]
     return "\n".join([_HEAD, *parts])
 
 

@@ -135,8 +135,6 @@ def test_a_negative_start_searches_the_keyword_from_the_end() -> None:
 def test_the_known_commands_are_as_the_server_describes_them(server):
     reply = server.call("COMMAND")
     names = [entry[0].split(b"|") for command in reply for entry in (command, *command[9])]
-    # The client asks the server about Trivet's own commands.
-    names = [name for name in names if name[0] not in (b"hotkeys", b"receipts")]
     assert len(names) > 300
 
     def facts(table, name):

@@ -7,6 +7,7 @@ import pytest
 
 from tests.differential.harness.conversations import converse
 from tests.differential.harness.replies import Reply
+from tests.support.documented_arguments import is_in_redis_7_0
 from tests.support.processes import ServerProcess
 from trivet_node.commands.table import COMMANDS
 from trivet_wire.version import REDIS_VERSION
@@ -18,13 +19,6 @@ _CONTAINERS: Final = [command.name for command in COMMANDS if b"help" in command
 _OWN_HELP: Final[dict[str, set[bytes]]] = {
     "client": {b"SETINFO <option> <value>", b"NO-TOUCH (ON|OFF)"},
     "debug": {b"SLOTMIGRATION PREVENT-PAUSE <0|1>", b"SLOTMIGRATION PREVENT-FAILOVER <0|1>"},
-}
-# Containers that redis-server 7.0 does not have.
-_NEW_CONTAINERS: Final = {"hotkeys", "receipts"}
-
-_ABOUT_COMMANDS: Final = (["command", "getkeys"], ["command", "getkeysandflags"])
-_NOT_YET: Final = {*("eval", "evalsha", "eval_ro", "evalsha_ro", "fcall", "fcall_ro", "ssubscribe", "spublish")} - {
-    command.name for command in COMMANDS
 }
 
 CONVERSATIONS: Final = [
@@ -139,17 +133,10 @@ CONVERSATIONS: Final = [
 ]
 
 
-def _is_known(line: str) -> bool:
-    """Return whether our node knows the commands in this line. COMMAND GETKEYS contains other commands."""
-    words = line.lower().split()
-    return words[:2] not in _ABOUT_COMMANDS or len(words) < 3 or words[2] not in _NOT_YET
-
-
 @pytest.mark.parametrize("resp3", [False, True], ids=["resp2", "resp3"])
 @pytest.mark.parametrize("lines", CONVERSATIONS, ids=lambda lines: lines[0])
 def test_answers_as_redis_does(pair: Pair, lines: list[str], resp3: bool) -> None:
-    known = [line for line in lines if _is_known(line)]
-    ours, real = ([_in_order(reply) for reply in converse(server, known, resp3)] for server in pair)
+    ours, real = ([_in_order(reply) for reply in converse(server, lines, resp3)] for server in pair)
     assert ours == real
 
 
@@ -163,7 +150,7 @@ def _in_order(reply: Reply) -> Reply:
     return Reply(reply.kind, items) if isinstance(reply.value, list) else reply
 
 
-@pytest.mark.parametrize("name", sorted(set(_CONTAINERS) - _NEW_CONTAINERS))
+@pytest.mark.parametrize("name", sorted(filter(is_in_redis_7_0, set(_CONTAINERS))))
 def test_help_names_the_subcommands_of_redis(pair: Pair, name: str) -> None:
     ours, real = (converse(server, [f"{name} HELP", f"{name} help", f"{name} HELP a"]) for server in pair)
     assert [_without(_OWN_HELP.get(name, set()), reply) for reply in ours] == real

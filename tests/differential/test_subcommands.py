@@ -8,6 +8,7 @@ from typing import Final
 import pytest
 
 from tests.differential.harness.conversations import converse
+from tests.support.documented_arguments import is_in_redis_7_0
 from tests.support.processes import ServerProcess
 from trivet_node.commands.table import COMMANDS
 
@@ -25,18 +26,6 @@ _ARGUMENTS: Final = (
     "-1 -1",
     "99999999999999999999",
 )
-# Containers and subcommands that redis-server 7.0 does not have.
-_NEW: Final = {
-    "hotkeys",
-    "receipts",
-    "client|no-touch",
-    "client|setinfo",
-    "cluster|myshardid",
-    "cluster|shard-ids",
-    "cluster|slot-stats",
-    "cluster|timeline",
-    *("cluster|cancelslotmigrations", "cluster|getslotmigrations", "cluster|migrateslots", "cluster|syncslots"),
-}
 # With valid arguments, these depend on the process, block, or close other connections.
 _SPEAKS_OF_ITSELF: Final = {
     "acl|genpass",
@@ -62,16 +51,17 @@ _SPEAKS_OF_ITSELF: Final = {
     ),
 }
 _SUBCOMMANDS: Final[dict[str, list[str]]] = {
-    command.name: [name.decode() for name in command.subcommands] for command in COMMANDS if command.subcommands
+    command.name: [name.decode() for name, row in command.subcommands.items() if is_in_redis_7_0(row.name)]
+    for command in COMMANDS
+    if command.subcommands and is_in_redis_7_0(command.name)
 }
 
 
 @pytest.mark.parametrize("resp3", [False, True], ids=["resp2", "resp3"])
-@pytest.mark.parametrize("container", sorted(set(_SUBCOMMANDS) - _NEW))
+@pytest.mark.parametrize("container", sorted(_SUBCOMMANDS))
 def test_wrong_arguments_are_refused_as_redis_does(pair: Pair, container: str, resp3: bool) -> None:
-    names = [name for name in _SUBCOMMANDS[container] if f"{container}|{name}" not in _NEW]
     lines = [container, container.upper()]
-    for name in [*names, "nonsense"]:
+    for name in [*_SUBCOMMANDS[container], "nonsense"]:
         given = [
             arguments
             for arguments in _ARGUMENTS

@@ -6,6 +6,7 @@ replies          encodes replies and requests
 decimals         converts between doubles and their texts
 pushes           encodes messages to subscribers
 bookmarks        encodes the pushes from which a client continues after a break
+command_facts    the keys and flags of a node's commands (generated)
 waits            the timeouts of requests that block
 help             encodes the replies to CONTAINER HELP
 server_info      the fields of INFO server that nodes and sentinels share

@@ -4,7 +4,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from trivet_wire import waits
+from trivet_wire import command_facts, waits
 
 # These kinds are pipelined.
 PLAIN: Final = 0
@@ -90,17 +90,8 @@ _KINDS: Final = _kinds(
 _CONTAINERS: Final = frozenset([name.partition(b"|")[0] for name in _KINDS if b"|" in name])
 
 # Without receipts, only these plain commands are repeated. A command that is not known here counts as a write.
-READS: Final = frozenset(
-    _names(
-        "bitcount bitfield_ro bitpos command dbsize digest dump echo eval_ro evalsha_ro exists expiretime fcall_ro "
-        "geodist geohash geopos georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime "
-        "hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals info keys lastsave lcs "
-        "lindex llen lolwut lpos lrange mget object pexpiretime pfcount ping pttl pubsub randomkey role scan scard "
-        "sdiff sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen substr sunion time "
-        "touch ttl type xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount "
-        "zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore "
-        "zrevrank zscan zscore zunion"
-    )
+READS: Final[frozenset[bytes]] = frozenset(
+    _names("command echo info lastsave ping pubsub role time") + [name.encode() for name in command_facts.READS]
 )
 EVALS: Final = frozenset(_names("eval eval_ro"))
 

@@ -9,8 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.node import TestNode, parse_replies
+from tests.support.samples import DATA_SAMPLES, ROWS, sender
+from trivet_client.arguments import encode_argument
 from trivet_client.broadcast import BroadcastCommands
 from trivet_client.commands import Commands
+from trivet_wire.connection import encode_request
 
 HERE = Path(__file__).parent
 METHODS = {name for name in dir(Commands) + dir(BroadcastCommands) if not name.startswith(("_", "execute"))}
@@ -20,16 +24,42 @@ DATA_CATEGORIES = ("keyspace", "string", "bitmap", "hyperloglog", "hash", "list"
 WITHOUT_METHOD = {"scan", "georadius_ro", "georadiusbymember_ro", "migrate", "restore-asking", "pfdebug", "pfselftest"}
 
 
-def test_each_method_has_a_test():
+class OnEngine(Commands):
+    """Runs each command on a node without sockets, and keeps its request."""
+
+    def __init__(self, send):
+        self.send = send
+        self.requests = []
+
+    def _run(self, convert, *arguments):
+        self.requests.append([encode_argument(each) for each in arguments])
+        (reply,) = self.send(encode_request(self.requests[-1]))
+        return convert(reply)
+
+
+def method_of(command):
+    return "delete" if command == "del" else re.sub(r"[|.]_?", "_", command)
+
+
+def methods_without_a_test():
     tests = "".join(path.read_text() for path in HERE.glob("test_*.py"))
-    assert METHODS - set(re.findall(r"\b(?:c|client|single)\.(\w+)", tests)) == set()
+    return METHODS - set(re.findall(r"\b(?:c|client|single)\.(\w+)", tests))
 
 
-@pytest.mark.parametrize("shared_server", ["trivet"], indirect=True)
-def test_each_command_on_data_has_a_method(server):
-    commands = {name.decode() for category in DATA_CATEGORIES for name in server.call("ACL", "CAT", category)}
-    names = {"delete" if name == "del" else name.replace("|", "_") for name in commands if "|help" not in name}
-    assert names - METHODS == WITHOUT_METHOD
+@pytest.mark.parametrize("method", sorted({"getdel", "hsetnx", *methods_without_a_test()}))
+def test_a_method_without_a_test_sends_the_sample_of_its_command(method):
+    """A method whose parameters are not simply the words of its request needs a test in this directory."""
+    (command,) = [name for name in DATA_SAMPLES if method_of(name) == method]
+    for sample in DATA_SAMPLES[command]:
+        commands = OnEngine(sender(TestNode()))
+        (request,) = parse_replies(sample.prepare(commands.send))
+        getattr(commands, method)(*request[len(command.split("|")) :])
+        assert commands.requests == [request]
+
+
+def test_each_command_on_data_has_a_method():
+    commands = {name for name, row in ROWS.items() if set(row.categories) & set(DATA_CATEGORIES)}
+    assert {method_of(name) for name in commands if "|help" not in name} - METHODS == WITHOUT_METHOD
 
 
 @pytest.mark.long

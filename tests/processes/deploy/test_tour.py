@@ -12,6 +12,15 @@ from tests.support.processes import require_redis_server, wait_until
 pytestmark = pytest.mark.long
 
 SOURCES = ("wire", "node", "sentinel", "cluster_client", "deploy")
+# The tests that fail if a list of commands lacks one.
+OVER_ALL_COMMANDS = (
+    "tests/client/commands/test_interface.py::test_each_command_on_data_has_a_method",
+    "tests/client/test_command_table.py::test_the_known_commands_are_as_the_server_describes_them",
+    "tests/differential/test_server_commands.py::test_every_row_of_the_command_table_is_that_of_redis",
+    "tests/processes/node/commands/test_table.py",
+    "tests/unit/node/commands/test_samples.py::test_every_command_has_a_sample_or_a_reason",
+    "tests/unit/node/test_commands_page.py",
+)
 TOUR = (ROOT / "docs/tour.md").read_text()
 
 
@@ -57,7 +66,7 @@ def test_a_command_can_be_added(tmp_path):
     for name in (*SOURCES, "docs", "tests"):
         shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    handler, table, test = examples("docs/tour.md", "python", "7. Add a command")
+    handler, table, method, test = examples("docs/tour.md", "python", "7. Add a command")
     (entry,) = examples("docs/tour.md", "json", "7. Add a command")
     (commands,) = examples("docs/tour.md", "sh", "7. Add a command")
     family = tmp_path / "node/trivet_node/commands/strings"
@@ -67,7 +76,10 @@ def test_a_command_can_be_added(tmp_path):
     (family / "get_set.py").write_text(code.replace(start, f"{handler}\n\n{start}{row}"))
     entries = json.loads((family / "docs.json").read_text())
     (family / "docs.json").write_text(json.dumps(entries | json.loads(f"{{{entry}}}")))
+    client = tmp_path / "cluster_client/trivet_client/commands/strings.py"
+    client.write_text(client.read_text().replace("    def getdel(", f"{method}\n    def getdel("))
     (tmp_path / "test_shout.py").write_text(test)
     shell = Shell(tmp_path, PYTHONPATH=":".join(str(tmp_path / name) for name in (*SOURCES, ".")))
-    assert " 1 passed" in shell.run(commands, timeout_s=550)
+    assert re.findall(r"(\d+) passed", shell.run(commands, timeout_s=550)) == ["1", "3"]
+    shell.run(f"pytest {' '.join(OVER_ALL_COMMANDS)}", timeout_s=550)
     assert "SHOUT key" in (tmp_path / "docs/commands.md").read_text()

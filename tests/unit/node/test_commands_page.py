@@ -1,22 +1,27 @@
-"""docs/commands.md, and the docs.json files from which it is made."""
+"""The files that are generated from the rows and from docs.json, and the format of docs.json."""
 
 import json
 from pathlib import Path
 
 import pytest
 
+from docs.tools.command_facts import MODULE, command_facts
 from docs.tools.commands_page import DATA_FILES, PAGE, commands_page, formatted
 from trivet_node.commands.documentation import load
 
 
 def test_the_page_is_up_to_date() -> None:
-    assert PAGE.read_text() == commands_page(load()), "make docs writes it again"
+    assert PAGE.read_text() == commands_page(load()), "python -m docs.tools.generate writes it again"
+
+
+def test_the_facts_for_clients_and_proxies_are_up_to_date() -> None:
+    assert MODULE.read_text() == command_facts(), "python -m docs.tools.generate writes them again"
 
 
 @pytest.mark.parametrize("file", DATA_FILES, ids=lambda file: file.parent.name)
 def test_data_files_are_formatted(file: Path) -> None:
     text = file.read_text()
-    assert text == formatted(json.loads(text)) + "\n", "make docs formats it"
+    assert text == formatted(json.loads(text)) + "\n", "python -m docs.tools.generate formats it"
 
 
 def test_arguments_are_written_as_in_manuals() -> None:

@@ -16,6 +16,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample
+from trivet_wire import command_facts
 from trivet_wire.addresses import Address
 
 # With all their subcommands. The commands inside a transaction count by themselves.
@@ -25,18 +26,9 @@ _MANAGEMENT: Final = """
     quit readonly readwrite replconf replicaof reset restore-asking role save script select slaveof slowlog ssubscribe
     subscribe sunsubscribe sync time unsubscribe
 """
-# The commands that a primary never sends to its replicas. A test compares them with the flags of the node's commands.
-_READS: Final = """
-    bitcount bitfield_ro bitpos digest dump eval_ro evalsha_ro exists expiretime fcall_ro geodist geohash geopos
-    georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget
-    hpexpiretime hpttl hrandfield hscan hstrlen httl hvals keys lcs lindex llen lolwut lpos lrange mget object
-    pexpiretime pfcount pttl randomkey scan scard sdiff sinter sintercard sismember smembers smismember sort_ro
-    srandmember sscan strlen substr sunion touch ttl type xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff
-    zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex
-    zrevrangebyscore zrevrank zscan zscore zunion
-"""
 MANAGEMENT: Final = frozenset(_MANAGEMENT.split())
-READS: Final = frozenset(_READS.split())
+# The operations that a primary never sends to its replicas.
+READS: Final = command_facts.READS - MANAGEMENT
 _HELLOS_FIELD: Final = "total_sentinel_hellos"
 _HELLO_PERIOD_S: Final = 2
 

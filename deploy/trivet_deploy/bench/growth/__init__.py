@@ -4,7 +4,7 @@ Each program runs twice: one server holds a scene at its usual size, the other a
 all of them in turn. Its cost is the CPU time of the server's process for one operation in a pipeline.
 
     case       what a case is, and its placeholders    scenes    the data and the clients that cases run on
-    values     the cases for each type of value        others    the other cases, and what cannot be measured
+    samples    the cases, from the commands' docs.json
     stage      servers that hold a scene               timing    the cost of a case on them
     verdict    which costs are listed                  run       all scenes with their cases
     silence    how long sentinels wait for a case      peaks     the peak memory when a write repeats

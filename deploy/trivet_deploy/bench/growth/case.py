@@ -7,15 +7,19 @@ The text is quoted as in a shell, and ` ; ` separates requests. Each operation o
     $p, $s       the position of $m, and its score                           $v         a value of the scene's kind
     $first, $last, $low, $high    the members at both ends of $k, and their scores
     $n, $i       the size of the scene, and the number of the operation
-    $reply       the operation's reply in the step before
+    $reply       the operation's reply in the step before; $reply_end is the last element of that reply
+    $script      a script with one GET; $sha is its digest
+
+A `$` that no letter follows is itself, as in the JSON path `$.name`. Before a letter, write `$$` for it.
 """
 
+import re
 import shlex
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from functools import cache
 from itertools import groupby
-from string import Template
+from typing import Final
 
 import attrs
 
@@ -23,6 +27,7 @@ from trivet_wire.connection import encode_request
 
 # A list stands for several arguments. Each character stands for one byte.
 Words = Mapping[str, str | list[str]]
+_PLACEHOLDER: Final = re.compile(r"\$(\$|[a-z]\w*)")
 
 
 class Operation(Enum):
@@ -55,11 +60,7 @@ class Case:
 
     @property
     def name(self) -> str:
-        return self.label or self.run.replace("$", "")
-
-
-def linear(run: str, undo: str = "", before: str = "") -> Case:
-    return Case(run, undo, before, power=1)
+        return self.label or _PLACEHOLDER.sub(r"\1", self.run)
 
 
 @cache
@@ -74,7 +75,13 @@ def encode(text: str, words: Words) -> bytes:
     for request in requests_of(text):
         arguments: list[str] = []
         for word in request:
-            value = word if "$" not in word else words.get(word[1:]) or Template(word).substitute(words)
+            value = word if "$" not in word else _filled(word, words)
             arguments += [value] if isinstance(value, str) else value
         encoded += encode_request([argument.encode("latin-1") for argument in arguments])
     return encoded
+
+
+def _filled(word: str, words: Words) -> str | list[str]:
+    if whole := _PLACEHOLDER.fullmatch(word):
+        return words[whole[1]] if whole[1] != "$" else "$"
+    return _PLACEHOLDER.sub(lambda found: str(_filled(found[0], words)), word)

@@ -19,7 +19,7 @@ from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.growth.case import Case, Operation, Words, encode
 from trivet_deploy.bench.growth.run import Part, all_parts
 from trivet_deploy.bench.growth.stage import Player, raise_errors
-from trivet_deploy.bench.growth.timing import as_words
+from trivet_deploy.bench.growth.timing import with_reply
 from trivet_deploy.bench.growth.verdict import FACTOR
 from trivet_deploy.bench.servers import Server, running
 from trivet_deploy.network import LOOPBACK
@@ -153,7 +153,7 @@ def _repeat(player: Player, case: Case, words: Words, effort: Effort) -> int:
 def _run_steps(player: Player, steps: list[str], words: Words) -> None:
     replies: list[Reply] = []
     for text in steps:
-        replies = player.send(encode(text, {**words, "reply": as_words(replies[0])} if "$reply" in text else words))
+        replies = player.send(encode(text, with_reply(words, replies[0]) if "$reply" in text else words))
         raise_errors(replies)
 
 

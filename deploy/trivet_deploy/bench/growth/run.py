@@ -12,11 +12,10 @@ import attrs
 
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.growth.case import Case
-from trivet_deploy.bench.growth.others import CASES_BY_SCENE, CROWD_CASES
-from trivet_deploy.bench.growth.scenes import CROWD, PIPELINE_MAX, VALUE_SCENES, Scene, Values
+from trivet_deploy.bench.growth.samples import cases_by_place
+from trivet_deploy.bench.growth.scenes import CROWD, NAMED_SCENES, PIPELINE_MAX, VALUE_SCENES, Scene, Values
 from trivet_deploy.bench.growth.stage import Player
 from trivet_deploy.bench.growth.timing import Script
-from trivet_deploy.bench.growth.values import CASES_BY_KIND
 from trivet_deploy.bench.growth.verdict import FACTOR, Costs, Row
 from trivet_deploy.bench.servers import running
 from trivet_deploy.bench.subscribers import allow_files
@@ -55,13 +54,11 @@ class Part:
 
 def all_parts(only: str = "") -> list[Part]:
     """Return the cases that have `only` in their name or in that of their scene."""
-    parts = [Part(scene, CASES_BY_KIND[scene.kind]) for scene in VALUE_SCENES]
-    parts += [Part(scene, cases) for scene, cases in CASES_BY_SCENE.items()]
-    parts.append(Part(CROWD, CROWD_CASES))
+    cases = cases_by_place()
+    parts = [Part(scene, cases[scene.kind]) for scene in VALUE_SCENES]
+    parts += [Part(scene, cases[name]) for name, scene in NAMED_SCENES.items()]
     small = {scene.kind: scene for scene in reversed(VALUE_SCENES) if scene.is_compact}
-    parts += [
-        Part(CROWD, CASES_BY_KIND[kind], Values(kind, each.size, each.style, True)) for kind, each in small.items()
-    ]
+    parts += [Part(CROWD, cases[kind], Values(kind, each.size, each.style, True)) for kind, each in small.items()]
     chosen = [
         attrs.evolve(part, cases=[case for case in part.cases if only in case.name or only in part.name])
         for part in parts

@@ -1,5 +1,7 @@
 """The data and the clients that the cases of the growth benchmark run on."""
 
+import hashlib
+import json
 import random
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
@@ -11,7 +13,8 @@ from trivet_wire.connection import Argument, encode_request
 
 # The most operations in one pipeline. Each has a key or a member of its own.
 PIPELINE_MAX: Final = 100
-SCRIPT: Final = "return redis.call('GET', KEYS[1])"
+_SCRIPT: Final = "return redis.call('GET', KEYS[1])"
+_SHA: Final = hashlib.sha1(_SCRIPT.encode(), usedforsecurity=False).hexdigest()
 _LIBRARY: Final = (
     "#!lua name=bench\nredis.register_function{function_name='get', flags={'no-writes'},"
     " callback=function(keys) return redis.call('GET', keys[1]) end}"
@@ -81,6 +84,8 @@ class Values:
             "high": score(size - 1),
             "n": str(size),
             "i": str(number),
+            "script": _SCRIPT,
+            "sha": _SHA,
         }
 
 
@@ -140,6 +145,12 @@ def _place(style: Style, number: int) -> Sequence[Argument]:
     return f"{number * 0.618034 % 1 - 4.2:.6f}", f"{number * 0.414214 % 1 + 39.9:.6f}", style.member(number)
 
 
+def _document(key: str, numbers: range, style: Style) -> Iterator[bytes]:
+    scores = {style.member(number): json.loads(style.score(number)) for number in numbers}
+    document = {"count": 5, "flag": True, "name": "text", "list": list(scores), "scores": scores}
+    yield encode_request(["JSON.SET", key, "$", json.dumps(document)])
+
+
 _MAKERS: Final[dict[str, _Maker]] = {
     "string": _setting(lambda numbers: "v" * len(numbers)),
     "text": _setting(lambda numbers: bytes(random.Random(numbers.start).choices(b"acgt", k=len(numbers)))),
@@ -154,7 +165,11 @@ _MAKERS: Final[dict[str, _Maker]] = {
     "lex": _adding("ZADD", lambda style, number: [0, style.member(number)]),
     "geo": _adding("GEOADD", _place),
     "stream": _stream,
+    "json": _document,
 }
+KINDS: Final = tuple(_MAKERS)
+# The kinds for commands that work on a key of any type.
+TYPES: Final = ("string", "list", "set", "hash", "expiring", "zset", "stream")
 
 
 def _small(kind: str, name: str, style: Style = _TEXT) -> Scene:
@@ -213,7 +228,7 @@ def _keys(count: int) -> Iterator[bytes]:
 
 def _crowd_data(size: int) -> Iterator[bytes]:
     yield from _keys(size * 100)
-    yield encode_request(["SCRIPT", "LOAD", SCRIPT])
+    yield encode_request(["SCRIPT", "LOAD", _SCRIPT])
     yield encode_request(["FUNCTION", "LOAD", "REPLACE", _LIBRARY])
 
 
@@ -250,6 +265,20 @@ def _expiring_fields(size: int) -> Iterator[bytes]:
         yield encode_request(["HSETEX", f"hash:{first}", "PX", 20, "FIELDS", 100, *fields])
 
 
+def _indexed_hashes(size: int) -> Iterator[bytes]:
+    """Yield requests for the index `docs` and its hashes. Each has a word, a tag and a number that no other has."""
+    yield encode(
+        "FT.CREATE docs ON HASH PREFIX 1 doc: SCHEMA title TEXT tag TAG number NUMERIC SORTABLE place GEO"
+        " vector VECTOR FLAT 6 TYPE FLOAT32 DIM 4 DISTANCE_METRIC L2",
+        {},
+    )
+    for number in range(size):
+        place = ",".join(map(str, _place(_TEXT, number)[:2]))
+        vector = bytes(random.Random(number).choices(b"abcd", k=16))
+        fields: list[Argument] = ["title", f"word{number} common", "tag", f"tag{number}", "number", number]
+        yield encode_request(["HSET", f"doc:{number}", *fields, "place", place, "vector", vector])
+
+
 def _few_evictable(size: int) -> Iterator[bytes]:
     yield encode("CONFIG SET maxmemory-policy volatile-lfu", {})
     yield from _keys(size)
@@ -260,12 +289,22 @@ CLUSTER: Final = Scene("keys of a cluster node", 20_000, fill=_cluster_keys, set
 EVICTION: Final = Scene("full, few keys with a TTL", 20_000, fill=_few_evictable, spare_bytes=3_000_000)
 EXPIRING_KEYS: Final = Scene("expired keys", 3000, fill=_expiring_keys)
 EXPIRING_FIELDS: Final = Scene("expired fields", 5000, fill=_expiring_fields)
-LIST_WAITERS: Final = _waiting("BRPOP", "BRPOP jobs 0")
-ZSET_WAITERS: Final = _waiting("BZPOPMIN", "BZPOPMIN jobs 0")
-STREAM_WAITERS: Final = _waiting(
-    "XREADGROUP",
-    "XREADGROUP GROUP workers worker:$i BLOCK 0 NOACK STREAMS jobs >",
-    lambda size: iter([encode("XGROUP CREATE jobs workers 0 MKSTREAM", {})]),
-)
-SUBSCRIBERS: Final = Scene("subscribers", 20, clients=_each_sends("SUBSCRIBE news ; SSUBSCRIBE news"))
-PATTERNS: Final = Scene("patterns", 100, clients=_each_sends("PSUBSCRIBE user:$i:*"))
+SEARCH: Final = Scene("indexed hashes", 1000, fill=_indexed_hashes)
+# The scenes without a kind of value, by the names that samples use.
+NAMED_SCENES: Final = {
+    "list-waiters": _waiting("BRPOP", "BRPOP jobs 0"),
+    "zset-waiters": _waiting("BZPOPMIN", "BZPOPMIN jobs 0"),
+    "stream-waiters": _waiting(
+        "XREADGROUP",
+        "XREADGROUP GROUP workers worker:$i BLOCK 0 NOACK STREAMS jobs >",
+        lambda size: iter([encode("XGROUP CREATE jobs workers 0 MKSTREAM", {})]),
+    ),
+    "subscribers": Scene("subscribers", 20, clients=_each_sends("SUBSCRIBE news ; SSUBSCRIBE news")),
+    "patterns": Scene("patterns", 100, clients=_each_sends("PSUBSCRIBE user:$i:*")),
+    "expired-keys": EXPIRING_KEYS,
+    "expired-fields": EXPIRING_FIELDS,
+    "eviction": EVICTION,
+    "search": SEARCH,
+    "cluster": CLUSTER,
+    "crowd": CROWD,
+}

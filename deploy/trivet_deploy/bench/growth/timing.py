@@ -89,7 +89,7 @@ class Script:
     def _requests(self, text: str, count: int, replies: Sequence[Reply]) -> bytes:
         if "$reply" in text:
             pairs = zip(self._words, replies, strict=False)
-            return b"".join(encode(text, {**words, "reply": as_words(reply)}) for words, reply in pairs)
+            return b"".join(encode(text, with_reply(words, reply)) for words, reply in pairs)
         encoded = self._encoded.setdefault(text, [])
         encoded += (encode(text, words) for words in self._words[len(encoded) : count])
         return b"".join(encoded[:count])
@@ -122,7 +122,13 @@ def _idle_second(player: Player) -> float:
     return (player.cpu_ns() - start_ns) / (time.monotonic() - start_s)
 
 
-def as_words(reply: Reply) -> str | list[str]:
+def with_reply(words: Words, reply: Reply) -> Words:
+    """Return the placeholders of an operation, with those for its reply in the step before."""
     if isinstance(reply, list):
-        return [each.decode("latin-1") for each in reply]
+        texts = [_text(each) for each in reply]
+        return {**words, "reply": texts, "reply_end": texts[-1:]}
+    return {**words, "reply": _text(reply)}
+
+
+def _text(reply: Reply) -> str:
     return reply.decode("latin-1") if isinstance(reply, bytes) else str(reply)

@@ -1,4 +1,4 @@
-"""`trivet bench --growth`: it covers every command, its cases work, and its verdict can fire."""
+"""`trivet bench --growth`: its cases work, and its verdict can fire."""
 
 import json
 import re
@@ -9,36 +9,21 @@ import pytest
 from rich.console import Console
 
 from tests.support.commands import run_trivet
+from tests.support.samples import commands_of
 from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.growth.case import Case, requests_of
-from trivet_deploy.bench.growth.others import UNMEASURED
+from trivet_deploy.bench.growth.case import Case
 from trivet_deploy.bench.growth.run import Part, all_parts, confirmed, measure_parts
 from trivet_deploy.bench.growth.scenes import VALUE_SCENES
 from trivet_deploy.bench.growth.verdict import Row
 from trivet_deploy.bench.servers import node_command
 from trivet_deploy.bench.tables import growth_table
 from trivet_node.commands import documentation
-from trivet_node.commands.table import COMMANDS
 
 NODE = {"node": node_command(sys.executable)}
-CONTAINERS = {command.name for command in COMMANDS if command.subcommands}
-
-
-def commands_of(case):
-    for words in requests_of(case.run):
-        name = words[0].lower()
-        yield f"{name}|{words[1].lower()}" if name in CONTAINERS and words[1:] else name
 
 
 def row(node_us, peers_us, power=0):
     return Row("HGET k m", "large hash", 1000, power, node_us, peers_us)
-
-
-def test_every_command_has_a_case_or_a_reason():
-    names = {each.name for command in COMMANDS for each in command.with_subcommands()}
-    measured = {name for part in all_parts() for case in part.cases for name in commands_of(case)}
-    assert names - CONTAINERS - measured == set(UNMEASURED)
-    assert measured <= names
 
 
 def test_a_case_may_grow_only_if_its_documented_complexity_does():

@@ -7,7 +7,14 @@ from typing import Any, TypeVar
 
 import pytest
 
-from tests.support.documented_arguments import CHANGED_SINCE_7_0, arguments_of_7_0
+from tests.support.documented_arguments import (
+    CHANGED_SINCE_7_0,
+    IN_SCRIPTS,
+    ONLY_OURS,
+    OWN_ARGUMENTS,
+    arguments_of_7_0,
+    is_in_redis_7_0,
+)
 from tests.support.processes import ServerProcess, read_reply
 from trivet_node.command import FLAG_NAMES, Command, KeySpec
 from trivet_node.commands.documentation import load
@@ -15,13 +22,6 @@ from trivet_node.commands.table import COMMANDS
 from trivet_wire.connection import encode_request
 
 T = TypeVar("T")
-
-# The documented difference of a command that no version of Redis has begins so.
-ONLY_OURS = "Only Trivet has it."
-# Arguments that Redis does not have.
-OWN_ARGUMENTS = {"cluster|failover": "epoch"}
-# Scripts may call these, as in Redis 7.4.
-IN_SCRIPTS = {"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
 
 # Trivet has all commands of these groups.
 COMPLETE_GROUPS = frozenset(
@@ -35,14 +35,7 @@ def all_rows() -> Iterator[Command]:
         yield from command.subcommands.values()
 
 
-def is_in_redis_7_0(command: Command) -> bool:
-    """Return whether Redis 7.0 has the command, according to docs.json."""
-    entry = load()[command.name]
-    major, minor, _ = map(int, entry["since"].split("."))
-    return (major, minor) <= (7, 0) and not entry.get("difference", "").startswith(ONLY_OURS)
-
-
-ROWS = [command for command in all_rows() if is_in_redis_7_0(command)]
+ROWS = [command for command in all_rows() if is_in_redis_7_0(command.name)]
 
 
 class RedisCommands:
@@ -107,7 +100,7 @@ def test_row_says_what_command_info_says(row: Command, real: RedisCommands) -> N
     assert load()[row.name].get("tips", []) == [tip.decode() for tip in tips]
     assert [described(spec) for spec in row.key_specs] == [_real_spec(spec) for spec in key_specs]
     assert [bool(note) for note in _notes(row)] == [b"notes" in _pairs(spec) for spec in key_specs]
-    ours = {command.name for command in row.subcommands.values() if is_in_redis_7_0(command)}
+    ours = {command.name for command in row.subcommands.values() if is_in_redis_7_0(command.name)}
     assert ours <= _by_name(subcommands).keys()
 
 
@@ -182,7 +175,7 @@ def _real_spec(flat: list[Any]) -> tuple[set[str], dict[bytes, Any], dict[bytes,
 
 
 def test_commands_that_redis_7_0_lacks_say_so(real: RedisCommands) -> None:
-    assert [row.name for row in all_rows() if row.name in real.info and not is_in_redis_7_0(row)] == []
+    assert [row.name for row in all_rows() if row.name in real.info and not is_in_redis_7_0(row.name)] == []
 
 
 def test_every_row_is_found_in_any_case() -> None:

@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
+from tests.support import samples
 from tests.support.amount import scaled
 from tests.support.node import TestNode
+from tests.support.samples import DATA_SAMPLES, ROWS, sender
 from tests.support.value_samples import QUESTIONS, random_changes, requests_for
-from trivet_node.command import MAY_REPLICATE, WRITE, look_up
-from trivet_node.commands.table import COMMANDS
+from trivet_node.command import MAY_REPLICATE, WRITE
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import end_snapshot, new_staging_keyspace, start_snapshot
 from trivet_node.keyspace.slot_migration import adopt_slots
@@ -28,7 +29,6 @@ from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.preserved_string import PIECE_BYTES, PreservedString
 from trivet_node.values.types import copy_value
 from trivet_node.values.zsets import SortedSet
-from trivet_wire.quoting import split_words
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
 pytestmark = pytest.mark.long
@@ -156,30 +156,18 @@ XADD stream 1-2 f v
 XADD stream 1-3 f v
 XGROUP CREATE stream group 0
 XREADGROUP GROUP group one COUNT 2 STREAMS stream >"""
-# Requests that change existing keys, at least one for each command that can.
+# Changes that the samples of the commands do not make: of a target that exists, of a key or field with a TTL, of a
+# string that another test makes long, and others. A new command needs no line here if its sample changes a key.
 CHANGES = """\
 APPEND text more
 BITFIELD text SET u8 0 1
 BITOP NOT text text
-BLMOVE list other-list LEFT RIGHT 0
-BLMPOP 0 1 list LEFT
-BLPOP list 0
-BRPOP list 0
 BRPOPLPUSH list list 0
-BZMPOP 0 1 scores MIN
-BZPOPMAX scores 0
-BZPOPMIN scores 0
 COPY list other-list REPLACE
-DECR number
-DECRBY number 2
-DEL list
 DELEX text IFNE other
-DELIFEQ number 5
 EVAL "return redis.call('LPOP', KEYS[1])" 1 list
-EXPIRE number 100
 EXPIRE temporary 50
 EXPIRE temporary -1
-EXPIREAT number 2000000000
 FLUSHALL
 FLUSHDB
 GEOADD places 14 38 a
@@ -187,57 +175,34 @@ GEORADIUS places 15 37 500 km STORE scores
 GEORADIUSBYMEMBER places a 500 km STORE scores
 GEOSEARCHSTORE scores places FROMMEMBER a BYRADIUS 500 km
 GETDEL text
-GETEX number EX 100
 GETEX temporary PERSIST
 GETSET text new
-HDEL hash a
 HDEL expiring a
 HDEL expiring b
-HEXPIRE hash 100 FIELDS 1 a
 HEXPIRE expiring 200 FIELDS 1 a
 HEXPIRE expiring 0 FIELDS 1 a
 HEXPIREAT hash 2000000000 FIELDS 1 a
-HGETDEL hash FIELDS 1 a
 HGETDEL expiring FIELDS 1 a
 HGETEX hash EX 100 FIELDS 1 a
 HGETEX expiring PERSIST FIELDS 1 a
-HINCRBY hash a 1
 HINCRBY expiring a 1
-HINCRBYFLOAT hash a 0.5
 HINCRBYFLOAT expiring a 0.5
 HMSET hash a new
 HMSET expiring a new
-HPERSIST expiring FIELDS 1 a
 HPEXPIRE hash 100 FIELDS 1 a
 HPEXPIREAT hash 2000000000000 FIELDS 1 a
-HSET hash a new
 HSET expiring a new
 HSET expiring b new
 HSETEX hash EX 100 FIELDS 1 a new
 HSETEX expiring FIELDS 1 a new
-HSETNX hash new new
 HSETNX expiring new new
-INCR number
-INCRBY number 2
-INCRBYFLOAT number 0.5
-INCREX number EX 100
-LINSERT list BEFORE 2 new
-LMOVE list other-list LEFT RIGHT
 LMOVE list list LEFT RIGHT
-LMPOP 1 list LEFT
-LPOP list
-LPUSH list new
-LPUSHX list new
-LREM list 0 2
 LSET list 0 new
-LTRIM list 1 1
 MOVE list 1
 MSET text new list new
 MSETEX 2 text new list new KEEPTTL
 MSETNX new new
-PERSIST temporary
 PEXPIRE list 100
-PEXPIREAT number 2000000000000
 PFADD sketch d
 PFCOUNT sketch
 PFDEBUG TODENSE sketch
@@ -246,11 +211,6 @@ PSETEX text 100 new
 RENAME list other-list
 RENAMENX list new
 RESTORE list 0 "\\x00\\xc0\\x05\\n\\x00c/_f\\x83/\\xb3Q" REPLACE
-RPOP list
-RPOPLPUSH list other-list
-RPUSH list new
-RPUSHX list new
-SADD set new
 SDIFFSTORE set set other-set
 SET text new
 SET temporary new KEEPTTL
@@ -261,57 +221,28 @@ SETRANGE text 1 new
 SINTERSTORE set set other-set
 SMOVE set other-set 1
 SORT list DESC STORE list
-SPOP set
-SPOP set 2
 SPOP set 3
-SREM set 1
 SUNIONSTORE set set other-set
 SWAPDB 0 1
 UNLINK list
-XACK stream group 1-1
-XADD stream 1-4 f v
-XADD stream MAXLEN 1 1-4 f v
 XACKDEL stream group IDS 1 1-1
 XDELEX stream DELREF IDS 1 1-1
 XTRIM stream MAXLEN 0 DELREF
 XREADGROUP GROUP group two CLAIM 0 STREAMS stream >
-XAUTOCLAIM stream group one 0 0
 XAUTOCLAIM stream group two 0 0
 XCLAIM stream group one 0 1-1
-XCLAIM stream group two 0 1-1
 XCLAIM stream group two 0 1-3 FORCE
-XDEL stream 1-1
-XGROUP CREATE stream new 0
-XGROUP CREATECONSUMER stream group new
 XGROUP DELCONSUMER stream group one
-XGROUP DESTROY stream group
 XGROUP SETID stream group 0
 XREADGROUP GROUP group one STREAMS stream 0
-XREADGROUP GROUP group two STREAMS stream >
 XREADGROUP GROUP group two NOACK STREAMS stream >
-XSETID stream 5-5
-XTRIM stream MAXLEN 1
-ZADD scores 5 a
 ZDIFFSTORE scores 2 scores other-scores
-ZINCRBY scores 5 a
 ZINTERSTORE scores 2 scores other-scores
-ZMPOP 1 scores MIN
-ZPOPMAX scores
-ZPOPMIN scores
 ZRANGESTORE scores scores 0 1
-ZREM scores a
 ZREMRANGEBYLEX scores - +
-ZREMRANGEBYRANK scores 0 1
-ZREMRANGEBYSCORE scores 1 2
 ZUNIONSTORE scores 2 scores other-scores"""
-# Commands without keys, and those with the handler of another one.
-NOT_TESTED = {
-    *("publish", "spublish", "cluster|syncslots", "evalsha", "fcall", "restore-asking"),
-    *("function|delete", "function|flush", "function|load", "function|restore"),
-    *("receipts|open", "receipts|resume", "receipts|close"),
-    # It deletes keys when the other node has replied.
-    "migrate",
-}
+# These have the handler of another command. MIGRATE deletes keys when the other node has replied.
+NOT_TESTED = {"evalsha", "fcall", "migrate"}
 
 
 def check_that_snapshots_ignore(change: Callable[[TestNode], Any], keys: str = KEYS) -> None:
@@ -326,11 +257,20 @@ def check_that_snapshots_ignore(change: Callable[[TestNode], Any], keys: str = K
     assert contents_of(snapshot) == before
 
 
-def test_all_writing_commands_are_tested() -> None:
-    table = TestNode().server.propagated_commands
-    tested = {command.name for line in CHANGES.splitlines() if (command := look_up(table, split_words(line.encode())))}
-    rows = [row for command in COMMANDS for row in command.with_subcommands()]
-    assert tested | NOT_TESTED == {row.name for row in rows if row.flags & (WRITE | MAY_REPLICATE)}
+@pytest.mark.parametrize("name", [name for name, row in ROWS.items() if row.flags & (WRITE | MAY_REPLICATE)])
+def test_no_sample_affects_a_snapshot(name: str) -> None:
+    has_changed = False
+    for sample, size in itertools.product(DATA_SAMPLES.get(name, []), (samples.SMALL, samples.LARGE)):
+        node = TestNode()
+        requests = sample.prepare(sender(node), size)
+        node.advance(5)
+        before = contents_of(start_snapshot(node.keyspace))
+        snapshot = start_snapshot(node.keyspace)
+        sender(node)(requests)
+        has_changed |= contents_of(start_snapshot(node.keyspace)) != before
+        assert contents_of(snapshot) == before, str(sample)
+    is_listed = any(line.lower().startswith(name.replace("|", " ") + " ") for line in CHANGES.splitlines())
+    assert has_changed or is_listed or name in NOT_TESTED or not ROWS[name].has_keys(), "no sample changes a key"
 
 
 @pytest.mark.parametrize("change", CHANGES.splitlines())
