@@ -44,7 +44,7 @@ def assert_served(site, expected):
 
 
 def test_the_other_shards_take_the_slots_of_a_lost_one(site):
-    [command] = examples("docs/operation.md", "sh", "A shard waits, or is lost")
+    [command] = examples("docs/operation.md", "sh", "Give up a lost shard")
     [lost], others = fill(site, "--replicas", 0, "--sentinels", 0)
     site.trivet("kill", lost.name, "--dir", site.folder)
     site.follow(command, {7000: lost.port, 7001: site.plan.nodes[1].port})

@@ -57,7 +57,7 @@ def remove_node(*, node: str, existing: str, **common: Any) -> None:
     """Let a node leave its cluster, and keep all keys.
 
     NODE is its address or ID. A primary's slots and replicas go to the other shards; replace-node keeps the shard.
-    At the end it is empty, and knows no other node.
+    At the end it is empty, and knows no other node. It answers MOVED until it restarts or joins a cluster.
     """
     options = options_of(**common)
     operation = node_operations.remove_node(address_of(existing), node, options.metric, _find_sentinels)
@@ -78,7 +78,8 @@ def remove_node(*, node: str, existing: str, **common: Any) -> None:
 def give_up_shard(*, node: str, existing: str, heirs: tuple[str, ...], **common: Any) -> None:
     """Accept that all keys of one shard are lost, and serve its slots again, empty.
 
-    NODE is the address or ID of any node of that shard. The other shards keep their keys.
+    NODE is the address or ID of any node of that shard. The other shards keep their keys, also those of slots
+    that were moving. A lost node can join again by add-node, with an empty directory.
     The command refuses a shard of which a node still answers.
     If it was interrupted after the nodes have forgotten the shard, write `forgotten` for NODE.
     """

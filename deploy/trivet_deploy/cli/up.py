@@ -130,6 +130,7 @@ def up(
     If there is one already, start its processes that do not run, with their data, and let paused ones continue. It
     keeps all options and settings that you do not give again.
     With --dir and other ports, a stopped cluster moves there.
+    You start added nodes yourself. If one has slots and is down, --detach exits with 1.
     """
     given = {name for name in options if context.get_parameter_source(name) is not ParameterSource.DEFAULT}
     with errors_shown():

@@ -1,4 +1,4 @@
-"""What a check may overlook. Each reason has its number in docs/failures.md, and a test compares the two.
+"""What a check may overlook. Each reason has its number in the manual, and a test compares the two.
 
 An excuse is granted for one event, such as a promotion. It covers only some nodes of the shard in which that happened,
 some slots and a span of time. So a loss elsewhere, or at another time, still fails the run.
@@ -12,7 +12,7 @@ import attrs
 
 
 class Reason(Enum):
-    """The value is the number and the name in docs/failures.md."""
+    """The value is the number and the name in docs/failures.md, or from 7 on in docs/specification.md."""
 
     LAG = 1, "The replica lags"
     REPLACED = 2, "The primary is cut off"

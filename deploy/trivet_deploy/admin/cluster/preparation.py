@@ -6,6 +6,9 @@
     users, functions                are copied
 
 find_needs() changes nothing. Messages name secret settings, but never show their values.
+
+A new primary with another version of a library is refused. The node saves what it gets with CONFIG REWRITE and
+ACL SAVE. If that fails, the command warns, because a restart would lose these settings.
 """
 
 from typing import Final

@@ -36,7 +36,7 @@ def check_copies(system: System, nodes: list[SimulatedNode]) -> None:
 def _may_have(system: System, node: SimulatedNode, key: bytes, nodes: list[SimulatedNode]) -> bool:
     """Return whether a primary owns the slot of a key, or is the target of a move that both sides keep open.
 
-    Without synchronous replication, a successor can also inherit an import that has ended: see docs/failures.md.
+    Without synchronous replication, a successor can also inherit an import that has ended (`Reason.OPEN_IMPORT`).
     """
     slot = key_slot(key)
     if node.claims(slot):

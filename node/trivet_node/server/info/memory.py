@@ -1,4 +1,8 @@
-"""INFO memory. server/info/memory_usage.py computes most of the figures."""
+"""INFO memory. server/info/memory_usage.py computes most of the figures.
+
+The interpreter has its own field, `used_memory_interpreter`. So `used_memory_startup` is 0, and
+`mem_fragmentation_ratio` does not count the interpreter as fragmentation.
+"""
 
 from trivet_node.server.info.fields import Fields, ratio, size_fields
 from trivet_node.server.info.memory_usage import MemoryOverview
