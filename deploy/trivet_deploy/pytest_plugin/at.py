@@ -1,4 +1,12 @@
-"""The fixed addresses of `--trivet-at`, and to which servers they lead."""
+"""The fixed addresses of `--trivet-at`, and to which servers they lead.
+
+The redirection lasts from before the first conftest.py until the process ends. A program that cannot be redirected
+works only if an embedded server really listens at the address, which needs a free port and no pytest-xdist.
+
+Simulated servers are new for each test, so connections do not carry over, and neither subprocesses nor valkey-glide
+reach them. A seed does not get the cached scripts of earlier tests, because its replay would lack them. If the servers
+are processes, a test's changes of the script cache are not undone, because no command lists the scripts.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 It stands below the line that pytest is writing, and the cursor returns to where it was. So pytest needs to know nothing
 of it, and its own line may have any length. No clock and no thread take part: the search writes between its runs, when
 pytest captures nothing.
+
+The line is left out with pytest-xdist, and with options that let a test write to the terminal, such as `-s`.
 """
 
 from __future__ import annotations

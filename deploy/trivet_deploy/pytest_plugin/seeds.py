@@ -1,4 +1,7 @@
-"""Runs a test once for each seed, and reports all that as one test. search.py decides which runs there are."""
+"""Runs a test once for each seed, and reports all that as one test. search.py decides which runs there are.
+
+A failed subtest fails its seed, and a skip ends the search.
+"""
 
 from __future__ import annotations
 

@@ -100,6 +100,18 @@ class BreakableGroup(ServerGroup):
                of data. A kind that they cannot have raises LocalServerError.
         rate   the share of commands that get a fault
         only   the numbers of the commands that keep their faults, from `Chaos.faults` of an earlier run
+
+        A fault strikes before a request arrives, before its reply arrives, before the replicas have the write, or
+        shortly after the reply. It lasts at most four times `down_after_ms`; a kill may also wait for the failover.
+
+        - Faults respect the settings. With `appendonly no`, a killed primary stays down until a replica has replaced
+          it. If no replica can, a kill loses the data, so it happens only if `kinds` names it.
+        - Only one worker at a time is down or paused, and each such fault makes its next one rarer.
+        - A command that has run 100 times over 20 seconds while nobody wrote gets no faults until the next write.
+        - AUTH, PING, CLUSTER, CONFIG, SCRIPT, similar commands and those of a subscriber get no faults, and are left
+          out of the story.
+        - Unless the servers are simulated, the story has the commands in the order of their replies, and knows no lines
+          of code, refused connections, expired keys or lost writes.
         """
         setting = Setting(self, self._shape, self._relay(), self._insight(), self._workers, self._chosen_settings)
         with run_chaos(setting, self._story, kinds=kinds, rate=rate, only=only) as chaos:
@@ -202,7 +214,8 @@ class BreakableGroup(ServerGroup):
         """Answer clients with an error: "LOADING", "BUSY", "OOM", "READONLY" or "CLUSTERDOWN".
 
         The nodes refuse those commands that a node in this state refuses. No failover starts. A restart of a node ends
-        its OOM and READONLY.
+        its OOM and READONLY. INFO and ROLE do not show the state. After CLIENT REPLY OFF or SKIP, a connection gets no
+        LOADING, BUSY or CLUSTERDOWN, and loses no replies by reply_lost().
         """
         if error not in refusals.ERRORS:
             raise LocalServerError(f"the error is one of {', '.join(refusals.ERRORS)}, not {error!r}")

@@ -121,6 +121,20 @@ def embedded(
     If this process has the directory open already, as when a notebook's cell runs again, you get the same store, and
     only the last `with` block closes it. The other arguments must then be the same. That also holds for
     a store in memory with the same `port`.
+
+    A store that ends normally leaves `dump.rdb`, which `trivet node --dir` opens too. After `kill -9` or SHUTDOWN, the
+    acknowledged writes are in an append-only file, for which a node needs `--appendonly yes`. If there are both, this
+    function reads the append-only file, and keeps a newer snapshot as `replaced-*.rdb`. It changes nothing if another
+    program uses the directory or a file is damaged. A store follows its directory if you rename it. If you delete its
+    files, the next call begins an empty store.
+
+    All embedded servers, also those of fixtures, have these limits:
+
+    - The child of a fork() can connect to them, but only the parent can break or close them.
+    - They work in an application from PyInstaller, but not with other tools that freeze applications.
+    - INFO shows no processor time, and only the memory that the node counts itself.
+    - They share one limit of open files. Beyond it, clients get `ERR max number of clients reached`.
+    - While a test has stopped the clock, the timeouts of commands such as BLPOP run in real time.
     """
     path = None if directory is None else _absolute(directory)
     if path is None:

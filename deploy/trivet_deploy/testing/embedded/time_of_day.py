@@ -1,6 +1,9 @@
 """Tells the helper the owner's time of day, so that keys expire by the clock of freezegun or time-machine.
 
 No other replacement of time.time() is called: it could fail, block, or have a list of readings for the test alone.
+
+The servers use up none of freezegun's `auto_tick_seconds`. If a debugger stops the owner while it mocks the clock,
+other clients wait for three seconds, once.
 """
 
 import _socket
