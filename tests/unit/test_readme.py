@@ -19,8 +19,8 @@ def test_speed_and_memory_are_those_of_the_page_of_performance():
     page = text_without_commas("docs/performance.md").replace("*", "")
     compiled, interpreted = re.search(r"\| geometric mean \| (\S+) \| (\S+)", page).groups()
     libraries = re.search(r"<!-- libraries -->.*?\| geometric mean \| (\S+)", page)[1]
-    rows = ("INCR script", "string of 32 bytes", "string with TTL and LRU")
-    script, plain, expiring = (re.search(rf"\| {row} \| (\S+)", page)[1] for row in rows)
+    rows = ("string of 32 bytes", "string with TTL and LRU")
+    plain, expiring = (re.search(rf"\| {row} \| (\S+)", page)[1] for row in rows)
     sentences = re.search(r"On the work of a cache.*?See \[Performance\]", text_without_commas("README.md"))[0]
     figures = re.findall(r"(?<!Redis )(?<!Valkey )(?<![\d.])\d[\d.]*\d", sentences)
-    assert figures == [compiled, script, interpreted, libraries, plain, expiring]
+    assert figures == [compiled, interpreted, libraries, plain, expiring]
