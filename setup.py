@@ -50,7 +50,7 @@ GROUPS = {
         "node/trivet_node/replication/*.py",
         "node/trivet_node/scripting/*.py",
     ],
-    "trivet_values": ["node/trivet_node/values/*.py"],
+    "trivet_values": ["node/trivet_node/values/*.py", "node/trivet_node/values/json/documents.py"],
     "trivet_relay": [
         "sentinel/trivet_proxy/machine/[!_]*.py",
         "sentinel/trivet_proxy/shell/peer.py",
@@ -79,6 +79,7 @@ INTERPRETED = [
     "node/trivet_node/commands/streams/info.py",
     "node/trivet_node/commands/documentation.py",
     "node/trivet_node/persistence/aof_manifest.py",
+    "node/trivet_node/persistence/rdb_json_trees.py",
     "node/trivet_node/replication/handshake.py",
     "node/trivet_node/scripting/bridge_loader.py",
     "node/trivet_node/server/config.py",

@@ -233,6 +233,8 @@ class LazyFree(KeyspaceListener):
         self.freed_total += 1
         if isinstance(item, LargeEntry):
             self._discard_parts_of(item.value, size, 2)
+        elif not batch.has_entries and callable(item):
+            item()
         return 1 if batch.has_entries else _effort(item)
 
     def _discard_parts_of(self, value: object, size_bytes: i64, least: i64) -> bool:

@@ -29,7 +29,6 @@ from trivet_node.persistence.rdb_types import format_version, rdb_type_of, read_
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.progress import PROGRESS
 
-_CHECKSUM_BYTES: Final = 8
 _FOOTER_BYTES: Final = 10
 
 
@@ -39,7 +38,7 @@ def dump_value(value: object, limits: EncodingLimits, compress: bool) -> bytes:
     rdb_type = rdb_type_of(value)
     sink.byte(rdb_type)
     _write(sink, value, limits)
-    return _with_footer(sink, format_version(rdb_type))
+    return sink.take_payload(format_version(rdb_type))
 
 
 def dump_libraries(codes: list[bytes], compress: bool) -> bytes:
@@ -48,13 +47,7 @@ def dump_libraries(codes: list[bytes], compress: bool) -> bytes:
     for code in codes:
         sink.byte(OPCODE_FUNCTION2)
         sink.string(code)
-    return _with_footer(sink, VERSION)
-
-
-def _with_footer(sink: RdbSink, version: int) -> bytes:
-    sink.raw(version.to_bytes(2, "little"))
-    body = sink.take()
-    return body + sink.crc.to_bytes(_CHECKSUM_BYTES, "little")
+    return sink.take_payload(VERSION)
 
 
 def serialized_bytes(value: object, limits: EncodingLimits, compress: bool) -> int:

@@ -4,6 +4,7 @@
     read_records() the same for tools: it returns the keys, and does not store them
     aux_fields     the aux fields read so far
     libraries      the function libraries read so far; the caller must compile them
+    warnings       what the file has and the keyspace lacks; the caller must show them
 
 The versions 1 to 14 of Redis and 80 of Valkey are supported, from 11 on only with known types. Data that cannot be
 loaded raises RdbError with its byte offset. The caller must then discard the keyspace.
@@ -29,6 +30,7 @@ from trivet_node.persistence.rdb_format import (
     OPCODE_FUNCTION2,
     OPCODE_FUNCTION_BEFORE_RELEASE,
     OPCODE_IDLE,
+    OPCODE_MODULE_AUX,
     OPCODE_RESIZE_DATABASE,
     OPCODE_SELECT_DATABASE,
     OPCODE_SLOT_INFO,
@@ -37,6 +39,7 @@ from trivet_node.persistence.rdb_format import (
     VERSION_VALKEY_9,
     RdbError,
 )
+from trivet_node.persistence.rdb_modules import skip_auxiliary_data
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.persistence.rdb_types import read_value
 from trivet_node.persistence.rdb_unsupported import OPCODE_KEY_METADATA, unsupported_type
@@ -80,6 +83,7 @@ class RdbReader:
         self.aux_fields: dict[bytes, bytes] = {}
         # The offset and code of each library.
         self.libraries: list[tuple[int, bytes]] = []
+        self.warnings: list[str] = []
         self.keys_loaded: int = 0
         self.keys_expired: int = 0
         self.empty_keys_skipped: int = 0
@@ -151,17 +155,27 @@ class RdbReader:
         elif code == OPCODE_SLOT_INFO:
             for _ in range(3):
                 source.length()
-        elif code == OPCODE_AUX:
+        elif code == OPCODE_FREQUENCY:
+            self._frequency = int(source.byte())
+        elif code == OPCODE_IDLE:
+            self._idle_s = min(source.length(), _IDLE_MAX_S)
+        else:
+            self._read_beside_keys(code, begin)
+
+    def _read_beside_keys(self, code: i64, begin: int) -> None:
+        """Read a record that belongs to no database."""
+        source = self.source
+        if code == OPCODE_AUX:
             name = source.string()
             self.aux_fields[name] = source.string()
         elif code == OPCODE_FUNCTION2:
             self.libraries.append((begin, source.string()))
         elif code == OPCODE_FUNCTION_BEFORE_RELEASE:
             self.libraries.append((begin, self._old_library()))
-        elif code == OPCODE_FREQUENCY:
-            self._frequency = int(source.byte())
-        elif code == OPCODE_IDLE:
-            self._idle_s = min(source.length(), _IDLE_MAX_S)
+        elif code == OPCODE_MODULE_AUX:
+            warning = skip_auxiliary_data(source, begin)
+            if warning is not None:
+                self.warnings.append(warning)
         else:
             raise unsupported_type(int(code) + (VALKEY_TYPE if self._is_of_valkey else 0), source, begin)
 

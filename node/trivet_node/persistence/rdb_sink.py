@@ -86,6 +86,12 @@ class RdbSink:
             self.crc = crc64(data, self.crc)
         return data
 
+    def take_payload(self, version: int) -> bytes:
+        """Empty the buffer and return its bytes with the footer of a DUMP payload (dump.py)."""
+        self.raw(version.to_bytes(2, "little"))
+        body = self.take()
+        return body + self.crc.to_bytes(8, "little")
+
     def take_frames(self) -> list[bytes]:
         """Empty the buffer and return its bytes as frames, which may be in several pieces."""
         self._end_frame()

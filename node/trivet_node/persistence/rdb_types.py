@@ -10,7 +10,7 @@ from typing import Any, Final, assert_never, get_args
 
 from mypy_extensions import i64
 
-from trivet_node.persistence import rdb_hash_expiry, rdb_hashes, rdb_lists, rdb_sets, rdb_streams, rdb_zsets
+from trivet_node.persistence import rdb_hash_expiry, rdb_hashes, rdb_json, rdb_lists, rdb_sets, rdb_streams, rdb_zsets
 from trivet_node.persistence.rdb_format import (
     DONE,
     VERSION,
@@ -47,6 +47,8 @@ def _new_format(name: TypeName) -> ValueFormat[Any]:
             return rdb_hashes.HashFormat()
         case b"stream":
             return rdb_streams.StreamFormat()
+        case b"ReJSON-RL":
+            return rdb_json.JsonFormat()
         case _:
             assert_never(name)
 

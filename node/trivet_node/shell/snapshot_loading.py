@@ -122,6 +122,8 @@ async def load_keys(host: Host, server: Server, reader: RdbReader) -> None:
             await host.sleep(delay_s(delay, _SLOW_KEYS_PER_STEP))
         else:
             await host.sleep(0)
+    for warning in reader.warnings:
+        server.log.warning(warning)
 
 
 async def _load_file(host: Host, server: Server, path: Path) -> RdbReader | None:

@@ -17,7 +17,7 @@ from typing import Final, Literal
 from mypy_extensions import i64, mypyc_attr
 
 # The replies of TYPE, except for strings.
-TypeName = Literal[b"list", b"set", b"zset", b"hash", b"stream"]
+TypeName = Literal[b"list", b"set", b"zset", b"hash", b"stream", b"ReJSON-RL"]
 
 # The kinds of small values that the table of keys stores without their objects (packed.py).
 NOT_PACKED: Final = 0
@@ -67,7 +67,8 @@ class Value:
         """Return the lists that contain the parts of a large value; an empty list for a small one.
 
         To free a large value at once blocks the event loop. A caller that has these lists can free one part at a time.
-        This must not visit the parts. (Redis: lazyfree.c.)
+        A part may also be a function that frees a piece of the value. This must not visit the parts.
+        (Redis: lazyfree.c.)
         """
         raise NotImplementedError
 

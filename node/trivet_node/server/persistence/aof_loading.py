@@ -133,6 +133,8 @@ class AofLoader:
         self._server.scripts.libraries = load_libraries(self._server, snapshot)
         receipts.load(self._server, snapshot.aux_fields)
         sharing.load(self._server, snapshot.aux_fields)
+        for warning in snapshot.warnings:
+            self._server.log.warning(warning)
         self.keys_loaded = snapshot.keys_loaded
         self.valid_bytes = snapshot.source.offset()
         self._commands = AofReader(self._read, self.valid_bytes, snapshot.source.take_buffered())

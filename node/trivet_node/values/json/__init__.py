@@ -7,6 +7,7 @@
     path_parser.py steps.py       the grammar of paths; what each step and each filter selects
     regex.py budget.py            regular expressions in linear time; the limit on the work of a path
     edits.py numbers.py           changes of a document; arithmetic, and narrow floats
+    freeing.py                    frees a large tree in steps
     errors.py                     the error, and texts that several files need
 
 A tree consists of dict, list, str, int, float, bool and None. An int fits into 64 bits, signed or unsigned, a float is

@@ -13,9 +13,12 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.values.allocation import bytes_object_size, instance_bytes
+from trivet_node.values.digests import MODULE_TYPE, mix, mix_type
+from trivet_node.values.json.freeing import freeing_steps
 from trivet_node.values.json.sizes import tree_bytes
 from trivet_node.values.json.text import copy_tree, json_text, parse_canonical, parse_json
 from trivet_node.values.json.trees import MAX_LOADED_DEPTH
+from trivet_node.values.value import NOT_PACKED, TypeName, Value
 
 # A longer text becomes a tree. A tree becomes text again when it needs less memory than this.
 MAX_TEXT_BYTES: Final = 8 * 1024
@@ -34,7 +37,7 @@ _LATEST: Final = _LatestTree()
 
 
 @final
-class JsonDocument:
+class JsonDocument(Value):
     """A document: either `small_text`, or a tree if that is empty."""
 
     def __init__(self, small_text: bytes, tree: object, size: i64) -> None:
@@ -72,12 +75,33 @@ class JsonDocument:
         else:
             self.small_text, self._tree, self.tree_bytes = b"", tree, size or tree_bytes(tree)
 
+    def __len__(self) -> int:
+        """Return 1: a document is one element, whatever it contains."""
+        return 1
+
+    def type_name(self) -> TypeName:
+        return b"ReJSON-RL"
+
+    def encoding(self) -> bytes:
+        return b"raw"
+
     def copy(self) -> "JsonDocument":
         return JsonDocument(self.small_text, copy_tree(self._tree), self.tree_bytes)
 
-    def used_bytes(self) -> i64:
-        """Return the memory of the document, in constant time."""
+    def memory_bytes(self) -> i64:
         return _DOCUMENT_BYTES + (bytes_object_size(self.small_text) if self.small_text else self.tree_bytes)
+
+    def recount_bytes(self) -> i64:
+        return self.memory_bytes() if self.small_text else _DOCUMENT_BYTES + tree_bytes(self._tree)
+
+    def part_lists(self) -> list[list[object]]:
+        return [] if self.small_text else [freeing_steps(self._tree, self.tree_bytes)]
+
+    def packed(self) -> tuple[i64, bytes]:
+        return NOT_PACKED, b""
+
+    def digest(self, start: int) -> int:
+        return mix(mix_type(start, MODULE_TYPE), self.text())
 
 
 _DOCUMENT_BYTES: Final = instance_bytes(JsonDocument(b"", None, 0))
