@@ -83,6 +83,7 @@ INTERPRETED = [
     "node/trivet_node/replication/handshake.py",
     "node/trivet_node/scripting/bridge_loader.py",
     "node/trivet_node/server/config.py",
+    "node/trivet_node/server/modules.py",
     # Of INFO, only the section `replication` is compiled: a lock of the client asks for it.
     *(f"node/trivet_node/server/info/{name}.py" for name in ("commands", "general", "memory*", "persistence")),
     *(f"node/trivet_node/server/info/{name}.py" for name in ("__init__", "fields", "receipts", "stats")),

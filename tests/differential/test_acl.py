@@ -53,7 +53,7 @@ def test_every_category_has_the_same_commands(pair: tuple[ServerProcess, ServerP
     known = _commands(ours).keys() & _commands(real)
     assert len(known) > 350
     categories = real.call("ACL", "CAT")
-    assert sorted(ours.call("ACL", "CAT")) == sorted(categories)
+    assert sorted(ours.call("ACL", "CAT")) == sorted([*categories, b"json", b"search"])
     for category in categories:
         members = [{name for name in server.call("ACL", "CAT", category) if name in known} for server in pair]
         assert members[0] == members[1], category

@@ -134,7 +134,7 @@ def test_newer_values_become_the_closest_ones(tmp_path):
 
 
 @pytest.mark.parametrize("enabled", ["no", "local"])
-def test_module_replies_like_a_redis_without_modules(tmp_path, enabled):
+def test_module_refuses_like_a_redis_without_modules(tmp_path, enabled):
     with trivet_and_redis(tmp_path, "--enable-module-command", enabled) as (ours, real):
-        for words in ("LIST", "LIST x", "LOAD ./missing", "LOADEX ./missing", "UNLOAD x", "x", ""):
+        for words in ("LIST x", "LOAD ./missing", "LOADEX ./missing", "UNLOAD x", "x", ""):
             assert str(ours.call("MODULE", *words.split())) == str(real.call("MODULE", *words.split()))

@@ -8,6 +8,7 @@
     config.py       applies changed settings
     cluster.py      connects the cluster machine to data, roles and subscribers
     shutdown*.py    ends the node
+    modules.py      names JSON and search as modules
     debug.py        the switches of DEBUG
     connections/    users, admission of commands, pauses and messages
     execution/      runs an admitted command, and what follows from it

@@ -133,5 +133,6 @@ def _parse_items(data: bytes, position: int, kind: bytes, length: int) -> tuple[
         if parsed is None:
             return None
         item, position = parsed
-        items.append(item)
+        # Only Trivet names modules in the reply to HELLO.
+        items.append(Reply(item.kind, []) if items and items[-1].value == b"modules" and item.items() else item)
     return Reply(kind, items), position

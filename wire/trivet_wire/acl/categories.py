@@ -1,6 +1,7 @@
 """The categories of commands (`@read`, `@admin`, ...), and the catalog of a server's commands by category."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
 from typing import Final
 
 # In the order of ACL CAT and COMMAND INFO.
@@ -8,6 +9,8 @@ CATEGORIES: Final = (
     *("keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo"),
     *("stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection", "transaction", "scripting"),
 )
+# Redis 8 has these from its modules. Redis 7.0 knows neither them nor their commands.
+MODULE_CATEGORIES: Final = ("json", "search")
 
 
 def all_categories(flags: Iterable[str], given: Sequence[str]) -> list[str]:
@@ -22,7 +25,7 @@ def all_categories(flags: Iterable[str], given: Sequence[str]) -> list[str]:
     if "admin" in words:
         categories.update(("admin", "dangerous"))
     categories.add("fast" if "fast" in words else "slow")
-    return [category for category in CATEGORIES if category in categories]
+    return [category for category in (*CATEGORIES, *MODULE_CATEGORIES) if category in categories]
 
 
 class CommandCatalog:
@@ -49,3 +52,14 @@ class CommandCatalog:
 
     def in_category(self, category: str) -> list[str]:
         return [name for name, categories in self._categories.items() if category in categories]
+
+    def categories(self) -> list[str]:
+        """Return the names for ACL CAT."""
+        return [*CATEGORIES, *(category for category in MODULE_CATEGORIES if self.in_category(category))]
+
+    @cached_property
+    def without_modules(self) -> "CommandCatalog":
+        """A catalog without the commands of JSON and search."""
+        return CommandCatalog(
+            {name: each for name, each in self._categories.items() if set(each).isdisjoint(MODULE_CATEGORIES)}
+        )

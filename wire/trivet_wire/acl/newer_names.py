@@ -18,4 +18,4 @@ sentinel|get-primary-addr-by-name sentinel|is-primary-down-by-addr sentinel|prim
 """
 NEWER_COMMANDS: Final = frozenset(_COMMANDS.split())
 # All but the first belong to the modules that come with Redis 8.
-NEWER_CATEGORIES: Final = ("array", "bloom", "cms", "cuckoo", "json", "search", "tdigest", "timeseries", "topk")
+NEWER_CATEGORIES: Final = ("array", "bloom", "cms", "cuckoo", "tdigest", "timeseries", "topk")

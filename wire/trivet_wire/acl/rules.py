@@ -2,7 +2,13 @@
 
 The rules start with all commands or none. Then follow the categories that fit best, and single commands for the rest.
 (Redis: ACLDescribeSelectorCommandRules.)
+
+This ignores JSON and search, because Redis 7.0 and older releases refuse a file that names their commands. If
+its result would change the permissions for these commands, the rules are shown as they were given, as in Redis 7.2. So
+they name JSON or search only if the user has done so.
 """
+
+import attrs
 
 from trivet_wire.acl.categories import CATEGORIES
 from trivet_wire.acl.selector import Selector
@@ -10,6 +16,17 @@ from trivet_wire.acl.selector import Selector
 
 def command_rules(selector: Selector) -> bytes:
     """Return the rules for the commands, separated by spaces."""
+    older = selector.catalog.without_modules
+    rules = _short_rules(attrs.evolve(selector, catalog=older, commands=selector.commands.intersection(older.names())))
+    built = Selector(selector.catalog)
+    for rule in rules:
+        built.apply(rule)
+    if built.commands != selector.commands or any(name not in older for name in selector.first_arguments):
+        rules = [rules[0], *selector.given_rules]
+    return b" ".join(rules)
+
+
+def _short_rules(selector: Selector) -> list[bytes]:
     adds = not selector.future_commands
     sign = b"+" if adds else b"-"
     rules = [b"-@all" if adds else b"+@all"]
@@ -18,7 +35,7 @@ def command_rules(selector: Selector) -> bytes:
     for category in _best_categories(selector, adds) if selector.commands != built.commands else ():
         rules.append(sign + b"@" + category.encode())
         built.apply(rules[-1])
-    return b" ".join(rules + _single_commands(selector, built))
+    return rules + _single_commands(selector, built)
 
 
 def _best_categories(selector: Selector, adds: bool) -> list[str]:

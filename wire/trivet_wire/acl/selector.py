@@ -5,7 +5,7 @@ from typing import Final
 
 import attrs
 
-from trivet_wire.acl.categories import CATEGORIES, CommandCatalog
+from trivet_wire.acl.categories import CATEGORIES, MODULE_CATEGORIES, CommandCatalog
 from trivet_wire.acl.newer_names import NEWER_CATEGORIES, NEWER_COMMANDS
 from trivet_wire.glob import glob_match
 
@@ -101,7 +101,8 @@ class Selector:
     """The permissions that `apply()` has collected. `commands` are the full names of the allowed ones.
 
     With `future_commands`, commands that the server gets later are allowed as well. `first_arguments` allow a refused
-    command if its first argument is one of them.
+    command if its first argument is one of them. `given_rules` are the rules about commands since the last one about
+    all commands, without those that a later one repeats or reverses.
     """
 
     catalog: CommandCatalog
@@ -109,6 +110,7 @@ class Selector:
     all_commands: bool = False
     future_commands: bool = False
     first_arguments: dict[str, list[bytes]] = attrs.field(factory=dict)
+    given_rules: list[bytes] = attrs.field(factory=list)
     all_keys: bool = False
     keys: list[KeyPattern] = attrs.field(factory=list)
     all_channels: bool = False
@@ -119,6 +121,7 @@ class Selector:
             self,
             commands=set(self.commands),
             first_arguments={name: list(words) for name, words in self.first_arguments.items()},
+            given_rules=list(self.given_rules),
             keys=[attrs.evolve(pattern) for pattern in self.keys],
             channels=list(self.channels),
         )
@@ -136,14 +139,23 @@ class Selector:
             self._add_keys(rule)
         elif rule[:1] == b"&":
             self._add_channel(rule[1:])
-        elif word[:2] in (b"+@", b"-@"):
-            self._set_category(word[2:].decode(errors="replace"), allowed=word[:1] == b"+")
-        elif rule[:1] == b"+":
-            self._allow(rule[1:])
-        elif rule[:1] == b"-":
-            self.set_command(self._find(word[1:]), allowed=False)
+        elif rule[:1] in (b"+", b"-"):
+            self._apply_to_commands(rule, word)
         else:
             raise RuleError(SYNTAX_ERROR)
+
+    def _apply_to_commands(self, rule: bytes, word: bytes) -> None:
+        """Apply a rule with a sign. `word` is the rule in lower case."""
+        if word[1:2] == b"@":
+            category = word[2:].decode(errors="replace")
+            self._set_category(category, allowed=word[:1] == b"+")
+            if category in NEWER_CATEGORIES:
+                return
+        elif word[:1] == b"+":
+            self._allow(rule[1:])
+        else:
+            self.set_command(self._find(word[1:]), allowed=False)
+        self.given_rules = [*(known for known in self.given_rules if known[1:] != word[1:]), word]
 
     def _names_missing_command(self, word: bytes) -> bool:
         name = word[1:].decode(errors="replace")
@@ -167,7 +179,7 @@ class Selector:
         self.first_arguments.pop(name, None)
 
     def _set_category(self, category: str, *, allowed: bool) -> None:
-        if category not in CATEGORIES and category not in NEWER_CATEGORIES:
+        if category not in (*CATEGORIES, *MODULE_CATEGORIES, *NEWER_CATEGORIES):
             raise RuleError(UNKNOWN_COMMAND)
         for name in self.catalog.in_category(category):
             self.set_command(name, allowed=allowed)
@@ -262,12 +274,14 @@ def _allow_all_commands(selector: Selector) -> None:
     selector.commands = set(selector.catalog.names())
     selector.all_commands = selector.future_commands = True
     selector.first_arguments.clear()
+    selector.given_rules.clear()
 
 
 def _refuse_all_commands(selector: Selector) -> None:
     selector.commands.clear()
     selector.all_commands = selector.future_commands = False
     selector.first_arguments.clear()
+    selector.given_rules.clear()
 
 
 def _set_all_keys(selector: Selector, value: bool) -> None:

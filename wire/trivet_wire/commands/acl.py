@@ -5,7 +5,6 @@ from typing import Final, Protocol, TypeVar
 
 from trivet_wire import errors
 from trivet_wire.acl import file
-from trivet_wire.acl.categories import CATEGORIES
 from trivet_wire.acl.log import AclLog
 from trivet_wire.acl.replies import NO_ACL_FILE, denial_text, reply_log, reply_user
 from trivet_wire.acl.selector import AccessRequest, RuleError, is_valid_name
@@ -89,10 +88,10 @@ def cat(server: AnyServer, client: AnyClient, arguments: list[bytes]) -> None:
     """ACL CAT: the names of all categories, or those of one category's commands."""
     require_at_most(3, "acl", arguments)
     if len(arguments) == 2:
-        client.reply.bulk_array([category.encode() for category in CATEGORIES])
+        client.reply.bulk_array([category.encode() for category in server.users.catalog.categories()])
         return
     category = to_text(arguments[2]).lower()
-    if category not in CATEGORIES:
+    if category not in server.users.catalog.categories():
         raise CommandError(b"ERR Unknown category '%s'" % arguments[2][:128])
     client.reply.bulk_array([name.encode() for name in server.users.catalog.in_category(category)])
 

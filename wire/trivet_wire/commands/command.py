@@ -1,12 +1,15 @@
 """The parts of COMMAND that do not concern keys. (Redis: server.c.)"""
 
 from collections.abc import Mapping, Sequence
+from typing import Final
 
 from trivet_wire import errors
 from trivet_wire.commands.arguments import option
 from trivet_wire.errors import CommandError
 from trivet_wire.glob import glob_match
 from trivet_wire.replies import ReplyBuffer
+
+_CATEGORY_OF_MODULE: Final = {b"ReJSON": "json", b"search": "search"}
 
 
 def reply_list(reply: ReplyBuffer, categories: Mapping[str, Sequence[str]], arguments: list[bytes]) -> None:
@@ -15,8 +18,7 @@ def reply_list(reply: ReplyBuffer, categories: Mapping[str, Sequence[str]], argu
     if len(arguments) == 2:
         names = list(categories)
     elif kind == b"MODULE":
-        # There are no modules.
-        names = []
+        names = [name for name in categories if _CATEGORY_OF_MODULE.get(arguments[4], "") in categories[name]]
     elif kind == b"ACLCAT":
         names = [name for name in categories if arguments[4].decode(errors="replace").lower() in categories[name]]
     elif kind == b"PATTERN":

@@ -1,5 +1,6 @@
 """AUTH and HELLO. (Redis: acl.c, networking.c.)"""
 
+from collections.abc import Sequence
 from typing import final
 
 from trivet_wire import errors
@@ -7,7 +8,7 @@ from trivet_wire.acl.users import DEFAULT, Users
 from trivet_wire.commands.arguments import integer, option, printable
 from trivet_wire.commands.interfaces import AnyClient
 from trivet_wire.errors import CommandError
-from trivet_wire.replies import RESP2, RESP3
+from trivet_wire.replies import RESP2, RESP3, ReplyBuffer
 
 
 @final
@@ -48,7 +49,15 @@ def parse_hello(client: AnyClient, arguments: list[bytes]) -> Hello:
     return Hello(protocol, name, credentials)
 
 
-def accept_hello(client: AnyClient, hello: Hello, version: str, mode: str, role: str | None = None) -> None:
+def accept_hello(
+    client: AnyClient,
+    hello: Hello,
+    version: str,
+    mode: str,
+    role: str | None = None,
+    *,
+    modules: Sequence[tuple[bytes, int]] = (),
+) -> None:
     """Give a client that has logged in its name and protocol, and describe the server. A sentinel has no `role`."""
     reply = client.reply
     client.name, reply.protocol = hello.name, hello.protocol
@@ -67,4 +76,19 @@ def accept_hello(client: AnyClient, hello: Hello, version: str, mode: str, role:
         reply.bulk(b"role")
         reply.bulk_text(role)
     reply.bulk(b"modules")
-    reply.array(0)
+    reply_modules(reply, modules)
+
+
+def reply_modules(reply: ReplyBuffer, modules: Sequence[tuple[bytes, int]]) -> None:
+    """Append the reply of MODULE LIST for these names and versions. They are built in, so they have no path."""
+    reply.array(len(modules))
+    for name, version in modules:
+        reply.map(4)
+        reply.bulk(b"name")
+        reply.bulk(name)
+        reply.bulk(b"ver")
+        reply.integer(version)
+        reply.bulk(b"path")
+        reply.bulk(b"")
+        reply.bulk(b"args")
+        reply.array(0)

@@ -26,6 +26,7 @@ from trivet_node.receipts.records import MARK
 from trivet_node.scripting.shared import SCRIPTS_MARK
 from trivet_node.server.connections.acl import log_in
 from trivet_node.server.execution import receipts
+from trivet_node.server.modules import module_versions
 from trivet_node.server.scripting import sharing
 from trivet_node.server.state import Server
 from trivet_wire import errors
@@ -78,7 +79,7 @@ def hello(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise CommandError(errors.HELLO_WITHOUT_AUTH)
     mode = "cluster" if server.config.cluster_enabled else "standalone"
     role = "master" if server.role.is_primary else "replica"
-    accept_hello(client, wanted, server.config.advertised_version, mode, role)
+    accept_hello(client, wanted, server.config.advertised_version, mode, role, modules=module_versions())
 
 
 def _log_in(server: Server, client: Client, command: bytes, credentials: tuple[bytes, bytes]) -> None:

@@ -1,4 +1,4 @@
-"""MODULE. Trivet loads no modules, but tools ask for their list, and configurations name the command."""
+"""MODULE. Trivet loads no modules, but it lists JSON and search as such, and configurations name the command."""
 
 from typing import Final
 
@@ -6,7 +6,9 @@ from trivet_node.clients.client import Client
 from trivet_node.clients.limits import is_enabled_for
 from trivet_node.command import ADMIN, LOADING, NO_ASYNC_LOADING, NOSCRIPT, STALE, Command, CommandError, container
 from trivet_node.commands.documentation import help_
+from trivet_node.server.modules import module_versions
 from trivet_node.server.state import Server
+from trivet_wire.commands.connection import reply_modules
 
 _NOT_ALLOWED: Final = (
     b'ERR MODULE command not allowed. If the enable-module-command option is set to "local", you can run it from a '
@@ -16,7 +18,7 @@ _NOT_ALLOWED: Final = (
 
 def list_(server: Server, client: Client, arguments: list[bytes]) -> None:
     """MODULE LIST."""
-    client.reply.array(0)
+    reply_modules(client.reply, module_versions())
 
 
 def load(server: Server, client: Client, arguments: list[bytes]) -> None:

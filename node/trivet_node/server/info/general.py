@@ -4,6 +4,7 @@ from typing import Final
 
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.info.fields import Fields, flag
+from trivet_node.server.modules import module_versions
 from trivet_node.server.state import Server
 from trivet_node.version import BUILD, EXECUTABLE, OPERATING_SYSTEM, TRIVET_VERSION
 from trivet_wire import fallbacks
@@ -84,8 +85,8 @@ def cpu_info(server: Server) -> Fields:
 
 
 def modules_info(server: Server) -> Fields:
-    """Return no fields: Trivet has no modules."""
-    return []
+    rest = "api=1,filters=0,usedby=[],using=[],options=[]"
+    return [("module", f"name={name.decode()},ver={version},{rest}") for name, version in module_versions()]
 
 
 def cluster_info(server: Server) -> Fields:

@@ -24,7 +24,7 @@ def test_hello_introduces_and_switches() -> None:
             b"role",
             b"master",
         ),
-        *(b"modules", []),
+        *(b"modules", client.run("MODULE LIST")),
     ]
     assert client.send("HELLO 3 SETNAME worker\r\n").startswith(b"%7\r\n$6\r\nserver\r\n")
     assert client.run("CLIENT GETNAME") == b"worker"
