@@ -22,8 +22,16 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
         "mset msetnx ",
     ),
     (
+        ((None, 1, -1, 3, 0, None, 0),), "",
+        "json.mset ",
+    ),
+    (
         ((None, 1, -2, 1, 0, None, 0),), "blocking",
         "blpop brpop bzpopmax bzpopmin ",
+    ),
+    (
+        ((None, 1, -2, 1, 0, None, 0),), "readonly",
+        "json.mget ",
     ),
     (
         ((None, 1, 0, 1, 0, 0, 1),), "",
@@ -61,19 +69,21 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
         ((None, 1, 0, 1, 0, None, 0),), "",
         "append bitfield decr decrby delex delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat "
         "hgetdel hgetex hincrby hincrbyfloat hmset hpersist hpexpire hpexpireat hset hsetex hsetnx incr incrby "
-        "incrbyfloat increx linsert lpop lpush lpushx lrem lset ltrim move persist pexpire pexpireat pfadd psetex "
-        "restore restore-asking rpop rpush rpushx sadd set setbit setex setnx setrange sort spop spublish srem xack "
-        "xackdel xadd xautoclaim xclaim xdel xdelex xsetid xtrim zadd zincrby zpopmax zpopmin zrem zremrangebylex "
-        "zremrangebyrank zremrangebyscore ",
+        "incrbyfloat increx json.arrappend json.arrinsert json.arrpop json.arrtrim json.clear json.del json.forget "
+        "json.merge json.numincrby json.nummultby json.numpowby json.set json.strappend json.toggle linsert lpop "
+        "lpush lpushx lrem lset ltrim move persist pexpire pexpireat pfadd psetex restore restore-asking rpop rpush "
+        "rpushx sadd set setbit setex setnx setrange sort spop spublish srem xack xackdel xadd xautoclaim xclaim xdel "
+        "xdelex xsetid xtrim zadd zincrby zpopmax zpopmin zrem zremrangebylex zremrangebyrank zremrangebyscore ",
     ),
     (
         ((None, 1, 0, 1, 0, None, 0),), "readonly",
         "bitcount bitfield_ro bitpos digest dump expiretime geodist geohash geopos georadius_ro georadiusbymember_ro "
         "geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl "
-        "hrandfield hscan hstrlen httl hvals lindex llen lpos lrange pexpiretime pttl scard sismember smembers "
-        "smismember sort_ro srandmember sscan strlen substr ttl type xlen xpending xrange xrevrange zcard zcount "
-        "zlexcount zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex "
-        "zrevrangebyscore zrevrank zscan zscore ",
+        "hrandfield hscan hstrlen httl hvals json.arrindex json.arrlen json.get json.objkeys json.objlen json.resp "
+        "json.strlen json.type lindex llen lpos lrange pexpiretime pttl scard sismember smembers smismember sort_ro "
+        "srandmember sscan strlen substr ttl type xlen xpending xrange xrevrange zcard zcount zlexcount zmscore "
+        "zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan "
+        "zscore ",
     ),
     (
         ((None, 1, 0, 2, 0, 0, 1),), "",
@@ -105,8 +115,8 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     ),
     (
         ((None, 2, 0, 1, 0, None, 0),), "readonly",
-        "memory|usage object|encoding object|freq object|idletime object|refcount xinfo|consumers xinfo|groups "
-        "xinfo|stream ",
+        "json.debug|memory memory|usage object|encoding object|freq object|idletime object|refcount xinfo|consumers "
+        "xinfo|groups xinfo|stream ",
     ),
     (
         ((None, 3, 0, 1, 0, None, 0), (b"KEYS", -2, -1, 1, 0, None, 0)), "",
@@ -123,10 +133,10 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     (
         (), "",
         "acl asking auth bgrewriteaof bgsave client cluster command config debug discard echo exec failover flushall "
-        "flushdb function hello hotkeys info lastsave latency memory module monitor multi object pfselftest ping "
-        "psubscribe psync publish pubsub punsubscribe quit readonly readwrite receipts replconf replicaof reset role "
-        "save script select shutdown slaveof slowlog subscribe swapdb sync time unsubscribe unwatch wait waitaof "
-        "xgroup xinfo ",
+        "flushdb function hello hotkeys info json.debug lastsave latency memory module monitor multi object "
+        "pfselftest ping psubscribe psync publish pubsub punsubscribe quit readonly readwrite receipts replconf "
+        "replicaof reset role save script select shutdown slaveof slowlog subscribe swapdb sync time unsubscribe "
+        "unwatch wait waitaof xgroup xinfo ",
     ),
     (
         (), "readonly",
@@ -137,7 +147,8 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
 _READS: Final = (
     "bitcount bitfield_ro bitpos dbsize digest dump eval_ro evalsha_ro exists expiretime fcall_ro geodist geohash "
     "geopos georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys "
-    "hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals keys lcs lindex llen lolwut lpos lrange mget "
+    "hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals json.arrindex json.arrlen json.debug json.get "
+    "json.mget json.objkeys json.objlen json.resp json.strlen json.type keys lcs lindex llen lolwut lpos lrange mget "
     "object pexpiretime pfcount pttl randomkey scan scard sdiff sinter sintercard sismember smembers smismember "
     "sort_ro srandmember sscan strlen substr sunion touch ttl type xinfo xlen xpending xrange xread xrevrange zcard "
     "zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange "

@@ -11,6 +11,11 @@ from trivet_node.commands.geo import geo
 from trivet_node.commands.geo import searches as geo_searches
 from trivet_node.commands.hashes import field_expiry, get_set_expiry, hashes
 from trivet_node.commands.hashes import sampling as hash_sampling
+from trivet_node.commands.json import arrays as json_arrays
+from trivet_node.commands.json import describing as json_describing
+from trivet_node.commands.json import get as json_get
+from trivet_node.commands.json import scalars as json_scalars
+from trivet_node.commands.json import writing as json_writing
 from trivet_node.commands.keys import databases, dump, expiry, keys, migrate, objects, scan, sort
 from trivet_node.commands.lists import blocking as list_blocking
 from trivet_node.commands.lists import edits as list_edits
@@ -72,6 +77,11 @@ COMMANDS: Final[list[Command]] = [
     *get_set_expiry.COMMANDS,
     *hashes.COMMANDS,
     *hash_sampling.COMMANDS,
+    *json_arrays.COMMANDS,
+    *json_describing.COMMANDS,
+    *json_get.COMMANDS,
+    *json_scalars.COMMANDS,
+    *json_writing.COMMANDS,
     *databases.COMMANDS,
     *dump.COMMANDS,
     *expiry.COMMANDS,

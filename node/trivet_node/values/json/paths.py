@@ -14,6 +14,7 @@ MAX_PATH_BYTES: Final = 1024 * 1024
 # Applications repeat a few short paths, so these stay parsed.
 _CACHED_PATHS: Final = 512
 _CACHED_BYTES: Final = 200
+_ELEMENTS_PER_STEP: Final = 8
 
 
 @final
@@ -74,7 +75,19 @@ def select(path: JsonPath, root: object) -> list[object]:
 
 def locate(path: JsonPath, root: object) -> list[Place]:
     """Like select(), but return the places of the values."""
-    return Walk(root).follow(path.steps, root)
+    return locate_in(Walk(root), path)
+
+
+def locate_in(walk: Walk, path: JsonPath) -> list[Place]:
+    """Like locate(), for one of several paths that share a budget."""
+    places = walk.follow(path.steps, walk.root)
+    if path.may_overlap:
+        # The caller may work on each element of each match, and a path can match one large value many times.
+        for place in places:
+            value = place.value
+            if isinstance(value, (str, list, dict)):
+                walk.budget.spend(len(value) // _ELEMENTS_PER_STEP)
+    return places
 
 
 def _choices(step: Step) -> int:

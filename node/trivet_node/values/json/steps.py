@@ -32,6 +32,19 @@ class Place:
         self.key: object = key
         self.value: object = value
 
+    def depth(self) -> i64:
+        """Return the number of containers around this place."""
+        depth: i64 = 0
+        parent = self.parent
+        while parent is not None:
+            depth += 1
+            parent = parent.parent
+        return depth
+
+    def identity(self) -> tuple[int, object]:
+        """Return a key that is equal for two places of a tree if they are the same."""
+        return 0 if self.parent is None else id(self.parent.value), self.key
+
     def location(self) -> list[object]:
         """Return the names and indices that lead from the root to this place."""
         keys: list[object] = []

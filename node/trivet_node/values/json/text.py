@@ -94,6 +94,10 @@ def copy_tree(tree: object) -> object:
     return parse_canonical(json_text(tree)) if isinstance(tree, (dict, list)) else tree
 
 
+def utf8_length(string: str) -> int:
+    return len(string) if string.isascii() else len(string.encode())
+
+
 def _has_long_integer(shape: bytes) -> bool:
     """Return whether a text may have an integer with 19 digits or more."""
     return _LONG_DIGITS in shape and shape.count(_LONG_DIGITS) > shape.count(_LONG_FRACTION)
