@@ -74,6 +74,7 @@ INTERPRETED = [
     "node/trivet_node/commands/debug/*.py",
     "node/trivet_node/commands/keys/migrate.py",
     "node/trivet_node/commands/scripting/functions.py",
+    *(f"node/trivet_node/commands/search/{name}.py" for name in ("config", "definitions", "refused")),
     # All but time.py.
     "node/trivet_node/commands/server/[!t]*.py",
     "node/trivet_node/commands/streams/info.py",
@@ -83,6 +84,7 @@ INTERPRETED = [
     "node/trivet_node/replication/handshake.py",
     "node/trivet_node/scripting/bridge_loader.py",
     "node/trivet_node/server/config.py",
+    *(f"node/trivet_node/server/search/{name}.py" for name in ("changes", "sharing")),
     "node/trivet_node/server/modules.py",
     # Of INFO, only the section `replication` is compiled: a lock of the client asks for it.
     *(f"node/trivet_node/server/info/{name}.py" for name in ("commands", "general", "memory*", "persistence")),

@@ -53,5 +53,5 @@ kill $progress
 [ $status = 0 ] || exit $status
 echo "Compiled in $(($(date +%s) - started)) seconds: $(ls $wheels/trivet-*.whl)"
 # The image has no pip: it installs the other wheels with pip's wheel.
-"$python" -m pip wheel --quiet --wheel-dir $wheels $wheels/trivet-*.whl pip
+"$python" -m pip wheel --quiet --wheel-dir $wheels "$(ls $wheels/trivet-*.whl)[search]" pip
 touch $wheels/complete

@@ -17,7 +17,7 @@ deploy/wheels.sh python3
 python3 -m venv --without-pip /opt/trivet
 # The base image may lack pip. A wheel can run without installation.
 PYTHONPATH=$(ls "$PWD"/build/wheels/pip-*.whl) /opt/trivet/bin/python -m pip install \
-    --quiet --no-index --find-links build/wheels --no-cache-dir trivet
+    --quiet --no-index --find-links build/wheels --no-cache-dir 'trivet[search]'
 cp deploy/image/entrypoint.sh /opt/trivet/bin/trivet-entrypoint
 cp deploy/image/redis-cli.sh /opt/trivet/bin/redis-cli
 cp deploy/image/health.sh /opt/trivet/bin/trivet-health

@@ -35,6 +35,7 @@ from trivet_node.clients.client import (
 from trivet_node.command import BLOCKING, DENYOOM, WRITE, Command, add_to_table, look_up
 from trivet_node.commands.connections.receipts import ACKNOWLEDGE
 from trivet_node.commands.connections.transactions import discard_transaction
+from trivet_node.commands.search.refused import REFUSED_COMMANDS
 from trivet_node.commands.table import COMMANDS
 from trivet_node.keyspace.keyspace import EXPIRE_HIDES, EXPIRE_WAITS
 from trivet_node.keyspace.prefetch import PREFETCHED_KEYS, Prefetcher, is_worth_prefetching
@@ -539,6 +540,8 @@ def _unknown_command_error(table: dict[bytes, Command], arguments: list[bytes]) 
     container = table.get(arguments[0].lower())
     if container is not None:
         return errors.unknown_subcommand(arguments[0].decode(errors="replace"), arguments[1])
+    if arguments[0].upper() in REFUSED_COMMANDS:
+        return b"ERR Trivet does not support " + arguments[0].upper()
     return errors.unknown_command(arguments)
 
 

@@ -24,6 +24,9 @@ from trivet_node.commands.lists import moves as list_moves
 from trivet_node.commands.lists import pops as list_pops
 from trivet_node.commands.scripting import eval as script_eval
 from trivet_node.commands.scripting import functions, scripts
+from trivet_node.commands.search import config as search_config
+from trivet_node.commands.search import definitions as search_definitions
+from trivet_node.commands.search import queries as search_queries
 from trivet_node.commands.server import (
     acl,
     aof,
@@ -98,6 +101,9 @@ COMMANDS: Final[list[Command]] = [
     *script_eval.COMMANDS,
     *functions.COMMANDS,
     *scripts.COMMANDS,
+    *search_config.COMMANDS,
+    *search_definitions.COMMANDS,
+    *search_queries.COMMANDS,
     *command.COMMANDS,
     *config.COMMANDS,
     *failover.COMMANDS,

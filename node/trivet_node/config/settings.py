@@ -386,6 +386,10 @@ class Config:
     # Only in Trivet: the memory that Lua may keep for scripts, and the same again for functions.
     lua_memory_limit: int = setting(Memory(8 * _MB, LONG_MAX), _GB)
 
+    # Search. The time limit of a query without TIMEOUT is in milliseconds; 0: none.
+    search_timeout: int = setting(_NATURAL, 10_000)
+    search_default_dialect: int = setting(Integer(1, 4), 1)
+
     # For tests: they make loading and saving slow. Delays are microseconds for each key, or -N for 1/N of one.
     # For advance_time() of the test kit. The limit is a little more than 100 years.
     enable_test_clock: bool = setting(_YES_NO, False, mutable=False, hidden=True)

@@ -88,6 +88,8 @@ def _empty(database: Database) -> int:
         keyspace.lazyfree.discard_parts(database.field_expiry_times.part_lists(), 0)
     database.table = KeyTable(keyspace.by_slot, keyspace.memory)
     database.field_expiry_times = ExpiryTimes()
+    if database.changed_keys is not None:
+        database.changed_keys.note_replaced_table()
     keyspace.dirty += count
     return count
 
@@ -106,5 +108,7 @@ def _swap(one: Database, other: Database) -> None:
         database.table.count_in(database.keyspace.memory)
         database.list_as_expiring()
         database.mark_existing_ready()
+        if database.changed_keys is not None:
+            database.changed_keys.note_replaced_table()
     for database, key, existed, exists in watched:
         database.watches.swapped(key, existed, exists, database.is_expired(key))

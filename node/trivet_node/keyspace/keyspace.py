@@ -33,6 +33,7 @@ from typing import Final, final
 from librt.strings import BytesWriter
 from mypy_extensions import i64
 
+from trivet_node.keyspace.changed_keys import ChangedKeys
 from trivet_node.keyspace.entries import LargeEntry, is_packed_collection, new_entry, packed_entry, value_of
 from trivet_node.keyspace.key_table import SLOT_SHIFT, KeyTable
 from trivet_node.keyspace.lazyfree import LazyFree
@@ -198,7 +199,9 @@ class Database:
         self.watches: Watches = Watches(index)
         # The keys that clients wait for. The value is True if the key is in `keyspace.ready`.
         self.awaited: dict[bytes, bool] = {}
-        # Whether changes must be reported: to watches, blocked clients or the keyspace's change listener.
+        # None unless a search index follows this database. Call update_is_observed() after setting it.
+        self.changed_keys: ChangedKeys | None = None
+        # Whether changes must be reported: to watches, blocked clients, indexes or the keyspace's change listener.
         self._is_observed: bool = keyspace.change_listener is not None
         # The last access that LFU has counted. A command that finds a key and then stores it uses the key once.
         self._touched_key: bytes | None = None
@@ -380,14 +383,14 @@ class Database:
             self.table.update(self.table.entry(), expires_at_ms)
             self.list_as_expiring()
             self._track_replica_expiry(key)
-            self.modified(key)
+            self._expiry_modified(key)
 
     def clear_expiry(self, key: bytes) -> bool:
         """Remove the expiry time of `key`. Return whether it had one."""
         if self.expires_at_ms(key) == NO_EXPIRY:
             return False
         self.table.update(self.table.entry(), NO_EXPIRY)
-        self.modified(key)
+        self._expiry_modified(key)
         return True
 
     def is_expired(self, key: bytes) -> bool:
@@ -437,7 +440,8 @@ class Database:
 
     def update_is_observed(self) -> None:
         """Update whether changes must be reported."""
-        self._is_observed = len(self.watches) != 0 or bool(self.awaited) or self.keyspace.change_listener is not None
+        has_listener = self.changed_keys is not None or self.keyspace.change_listener is not None
+        self._is_observed = has_listener or len(self.watches) != 0 or bool(self.awaited)
 
     def preserve(self, key: bytes) -> None:
         """Store the value of `key` for the unfinished snapshots, before it changes in place."""
@@ -477,13 +481,22 @@ class Database:
             self.mark_ready(key)
             if self.keyspace.change_listener is not None:
                 self.keyspace.change_listener.changed_by_expiry(key)
+            if self.changed_keys is not None:
+                self.changed_keys.note(key, True)
 
-    def _report_change(self, key: bytes, serves_blocked: bool) -> None:
+    def _expiry_modified(self, key: bytes) -> None:
+        self.count_changes(key)
+        if self._is_observed:
+            self._report_change(key, True, False)
+
+    def _report_change(self, key: bytes, serves_blocked: bool, has_new_value: bool = True) -> None:
         self._break_watches(key)
         if serves_blocked:
             self.mark_ready(key)
         if self.keyspace.change_listener is not None:
             self.keyspace.change_listener.changed(key)
+        if self.changed_keys is not None:
+            self.changed_keys.note(key, has_new_value)
 
     def _break_watches(self, key: bytes) -> None:
         if key in self.watches:

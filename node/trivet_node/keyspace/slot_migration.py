@@ -128,6 +128,8 @@ def _drop(database: Database, slots: bytes) -> None:
         dropped.append(gone)
     for segment in segments:
         table.replace([segment])
+    if database.changed_keys is not None:
+        database.changed_keys.moved += [segment.entries for segment in dropped]
     database.keyspace.lazyfree.discard(dropped)
     for slot in compress(range(SLOT_COUNT), slots):
         table.slot_sizes[slot] = 0
@@ -136,6 +138,8 @@ def _drop(database: Database, slots: bytes) -> None:
 def _adopt(database: Database, source: Database, slots: bytes) -> None:
     table = database.table
     database.list_as_expiring()
+    if database.changed_keys is not None:
+        database.changed_keys.moved += [segment.entries[:] for segment in source.table.segments]
     for is_whole, group in groupby(
         source.table.segments, lambda one: 0 not in slots_between(slots, one.start, one.end)
     ):

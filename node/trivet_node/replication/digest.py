@@ -20,6 +20,7 @@ UNCHANGED: Final = 0
 CHANGED: Final = 1
 UNKNOWN: Final = 2
 
+# A change of a search index is a PING, too. It changes no key and causes no event.
 _WITHOUT_KEYS: Final = frozenset(["ping", "multi", "exec", "replconf", "function", "script"])
 _DELETING: Final = frozenset(["del", "unlink"])
 # As in Redis, these break no watch on a key that exists. XGROUP CREATE can create its key.

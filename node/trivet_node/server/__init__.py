@@ -13,6 +13,7 @@
     connections/    users, admission of commands, pauses and messages
     execution/      runs an admitted command, and what follows from it
     scripting/      scripts and functions
+    search/         search indexes and their queries
     memory/         evicts keys and clients
     persistence/    snapshots and the append-only file
     replication/    replication

@@ -23,6 +23,7 @@ from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.snapshots import save_if_due
 from trivet_node.server.replication import cron as replication_cron
 from trivet_node.server.scripting import sharing
+from trivet_node.server.search import waiting as search
 from trivet_node.server.state import CHECK_PAUSED, Server
 from trivet_node.server.synchronous import driver as synchronous
 
@@ -51,6 +52,8 @@ def tick(server: Server, now_ms: int) -> bool:
         more = more or keyspace.lazyfree.returns_memory
     if keyspace.expired:
         propagate_expired(server)
+    if server.search.catalog.generation != 0:
+        more = search.tick(server) or more
     if keyspace.ready:
         serve_ready_keys(server)
     continue_slot_migrations(server)

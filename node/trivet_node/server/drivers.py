@@ -61,6 +61,12 @@ class ProcessControl:
     def give_way(self) -> None:
         """A long command has done a step of its work. Nodes that share a thread let the others run."""
 
+    def report_imports(self, is_on: bool) -> None:
+        """Count each module that Python imports as progress, or stop doing that.
+
+        Nodes that share a thread do nothing: another one must not run in the middle of an import.
+        """
+
     def is_repeatable(self) -> bool:
         """Return whether the calls of give_way() must not depend on the speed of the processor."""
         return False

@@ -41,6 +41,7 @@ from trivet_node.server.debug import DebugSwitches
 from trivet_node.server.drivers import Drivers, Log
 from trivet_node.server.memory.state import MemoryState
 from trivet_node.server.monitoring.state import Monitoring
+from trivet_node.server.search.state import SearchState
 from trivet_node.server.shutdown_state import ShutdownState
 from trivet_node.server.synchronous.machine.acknowledgements import LocalMember
 from trivet_node.server.synchronous.machine.held_replies import HeldReplies
@@ -112,6 +113,7 @@ class Server:
         # The classes of keyspace events that are published: flags of notifications.py.
         self.event_classes: i64 = 0
         self.scripts: ScriptRegistry = ScriptRegistry()
+        self.search: SearchState = SearchState(config.cluster_enabled)
         self.command_table: dict[bytes, Command] = {}
         self._command_lists: tuple[list[Command], list[Command]] = ([], [])
         # For the replication stream and the append-only file: also has the original names of renamed commands.

@@ -142,6 +142,7 @@ class ReplacedFiles(ReplacedDataControl):
         memory_bytes = server.drivers.process.memory_info()["used_memory"]
         fields = snapshot_aux_fields(server.replication, -1, int(server.keyspace.now_ms), memory_bytes)
         fields = [field for field in fields if not field[0].startswith(b"repl-")]
+        fields += [] if slots else server.search.aux_fields()
         options = WriterOptions(server.config.rdbchecksum, server.config.rdbcompression, slots=slots)
         libraries = [] if slots else server.scripts.libraries.codes()
         writer = RdbWriter(server.keyspace, fields, server.encoding_limits, options, libraries)

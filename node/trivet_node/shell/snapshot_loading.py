@@ -141,4 +141,5 @@ async def _load_file(host: Host, server: Server, path: Path) -> RdbReader | None
     server.scripts.libraries = load_libraries(server, reader)
     receipts.load(server, reader.aux_fields)
     sharing.load(server, reader.aux_fields)
+    server.search.load(reader.aux_fields, server.log)
     return reader

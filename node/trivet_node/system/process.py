@@ -25,6 +25,7 @@ from trivet_node.system.clock import SystemClock
 from trivet_node.system.free_memory import FreeMemory
 from trivet_node.system.garbage import GarbageCollector, empty_free_lists
 from trivet_node.system.huge_pages import use_huge_pages
+from trivet_node.system.imports import report_imports
 from trivet_node.system.os_tuning import CHILD, PRIMARY, REPLICA, OomScore, keep_crash_log, set_affinity, title_of
 from trivet_node.system.other_tasks import watch_trio
 from trivet_wire.host.host import Host
@@ -179,6 +180,9 @@ class SystemProcess(NodeProcess):
             self._garbage.collect_older()
         else:
             self._garbage.collect_new()
+
+    def report_imports(self, is_on: bool) -> None:
+        report_imports(is_on)
 
     def has_end_signal(self) -> bool:
         # Compiled code does not run Python's signal handlers. This call does, and changes nothing else.

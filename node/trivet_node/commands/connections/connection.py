@@ -24,10 +24,12 @@ from trivet_node.clients.client import (
 from trivet_node.command import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Command, CommandError
 from trivet_node.receipts.records import MARK
 from trivet_node.scripting.shared import SCRIPTS_MARK
+from trivet_node.search.catalog import SEARCH_MARK
 from trivet_node.server.connections.acl import log_in
 from trivet_node.server.execution import receipts
 from trivet_node.server.modules import module_versions
 from trivet_node.server.scripting import sharing
+from trivet_node.server.search import sharing as search
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.commands.connection import accept_hello, parse_auth, parse_hello
@@ -35,7 +37,7 @@ from trivet_wire.replies import RESP2
 
 
 def ping(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """PING [message]. In the replication stream and the append-only file, it can carry receipts or a script."""
+    """PING [message]. In the stream and the append-only file, it can carry receipts, a script or a search index."""
     reply = client.reply
     if len(arguments) > 2:
         reply.error(errors.wrong_arity("ping"))
@@ -46,6 +48,9 @@ def ping(server: Server, client: Client, arguments: list[bytes]) -> None:
         server.propagation.rewrite_as([arguments])
     elif len(arguments) == 2 and client.flags & PRIMARY != 0 and arguments[1].startswith(SCRIPTS_MARK):
         sharing.apply(server, arguments[1])
+        server.propagation.rewrite_as([arguments])
+    elif len(arguments) == 2 and client.flags & PRIMARY != 0 and arguments[1].startswith(SEARCH_MARK):
+        search.apply(server, arguments[1])
         server.propagation.rewrite_as([arguments])
     elif len(arguments) == 2:
         reply.bulk(arguments[1])

@@ -7,6 +7,7 @@ from trivet_node.command import FAST, LOADING, READONLY, STALE, WRITE, Command, 
 from trivet_node.commands.arguments import option, parse_database, require_several_databases, small_integer
 from trivet_node.keyspace.databases import flush_all, flush_database, swap_databases
 from trivet_node.server.persistence import snapshots
+from trivet_node.server.search import sharing as search
 from trivet_node.server.state import Server
 from trivet_wire import errors
 
@@ -29,6 +30,7 @@ def flushdb(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FLUSHDB [ASYNC | SYNC]. As in Redis, it is propagated even if there are no keys."""
     _check_mode(arguments)
     flush_database(client.database)
+    search.flush(server)
     server.propagation.rewrite_as([arguments])
     client.reply.ok()
 
@@ -37,6 +39,7 @@ def flushall(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FLUSHALL [ASYNC | SYNC]. As in Redis, it is propagated even if there are no keys."""
     _check_mode(arguments)
     flush_all(server.keyspace)
+    search.flush(server)
     snapshots.schedule_replacement(server)
     # As in Redis, this counts as a change even if there are no keys, so that the next snapshot is due.
     server.keyspace.dirty += 1

@@ -29,7 +29,11 @@ from trivet_wire.slots import key_slot
 
 # These commands can read keys that their arguments do not name.
 _FINDING_KEYS: Final = frozenset(
-    ["keys", "scan", "randomkey", "sort_ro", "exec", "eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"]
+    [
+        *("keys", "scan", "randomkey", "sort_ro", "exec"),
+        *("eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"),
+        *("ft.search", "ft.aggregate", "ft.info", "ft.tagvals"),
+    ]
 )
 
 

@@ -53,6 +53,7 @@ def memory_info(server: Server) -> Fields:
         ("used_memory_interpreter", str(memory.interpreter)),
         ("used_memory_rss_peak", str(memory.resident_peak)),
         ("mem_tracking_table", str(memory.tracking)),
+        ("mem_search_indexes", str(memory.search)),
         ("mem_slot_imports", str(memory.imports)),
         ("mem_lazyfree_pending", str(memory.unfreed)),
         ("mem_snapshot_copies", str(memory.snapshot_copies)),

@@ -31,6 +31,8 @@ class MemoryOverview:
     def __init__(self, server: Server) -> None:
         # Programs expect used_memory to fall right after DEL, FLUSHALL or an eviction.
         server.keyspace.lazyfree.free_small_rest()
+        if server.search.indexes is not None:
+            server.search.indexes.take_changes()
         eviction.measure(server)
         process = server.drivers.process.memory_info()
         replication = server.replication
@@ -48,7 +50,8 @@ class MemoryOverview:
         self.tracking: int = server.tracking.memory_bytes()
         self.receipts: int = server.sessions.memory_bytes()
         self.imports: int = staged_bytes(server)
-        self.unfreed: int = server.keyspace.lazyfree.pending_bytes()
+        self.unfreed: int = server.keyspace.lazyfree.pending_bytes() + server.search.unfreed_bytes
+        self.search: int = server.search.memory_bytes()
         self.snapshot_copies: int = sum([int(snapshot.view.held_bytes) for snapshot in server.keyspace.snapshots])
         self.scripts: int = server.scripts.script_bytes()
         self.libraries: int = server.scripts.library_bytes()
@@ -68,7 +71,8 @@ class MemoryOverview:
         tables = sum(self.tables.values())
         buffers = self.backlog + self.held_for_replicas + self.replica_clients + self.clients
         old_values = self.unfreed + self.snapshot_copies
-        return buffers + old_values + tables + self.tracking + self.receipts + self.scripts + self.libraries
+        scripts = self.scripts + self.libraries
+        return buffers + old_values + tables + self.tracking + self.receipts + scripts + self.search
 
     def exempt(self) -> int:
         """Return the part of `used` that causes no evictions."""
@@ -98,8 +102,9 @@ class MemoryOverview:
             ("aof.buffer", 0),
             ("lua.caches", self.scripts),
             ("functions.caches", self.libraries),
-            # Redis has no such field, so only a node with sessions shows it.
+            # Redis has no such fields, so only a node with sessions or indexes shows them.
             *([("receipts", self.receipts)] if self.receipts else []),
+            *([("search.indexes", self.search)] if self.search else []),
         ]
 
     def fields_after_tables(self) -> list[tuple[str, int | float]]:

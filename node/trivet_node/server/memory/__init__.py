@@ -12,6 +12,8 @@ does some. "Slack" is SLACK_BYTES of keyspace/memory.py, counted from the lowest
     copies for snapshots  one of each unsaved key        long bursts share their time     shell/background.py
     receipts, sessions    receipts-max-memory, -sessions a new one drops the oldest       receipts/sessions.py
     tracked keys          tracking-table-max-keys        the read invalidates as many     execution/tracking.py
+    keys to index         256 keys                       the write indexes the oldest     keyspace/changed_keys.py
+    dropped indexes       16 indexes                     the drop frees the oldest        search/indexes.py
     unsent output         client-output-buffer-limit     the connection is closed         clients/limits.py
 
 All of them count in used_memory, except the parts of a collection that a change in place has copied for a snapshot.

@@ -5,8 +5,8 @@
     measure(), tick()   measure clients and scripts
     update_limit()      tell the keyspace how much of maxmemory is left for the data
 
-The limit is for the data, which the keyspace counts, and for clients, tracked keys, backlog, receipts and scripts. It
-is not for the interpreter, nor for the output to replicas, which evictions would only enlarge.
+The limit is for the data, which the keyspace counts, and for clients, tracked keys, backlog, receipts, scripts and
+search indexes. It is not for the interpreter, nor for the output to replicas, which evictions would only enlarge.
 
 While the data fit, commands pay nothing: the keyspace sets CHECK_MEMORY when they outgrow their share. That only makes
 free_memory() look. It decides with the figures of that moment. Commands with the flag DENYOOM are refused only if no
@@ -88,7 +88,7 @@ def limited_bytes(server: Server) -> i64:
     """Return the memory that maxmemory limits."""
     backlog = server.replication.backlog
     size = server.keyspace.memory.data_bytes + client_bytes(server) + server.tracking.memory_bytes()
-    size += server.sessions.memory_bytes()
+    size += server.sessions.memory_bytes() + server.search.memory_bytes()
     return size + server.memory.script_bytes + (0 if backlog is None else int(backlog.length))
 
 
@@ -130,6 +130,7 @@ def free_memory(server: Server) -> None:
     if not _may_evict(server):
         return
     _release_other_memory(server)
+    _update_indexes(server)
     if free_bytes(server) >= 0 or _evict_keys(server):
         _end_shortage(server)
         update_limit(server)
@@ -148,6 +149,12 @@ def _release_other_memory(server: Server) -> None:
         clients.measure_active()
     if server.memory.script_count != 0 and _script_count(server) < server.memory.script_count:
         _measure_scripts(server)
+
+
+def _update_indexes(server: Server) -> None:
+    """A deleted key frees its part of an index, too. If that counted only later, too many keys would be evicted."""
+    if server.search.indexes is not None:
+        server.search.indexes.take_changes()
 
 
 def _script_count(server: Server) -> i64:
@@ -171,6 +178,7 @@ def _evict_keys(server: Server) -> bool:
     found = server.memory.pool.take()
     while found is not None:
         _evict(server, found[0], found[1])
+        _update_indexes(server)
         evicted += 1
         fits = free_bytes(server) >= 0
         if fits or (evicted % _EVICTIONS_PER_CLOCK_READ == 0 and _must_pause(server, until_us)):

@@ -231,6 +231,8 @@ def reload(server: Server) -> bool:
         return False
     libraries = server.scripts.libraries
     server.scripts.libraries = LibrarySet()
+    entries = server.search.catalog.entries()
+    server.search.catalog.replace([])
     keyspace = server.keyspace
     dirty = keyspace.dirty
     previous = new_staging_keyspace(keyspace)
@@ -242,6 +244,7 @@ def reload(server: Server) -> bool:
     if not succeeded:
         replace_databases(keyspace, previous)
         server.scripts.libraries = libraries
+        server.search.catalog.replace(entries)
         # They lack the records after the error.
         server.sessions.clear()
     keyspace.dirty = dirty

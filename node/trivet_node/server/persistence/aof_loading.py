@@ -133,6 +133,7 @@ class AofLoader:
         self._server.scripts.libraries = load_libraries(self._server, snapshot)
         receipts.load(self._server, snapshot.aux_fields)
         sharing.load(self._server, snapshot.aux_fields)
+        self._server.search.load(snapshot.aux_fields, self._server.log)
         for warning in snapshot.warnings:
             self._server.log.warning(warning)
         self.keys_loaded = snapshot.keys_loaded

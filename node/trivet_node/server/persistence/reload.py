@@ -43,6 +43,8 @@ def reload(server: Server, keeps_keys: bool, merges: bool) -> str:
     failure = (
         _add_to_present(server, loaded, libraries, merges) if keeps_keys else _replace_all(server, loaded, libraries)
     )
+    if not failure:
+        server.search.load(reader.aux_fields, server.log, adds=keeps_keys)
     server.keyspace.dirty = dirty
     return failure
 

@@ -65,6 +65,7 @@ def replace_dataset(
     server.scripts.libraries = libraries
     receipts.load(server, reader.aux_fields)
     sharing.load(server, reader.aux_fields)
+    server.search.load(reader.aux_fields, server.log)
     server.replication.history.reset(replication_id, offset, earlier_ids(reader.aux_fields))
     # This node's own replicas need a full synchronization, too: the backlog does not lead to the new data.
     disconnect_replicas(server)

@@ -1,0 +1,97 @@
+"""FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP, FT._LIST and the commands for aliases. (Redis: group "search".)"""
+
+from typing import Final
+
+from trivet_node.clients.client import Client
+from trivet_node.command import DENYOOM, READONLY, WRITE, Command, CommandError
+from trivet_node.search.catalog import INDEX
+from trivet_node.server.execution.blocking import may_block
+from trivet_node.server.search import deletion, upkeep, waiting
+from trivet_node.server.search.changes import deletes_documents, plan_change
+from trivet_node.server.search.rights import rights_of
+from trivet_node.server.search.sharing import store_entries
+from trivet_node.server.state import Server
+
+
+def create(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.CREATE index [option ...] SCHEMA field [field ...]."""
+    if client.database.index != 0:
+        raise CommandError(b"Cannot create index on db != 0")
+    run_change(server, client, [b"FT.CREATE", *arguments[1:]])
+
+
+def alter(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.ALTER index SCHEMA ADD field [field ...]. The index is built again."""
+    run_change(server, client, [b"FT.ALTER", *arguments[1:]])
+
+
+def dropindex(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.DROPINDEX index [DD]."""
+    run_change(server, client, [b"FT.DROPINDEX", *arguments[1:]])
+
+
+def drop(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.DROP index [KEEPDOCS]."""
+    run_change(server, client, [b"FT.DROP", *arguments[1:]])
+
+
+def aliasadd(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.ALIASADD alias index."""
+    run_change(server, client, [b"FT.ALIASADD", *arguments[1:]])
+
+
+def aliasupdate(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.ALIASUPDATE alias index."""
+    run_change(server, client, [b"FT.ALIASUPDATE", *arguments[1:]])
+
+
+def aliasdel(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.ALIASDEL alias."""
+    run_change(server, client, [b"FT.ALIASDEL", *arguments[1:]])
+
+
+def list_(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT._LIST."""
+    entries = server.search.catalog.living(INDEX)
+    client.reply.set(len(entries))
+    for entry in entries:
+        client.reply.bulk(entry.name)
+
+
+def run_change(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """Run a command that changes the catalog. `arguments[0]` is its original name, whatever `rename-command` says."""
+    entries = plan_change(server, arguments)
+    if deletes_documents(arguments) and not _delete_documents(server, client, arguments):
+        return
+    store_entries(server, entries)
+    server.propagation.rewrite_as([])
+    upkeep.follow_catalog(server)
+    client.reply.ok()
+
+
+def _delete_documents(server: Server, client: Client, arguments: list[bytes]) -> bool:
+    """Return False if the client waits instead: for the whole index, or until a move releases its slots."""
+    live = upkeep.open_index(server, upkeep.resolve(server, arguments[0], arguments[1]))
+    rights = rights_of(client, arguments, writes=True)
+    deletion.require_rights(live, rights)
+    if server.pauses.held_slots:
+        if not may_block(server):
+            raise CommandError(b"TRYAGAIN Slots are moving to another node")
+        waiting.block(server, client, live.entry.name, arguments, 0, needs_slots=True)
+        return False
+    if not waiting.is_ready(server, client, live, arguments, 0):
+        return False
+    deletion.delete_documents(server, live, rights)
+    return True
+
+
+COMMANDS: Final[tuple[Command, ...]] = (
+    Command("ft.create", -5, create, WRITE | DENYOOM, "search"),
+    Command("ft.alter", -5, alter, WRITE | DENYOOM, "search"),
+    Command("ft.dropindex", -2, dropindex, WRITE, "dangerous search"),
+    Command("ft.drop", -2, drop, WRITE, "dangerous search"),
+    Command("ft.aliasadd", 3, aliasadd, WRITE | DENYOOM, "search"),
+    Command("ft.aliasupdate", 3, aliasupdate, WRITE | DENYOOM, "search"),
+    Command("ft.aliasdel", 2, aliasdel, WRITE, "search"),
+    Command("ft._list", 1, list_, READONLY, "search"),
+)

@@ -1,0 +1,34 @@
+"""FT.SEARCH, FT.INFO and FT.TAGVALS. (Redis: group "search".)"""
+
+from typing import Final
+
+from trivet_node.clients.client import Client
+from trivet_node.command import READONLY, Command
+from trivet_node.server.search.queries import run_query
+from trivet_node.server.state import Server
+
+
+def search(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.SEARCH index query [option ...]."""
+    _answer(server, client, [b"FT.SEARCH", *arguments[1:]])
+
+
+def info(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.INFO index."""
+    _answer(server, client, [b"FT.INFO", *arguments[1:]])
+
+
+def tagvals(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.TAGVALS index field."""
+    _answer(server, client, [b"FT.TAGVALS", *arguments[1:]])
+
+
+def _answer(server: Server, client: Client, arguments: list[bytes]) -> None:
+    run_query(server, client, arguments, lambda request, result: request.write_reply(client.reply, result))
+
+
+COMMANDS: Final[tuple[Command, ...]] = (
+    Command("ft.search", -3, search, READONLY, "search"),
+    Command("ft.info", 2, info, READONLY, "search"),
+    Command("ft.tagvals", 3, tagvals, READONLY, "dangerous search"),
+)

@@ -1,0 +1,139 @@
+"""All indexes of a node, which follow the changed keys of database 0.
+
+A write only notes its key (keyspace/changed_keys.py). The key is indexed before the next query or eviction, in the next
+tick, or when too many keys wait. If the whole table is replaced, all indexes are dropped and built again.
+"""
+
+from itertools import islice
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from trivet_node.keyspace.changed_keys import ChangedKeys, KeyFollower
+from trivet_node.keyspace.entries import key_of
+from trivet_node.keyspace.keyspace import Database
+from trivet_node.search.index import Index
+from trivet_node.server.search.live import LiveIndex
+from trivet_node.server.search.state import SearchState
+from trivet_node.values.progress import PROGRESS
+
+# How many keys a write indexes if too many wait.
+_TAKEN_AT_ONCE: Final = 8
+# So many dropped indexes may wait to be freed. A further drop frees the oldest one.
+_DROPPED_MAX: Final = 16
+_FREED_AT_ONCE: Final = 100
+
+
+@final
+class Indexes(KeyFollower):
+    def __init__(self, state: SearchState, database: Database) -> None:
+        self.live: dict[bytes, LiveIndex] = {}
+        self._state: SearchState = state
+        self._database: Database = database
+        self._changed: ChangedKeys = ChangedKeys(self)
+        # With the memory that each had at its drop.
+        self._dropped: list[tuple[Index, int]] = []
+
+    def add(self, live: LiveIndex) -> None:
+        self.live[live.entry.name] = live
+        self._follow_prefixes()
+
+    def drop(self, name: bytes) -> None:
+        """Remove an index. Its memory is freed in steps. If the catalog still has it, it is built again."""
+        live = self.live.pop(name)
+        self._follow_prefixes()
+        self._state.followed_generation = -1
+        self._database.keyspace.lazyfree.discard_parts(live.expiry_times.part_lists(), 0)
+        self._dropped.append((live.index, live.index.used_bytes()))
+        self._state.unfreed_bytes += self._dropped[-1][1]
+        while len(self._dropped) > _DROPPED_MAX:
+            self._free_some()
+            PROGRESS.step()
+
+    def table_replaced(self) -> None:
+        for name in list(self.live):
+            self.drop(name)
+
+    def make_room(self) -> None:
+        self._take(_TAKEN_AT_ONCE)
+        self.count_memory()
+
+    def take_changes(self) -> None:
+        """Index all single keys that have changed."""
+        if self._changed.keys:
+            self._take(len(self._changed.keys))
+            self.count_memory()
+
+    def is_complete(self, live: LiveIndex) -> bool:
+        """Return whether an index lacks nothing but the changes of single keys."""
+        return live.is_built() and not self._changed.moved
+
+    def advance(self, live: LiveIndex) -> bool:
+        """Do a small piece of the work that a query on `live` needs. Return False if none is left."""
+        if self._changed.moved:
+            self._queue_moved()
+        elif not live.is_built():
+            live.build_one()
+        elif live.has_expired():
+            live.expire_one()
+            self._take(len(self._changed.keys))
+        else:
+            return False
+        return True
+
+    def advance_any(self) -> bool:
+        """Do a small piece of any work. Return False if none is left."""
+        if self._changed.keys:
+            self._take(1)
+        elif self._changed.moved:
+            self._queue_moved()
+        elif self._dropped:
+            self._free_some()
+        else:
+            for live in self.live.values():
+                if not live.is_built():
+                    live.build_one()
+                    return True
+            return False
+        return True
+
+    def count_memory(self) -> None:
+        """Update the memory of the indexes, and leave the data as much less of maxmemory as they have grown."""
+        size: i64 = 0
+        for live in self.live.values():
+            size += live.used_bytes()
+        memory = self._database.keyspace.memory
+        memory.limit_bytes -= size - self._state.index_bytes
+        self._state.index_bytes = size
+        memory.add(0)
+
+    def _take(self, count: int) -> None:
+        keys = self._changed.keys
+        for key in list(islice(keys, count)):
+            has_new_value = keys.pop(key)
+            for live in self.live.values():
+                if live.definition.covers(key):
+                    live.refresh(key, has_new_value)
+            PROGRESS.step()
+        if not keys:
+            # Otherwise each iteration would pass the places of the deleted keys.
+            keys.clear()
+
+    def _queue_moved(self) -> None:
+        keys = [key_of(entry) for entry in self._changed.moved.pop()]
+        for live in self.live.values():
+            live.queue += [key for key in keys if live.definition.covers(key)]
+
+    def _free_some(self) -> None:
+        index, size_bytes = self._dropped[0]
+        if not index.free_some(_FREED_AT_ONCE):
+            del self._dropped[0]
+            self._state.unfreed_bytes -= size_bytes
+
+    def _follow_prefixes(self) -> None:
+        if not self.live:
+            self._changed = ChangedKeys(self)
+        self._changed.prefixes = tuple({prefix for live in self.live.values() for prefix in live.definition.prefixes})
+        self._database.changed_keys = self._changed if self.live else None
+        self._database.update_is_observed()
+        self.count_memory()

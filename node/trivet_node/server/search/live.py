@@ -1,0 +1,166 @@
+"""One index over the keys of a database.
+
+The build reads the table in the order of the keys' codes, which no change of the table disturbs. The index has no key
+from `_position` on, so changes of such keys need no work.
+
+The index has its own map of expiry times. So a query finds the expired documents without a look at the others. A
+primary deletes them. A replica or a paused primary must keep them, and conceals them instead: it takes the keys or
+fields out of the index only. They return if the primary changes the key, or if the clock is set back.
+"""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+from trivet_node.keyspace.entries import key_of
+from trivet_node.keyspace.field_expiry import expire_due_fields
+from trivet_node.keyspace.key_table import CODE_END
+from trivet_node.keyspace.keyspace import EXPIRE_DELETES, Database
+from trivet_node.search.catalog import Entry
+from trivet_node.search.definitions import IndexDefinition
+from trivet_node.search.index import Index
+from trivet_node.server.drivers import Log
+from trivet_node.values.expiring_hash import ExpiringHash
+from trivet_node.values.expiry_times import NEVER_MS, NO_EXPIRY, ExpiryTimes
+
+# ExpiryTimes takes no later time. It is in the year 10889.
+_LATEST_MS: Final = 2**48 - 1
+_FIELDS_EXPIRED_AT_ONCE: Final = 100
+# An unfinished build never reports more.
+_ALMOST_ALL: Final = 0.99
+
+
+@final
+class LiveIndex:
+    """The index for one version of an entry of the catalog."""
+
+    def __init__(self, entry: Entry, definition: IndexDefinition, database: Database, log: Log) -> None:
+        self.entry: Entry = entry
+        self.definition: IndexDefinition = definition
+        self.index: Index = Index(definition, database.keyspace.by_slot)
+        # The number of queries, for FT.INFO.
+        self.uses: int = 0
+        # An internal error has left the index incomplete.
+        self.has_failed: bool = False
+        # The keys that the build or a slot move has found, and that are not indexed yet.
+        self.queue: list[bytes] = []
+        # For each document, the earliest time at which the key or one of its fields expires.
+        self.expiry_times: ExpiryTimes = ExpiryTimes()
+        self._database: Database = database
+        self._log: Log = log
+        self._position: i64 = 0
+        self._scanned: i64 = 0
+        self._concealed: dict[bytes, None] = {}
+        self._concealed_at_ms: i64 = 0
+
+    def used_bytes(self) -> i64:
+        return self.index.used_bytes() + self.expiry_times.memory_bytes()
+
+    def is_built(self) -> bool:
+        return self._position == CODE_END and not self.queue
+
+    def built_share(self) -> float:
+        """Return how much of the build is done, from 0 to 1."""
+        if self.is_built():
+            return 1.0
+        return min(_ALMOST_ALL, max(0, int(self._scanned) - len(self.queue)) / max(1, int(self._database.size)))
+
+    def build_one(self) -> None:
+        """Index one key of the queue, or fill the queue from the next segment. The index must not be built yet."""
+        if self.queue:
+            self.refresh(self.queue.pop(), True)
+            return
+        segment = self._database.table.segment_at(self._position)
+        for row in range(segment.size):
+            if segment.code(row) >= self._position:
+                self._scanned += 1
+                key = key_of(segment.entries[row])
+                if self.definition.covers(key):
+                    self.queue.append(key)
+        self._position = segment.end
+
+    def refresh(self, key: bytes, has_new_value: bool) -> None:
+        """Index the current state of a key that the definition covers, also if it has expired."""
+        database = self._database
+        database.table.seek(key)
+        if database.table.code >= self._position:
+            return
+        if key in self._concealed:
+            del self._concealed[key]
+            has_new_value = True
+        if has_new_value:
+            value = database.find_raw(key)
+            self._put(key, value.hash if isinstance(value, ExpiringHash) else value)
+        first_ms = database.field_expiry_times.get(key)
+        # A hash that the index has refused may become valid when one of its fields expires.
+        if first_ms != NO_EXPIRY or key in self.index:
+            expires_at_ms = database.expires_at_ms(key)
+            if first_ms == NO_EXPIRY or NO_EXPIRY < expires_at_ms < first_ms:
+                first_ms = expires_at_ms
+        self._note_expiry(key, first_ms)
+
+    def reveal_if_due(self) -> None:
+        """Queue the concealed keys if they may be alive again, or must be deleted now. Call this before each query."""
+        keyspace = self._database.keyspace
+        if self._concealed and (keyspace.now_ms < self._concealed_at_ms or keyspace.expire_mode == EXPIRE_DELETES):
+            self.queue.extend(self._concealed)
+            self._concealed = {}
+
+    def has_expired(self) -> bool:
+        return self.expiry_times.has_due(self._database.keyspace.now_ms)
+
+    def expire_one(self) -> None:
+        """Delete or conceal the expired data of one document. The index must have all changes of keys."""
+        database = self._database
+        key = self.expiry_times.first_name()
+        if database.keyspace.expire_mode != EXPIRE_DELETES:
+            self._conceal(key)
+        elif database.is_expired(key):
+            database.expire(key)
+        else:
+            expire_due_fields(database, key, _FIELDS_EXPIRED_AT_ONCE)
+
+    def visible_value(self, key: bytes) -> object:
+        """Return the value of a key without its expired fields, or None if nothing is left. This changes nothing."""
+        if self._database.is_expired(key):
+            return None
+        value = self._database.find_raw(key)
+        if not isinstance(value, ExpiringHash):
+            return value
+        expired = value.expired_fields(int(self._database.keyspace.now_ms))
+        if not expired:
+            return value.hash
+        if len(expired) == len(value):
+            return None
+        rest = value.hash.copy()
+        for field in expired:
+            rest.remove(field)
+        return rest
+
+    def _conceal(self, key: bytes) -> None:
+        database = self._database
+        self._concealed[key] = None
+        self._concealed_at_ms = database.keyspace.now_ms
+        visible = self.visible_value(key)
+        self._put(key, visible)
+        next_ms: int = NEVER_MS
+        value = database.find_raw(key)
+        if visible is not None and isinstance(value, ExpiringHash):
+            times = [database.expires_at_ms(key), *[value.expiry_times.get(name) for name in value.hash.fields()]]
+            next_ms = min([each for each in times if each >= int(self._concealed_at_ms)], default=NEVER_MS)
+        self._note_expiry(key, next_ms)
+
+    def _put(self, key: bytes, value: object) -> None:
+        try:
+            self.index.put(key, value)
+        except Exception:
+            # Otherwise this key would fail the write of another one, or end the node after each restart.
+            if not self.has_failed:
+                self._log.exception(f"The index {self.definition.name!r} has failed, and refuses all queries")
+            self.has_failed = True
+
+    def _note_expiry(self, key: bytes, expires_at_ms: int) -> None:
+        if 0 <= expires_at_ms <= _LATEST_MS:
+            self.expiry_times.put(key, expires_at_ms)
+        else:
+            self.expiry_times.drop(key)

@@ -1,0 +1,88 @@
+"""Runs FT.SEARCH, FT.AGGREGATE, FT.INFO and FT.TAGVALS. `arguments[0]` must be the original name of the command.
+
+A query reads database 0, whichever one its client has selected. It records no access to the keys that it finds.
+"""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, final
+
+from trivet_node.clients.client import Client
+from trivet_node.server.search import upkeep, waiting
+from trivet_node.server.search.rights import key_filter, rights_of
+from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
+from trivet_wire.errors import CommandError
+
+if TYPE_CHECKING:
+    from trivet_node.search.requests import Request
+    from trivet_node.server.search.live import LiveIndex
+
+TIMED_OUT: Final = b"Timeout limit was reached"
+
+
+@final
+class _TimeLimit:
+    def __init__(self, server: Server, timeout_ms: int) -> None:
+        self._server: Server = server
+        self._timeout_ms: int = timeout_ms
+        self._begin_ms: int = server.stopwatch.clock.monotonic_ms()
+
+    def check(self) -> None:
+        PROGRESS.report()
+        if 0 < self._timeout_ms < self._server.stopwatch.clock.monotonic_ms() - self._begin_ms:
+            raise CommandError(TIMED_OUT)
+
+
+def run_query(
+    server: Server, client: Client, arguments: list[bytes], finish: "Callable[[Request[Any, Any], Any], None]"
+) -> None:
+    """Run a query, and call `finish` with the request and its result. Raises CommandError.
+
+    If the index is incomplete, block the client instead. Its handler then runs again later. FT.INFO never waits.
+    """
+    command = arguments[0].upper()
+    live = upkeep.open_index(server, upkeep.resolve(server, command, arguments[1]))
+    request = parse_query(server, live, arguments)
+    if command == b"FT.INFO":
+        upkeep.catch_up(server, live)
+    elif not waiting.is_ready(server, client, live, arguments, timeout_of(server, request)):
+        return
+    live.uses += 1
+    result = request.merge([run_local_part(server, request, live, rights_of(client, arguments))])
+    if command == b"FT.INFO":
+        result.is_indexing = not upkeep.is_complete(server, live)
+        result.percent_indexed = live.built_share()
+        result.uses = live.uses
+    finish(request, result)
+
+
+def parse_query(server: Server, live: "LiveIndex", arguments: list[bytes]) -> "Request[Any, Any]":
+    """Raises CommandError."""
+    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+
+    return parse_request(live.definition, arguments, server.config.search_default_dialect)
+
+
+def timeout_of(server: Server, request: "Request[Any, Any]") -> int:
+    """Return the time limit of a request in milliseconds; 0 if it has none."""
+    return server.config.search_timeout if request.timeout_ms is None else request.timeout_ms
+
+
+def run_local_part(
+    server: Server,
+    request: "Request[Any, Any]",
+    live: "LiveIndex",
+    rights: list[bytes] | None,
+    *,
+    slots: bytes = b"",
+    hidden: list[bytes] | None = None,
+) -> Any:
+    """Return this node's part of a result. upkeep.catch_up() must just have succeeded. Raises CommandError.
+
+    View explains `slots` and `hidden`.
+    """
+    from trivet_node.search.views import View  # noqa: PLC0415 (loaded at first use)
+
+    may_see = key_filter(rights, live.definition.prefixes)
+    limit = _TimeLimit(server, timeout_of(server, request))
+    return request.run_part(live.index, View(live.visible_value, hidden, slots, may_see, limit.check))

@@ -1,0 +1,167 @@
+"""A command that needs a complete index waits for it, so that no query returns a part of its result.
+
+The client is blocked while the ticks build the index. Then its command is admitted and run again, because the node's
+role, the user's rights or the index may have changed meanwhile. A transaction or a script cannot wait: its command
+finishes the build itself. Both end with an error at their time limit.
+"""
+
+from typing import TYPE_CHECKING, final
+
+from mypy_extensions import i64
+
+from trivet_node.clients.blocking import FOREVER, Wait
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, Client
+from trivet_node.command import WRITE, Command, CommandError
+from trivet_node.server.checks import end_frozen_view
+from trivet_node.server.connections import pause
+from trivet_node.server.connections.admission import refusal
+from trivet_node.server.execution import receipts, tracking
+from trivet_node.server.execution.blocking import may_block
+from trivet_node.server.execution.execute import finish_command
+from trivet_node.server.monitoring.latency import record_unblocked
+from trivet_node.server.search import upkeep
+from trivet_node.server.state import CHECK_LOADING, Server
+from trivet_node.values.progress import PROGRESS
+
+if TYPE_CHECKING:
+    from trivet_node.server.search.live import LiveIndex
+
+
+@final
+class IndexWait(Wait):
+    """A client that waits for the index `name`. With `needs_slots`, it also waits while a move holds slots."""
+
+    def __init__(self, server: Server, client: Client, timeout_at_ms: int, name: bytes, needs_slots: bool) -> None:
+        super().__init__(client, timeout_at_ms)
+        self.server: Server = server
+        self.name: bytes = name
+        self.needs_slots: bool = needs_slots
+        # Whether the command, run again, has found that it must still wait.
+        self.continues: bool = False
+
+    def time_out(self) -> None:
+        error = _still_building(self.server, self.name)
+        self.client.reply.error(error)
+        self.server.stats.count_error(error)
+
+
+def is_ready(server: Server, client: Client, live: "LiveIndex", arguments: list[bytes], timeout_ms: int) -> bool:
+    """Bring an index up to date for the running command. A `timeout_ms` of 0 means no limit. Raises CommandError.
+
+    If the result is False, the client is blocked, and the handler must return without a reply. It runs again later.
+    """
+    if upkeep.catch_up(server, live):
+        return True
+    if may_block(server):
+        block(server, client, live.entry.name, arguments, timeout_ms)
+        return False
+    clock = server.stopwatch.clock
+    begin_ms = clock.monotonic_ms()
+    while not upkeep.catch_up(server, live):
+        if 0 < timeout_ms <= clock.monotonic_ms() - begin_ms:
+            raise CommandError(_still_building(server, live.entry.name))
+        PROGRESS.report()
+    return True
+
+
+def block(
+    server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int, *, needs_slots: bool = False
+) -> None:
+    """Let the client wait. If it has waited before for the same command, its time limit stays."""
+    wait = server.blocking.wait_of(client.id)
+    if isinstance(wait, IndexWait):
+        wait.name, wait.needs_slots, wait.continues = name, needs_slots, True
+        return
+    timeout_at_ms = FOREVER if timeout_ms == 0 else int(server.keyspace.now_ms) + timeout_ms
+    wait = IndexWait(server, client, timeout_at_ms, name, needs_slots)
+    wait.arguments = arguments
+    server.blocking.block(wait)
+    server.search.has_waits = True
+
+
+def tick(server: Server) -> bool:
+    """Work on the indexes, and serve the clients that wait for them. Return whether more work is left."""
+    has_more = upkeep.work(server)
+    if server.search.has_waits and server.checks & CHECK_LOADING == 0:
+        waits = [wait for wait in server.blocking.keyless_waits() if isinstance(wait, IndexWait)]
+        server.search.has_waits = len(waits) != 0
+        for wait in waits:
+            if server.blocking.wait_of(wait.client.id) is wait and _is_due(server, wait):
+                has_more = _try_again(server, wait) or has_more
+    return has_more
+
+
+def _is_due(server: Server, wait: IndexWait) -> bool:
+    if wait.needs_slots and server.pauses.held_slots:
+        return False
+    indexes = server.search.indexes
+    live = None if indexes is None else indexes.live.get(wait.name)
+    return live is None or upkeep.is_complete(server, live)
+
+
+def _try_again(server: Server, wait: IndexWait) -> bool:
+    """Run the command unless a pause forbids that. Return whether it has worked on the index, and must still wait."""
+    client = wait.client
+    command = client.last_command
+    assert command is not None, "a blocked client has run a command"
+    refused = refusal(server, client, command, wait.arguments)
+    if refused is None and pause.must_postpone(server, client, command, wait.arguments):
+        return False
+    if refused is not None and receipts.closes_instead(server, client, refused):
+        return False
+    size: i64 = len(client.reply)
+    errors, dirty = client.reply.errors, server.keyspace.dirty
+    stopwatch = server.stopwatch
+    stopwatch.start()
+    begin_us = stopwatch.started_us
+    wait.continues = False
+    _run(server, wait, command, refused)
+    successor = server.blocking.wait_of(client.id)
+    if successor is wait and not wait.continues:
+        if client.reply.errors != errors:
+            server.stats.count_error(client.reply.last_error)
+        record_unblocked(server, wait, stopwatch.finish(begin_us), client.reply.errors != errors)
+        server.blocking.release(wait, size)
+        if client.numbering is not None and command.flags & WRITE != 0 and server.keyspace.dirty != dirty:
+            client.numbering.written = client.numbering.number
+    elif successor is not None:
+        successor.skips_reply, successor.arguments = wait.skips_reply, wait.arguments
+    _end_request(server, client)
+    return wait.continues
+
+
+def _run(server: Server, wait: IndexWait, command: Command, refused: bytes | None) -> None:
+    client = wait.client
+    size: i64 = len(client.reply)
+    server.caller = client
+    server.call_depth += 1
+    try:
+        if refused is not None:
+            raise CommandError(refused)
+        command.handler(server, client, wait.arguments)
+    except CommandError as error:
+        client.reply.error(error.text)
+    except Exception:
+        server.log.exception(f"Command '{command.name}' failed; closing its client")
+        client.reply.truncate(size)
+        client.reply.error(b"ERR internal error, see the log of the server")
+        server.close_client(client, CLOSE_AFTER_REPLY)
+    finish_command(server, client, client.database.index, b"")
+    server.call_depth -= 1
+    server.caller = None
+
+
+def _end_request(server: Server, client: Client) -> None:
+    if client.numbering is not None:
+        receipts.store(server, client, client.numbering)
+    if server.tracking.deferred:
+        tracking.send_deferred(server)
+    if server.frozen_view is not None:
+        end_frozen_view(server)
+
+
+def _still_building(server: Server, name: bytes) -> bytes:
+    indexes = server.search.indexes
+    live = None if indexes is None else indexes.live.get(name)
+    percent = 0 if live is None else int(100 * live.built_share())
+    return b"Timeout limit was reached: the index is not up to date yet (%d%% built). Try again" % percent
