@@ -26,6 +26,7 @@ BLOCKING_MODULES: Final[tuple[str, ...]] = (
     "broadcast.py",
     "client.py",
     "connection.py",
+    "cursors.py",
     "dispatcher.py",
     "pipeline.py",
     "runner.py",

@@ -7,6 +7,7 @@
 from trivet_client.client import BaseClient, Client, ClusterClient
 from trivet_client.connection import Connection, open_connection
 from trivet_client.core.near_cache import CacheStatistics
+from trivet_client.cursors import Rows
 from trivet_client.errors import (
     AuthenticationError,
     ClientError,
@@ -43,6 +44,7 @@ __all__ = [
     "Promise",
     "Transaction",
     "Script",
+    "Rows",
     "Connection",
     "open_connection",
     "ErrorReply",

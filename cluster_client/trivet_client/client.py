@@ -30,6 +30,7 @@ from trivet_client.core.calls import Call
 from trivet_client.core.machine import Refresh
 from trivet_client.core.near_cache import CacheStatistics
 from trivet_client.core.sources import ClusterSource, FixedSource, SentinelSource, Source
+from trivet_client.cursors import Cursors
 from trivet_client.dispatcher import Dispatcher
 from trivet_client.errors import ClusterUnavailable, ServerError, describe
 from trivet_client.events import Gap
@@ -49,7 +50,7 @@ from trivet_wire.addresses import Address
 T = TypeVar("T")
 
 
-class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V]):
+class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
     """The base class of all clients. Any number of tasks or threads can share a client.
 
     A client connects at its first call, or at the start of an `async with` block, whose end closes it. Each call can
@@ -255,7 +256,9 @@ advise(BaseClient, ("select",), "use the option database")
 advise(BaseClient, ("client_setname",), "use the option client_name")
 advise(BaseClient, ("auth", "hello"), "use the options username, password and protocol")
 advise(BaseClient, ("monitor", "connection_pool"), "use client.connection() for a connection of your own")
-advise(BaseClient, ("object", "json", "ft", "ts", "bf", "cluster", "command"), "use client.execute(name, ...)")
+advise(BaseClient, ("json",), "use client.json_get(key) and the other json_ methods")
+advise(BaseClient, ("ft",), "use client.ft_search(index, query) and the other ft_ methods")
+advise(BaseClient, ("object", "ts", "bf", "cluster", "command"), "use client.execute(name, ...)")
 
 
 def _random_source(rng: random.Random | None, choice: random.Random | None) -> random.Random:

@@ -1,5 +1,6 @@
 """The results of commands that have several parts. `V` is bytes, or str with decode_responses."""
 
+import json
 from collections.abc import Iterator
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -159,3 +160,47 @@ class User(Generic[V]):
     keys: V
     channels: V
     selectors: list[dict[V, V]]
+
+
+@frozen
+class Document(Generic[V]):
+    """A match of FT.SEARCH. `score` is None unless it was asked for. All values in `fields` are text."""
+
+    key: V
+    score: float | None
+    fields: dict[str, V]
+
+    @property
+    def value(self) -> Any:
+        """The JSON document as a Python value. Raises KeyError if the search has not returned the path `$`."""
+        return json.loads(self.fields["$"])
+
+
+@frozen
+class SearchResult(Generic[V]):
+    """The result of FT.SEARCH. `total` counts all matches, also those outside `offset` and `count`."""
+
+    total: int
+    documents: list[Document[V]]
+
+
+class IndexField(NamedTuple):
+    """A field of an index. `type` is a word such as `TAG`."""
+
+    name: str
+    path: str
+    type: str
+
+
+@frozen
+class IndexInfo(Generic[V]):
+    """The result of FT.INFO. `failures` counts values that did not fit their fields. `reply` is the whole reply."""
+
+    name: V
+    on: str
+    prefixes: list[V]
+    fields: list[IndexField]
+    documents: int
+    failures: int
+    is_indexing: bool
+    reply: dict[str, Any]

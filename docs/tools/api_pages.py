@@ -28,6 +28,9 @@ The [clients](client.md#baseclient), [pipelines](client.md#pipeline) and [transa
 method for each of these commands. An async client returns a coroutine for the result, the blocking client the result
 itself, and a pipeline a [Promise](client.md#promise). `V` is `bytes`, or `str` with `decode_responses`.
 [Commands](../commands.md) has the syntax and the cost of each command. {_GENERATED}"""
+_SEARCH: Final = f"""# Search API
+
+These are the names in `trivet_client.search`, for the client's [methods of search](commands.md#search). {_GENERATED}"""
 _RECIPES: Final = f"""# Recipes API
 
 These are the names in `trivet_client.recipes`. The guide to the [recipes](../recipes.md) has examples, and says what
@@ -42,7 +45,18 @@ show how to use them. {_GENERATED}"""
 
 # Callers get objects of these classes from a method, and do not call their constructors.
 _RETURNED: Final = {
-    *("BaseClient", "Pipeline", "Promise", "Transaction", "Script", "Connection", "Subscription", "Message", "Shard"),
+    *(
+        "BaseClient",
+        "Pipeline",
+        "Promise",
+        "Transaction",
+        "Script",
+        "Rows",
+        "Connection",
+        "Subscription",
+        "Message",
+        "Shard",
+    ),
     *("Topology", "CacheStatistics", "CallEnded", "Retry", "TopologyChanged", "ConnectionFailed", "Gap"),
     *("Lease", "FencedLease", "RateLimit", "Decision", "Job", "Receipt", "DeadLetter"),
     *("QueueCounts", "Session", "Standing", "Node", "EmbeddedStore", "Chaos", "Worker", "SlotMove"),
@@ -55,16 +69,27 @@ _FOR_TRIVET: Final = {
     "Worker.raise_unseen_error",
     *("ServerGroup.replace_by", "ServerGroup.new_logs", "ServerGroup.set_delays", "ServerGroup.servers"),
 }
+# The method of all fields and steps, and their module. The methods of the client call it.
+_CLAUSE: Final = ("arguments", "search")
 _ONLY_IN_CLIENTS: Final = ("across_slots.AcrossSlots", "broadcast.BroadcastCommands")
 # The titles of the families of commands, where the name of the module is none.
-_TITLES: Final = {"acl": "ACL", "hyperloglogs": "HyperLogLogs", "broadcast": "For all nodes"}
+_TITLES: Final = {"acl": "ACL", "hyperloglogs": "HyperLogLogs", "broadcast": "For all nodes"} | {
+    "indexes": "Search",
+    "json_documents": "JSON",
+}
 _ALIASES: Final = (
     "arguments.Argument",
     "commands.times.Duration",
     *(f"commands.base.{name}" for name in ("Key", "Keys", "Value", "Values")),
     *(f"options.{name}" for name in ("AddressLike", "Credentials", "RetryLost")),
 )
-_COMMAND_ALIASES: Final = ("sorted_sets.Scored", "streams.Entries")
+_COMMAND_ALIASES: Final = (
+    "sorted_sets.Scored",
+    "streams.Entries",
+    "json_documents.Documents",
+    "indexes.Parameters",
+    "indexes.Row",
+)
 # The classes that methods of the test kit return.
 _KIT_RESULTS: Final = ("testing.chaos.block.Chaos", "testing.workers.Worker", "testing.faults.slots.SlotMove")
 _KIT_ALIASES: Final = ("group.ServerKind", "breakable.Nodes", "servers.Role", "servers.State")
@@ -81,11 +106,17 @@ def api_pages() -> dict[Path, str]:
     loader = griffe.GriffeLoader(search_paths=[ROOT / name for name in ("cluster_client", "deploy", "wire")])
     client, kit, _ = (loader.load(name) for name in ("trivet_client", "trivet_deploy", "trivet_wire"))
     commands = [*client["commands.Commands"].mro(), *(client[name] for name in _ONLY_IN_CLIENTS)]
-    recipes = client["recipes"]
+    recipes, search = client["recipes"], client["search"]
     of_client = _reference([*_exported(client), client["telemetry.Spans"]], commands)
     pages = {
         "client": [_CLIENT, _contents(client), *of_client, *_types(client, _ALIASES)],
         "commands": [_COMMANDS, *_command_tables(client, commands), *_types(client["commands"], _COMMAND_ALIASES)],
+        "search": [
+            _SEARCH,
+            docstring(search).partition("\n\n")[2],
+            _contents(search),
+            *_reference([*_exported(search), client["commands.indexes.QueryOptions"]], []),
+        ],
         "recipes": [
             _RECIPES,
             docstring(recipes).partition("\n\n")[2],
@@ -98,7 +129,8 @@ def api_pages() -> dict[Path, str]:
 
 
 def _exported(package: griffe.Module) -> list[Any]:
-    return [package.members[str(name)].final_target for name in package.exports or ()]
+    members: list[Any] = [package.members[str(name)] for name in package.exports or ()]
+    return [each.final_target if each.is_alias else each for each in members]
 
 
 def _contents(package: griffe.Module) -> str:
@@ -113,7 +145,7 @@ def _reference(objects: list[Any], elsewhere: list[griffe.Class]) -> Iterator[st
         elif each.is_attribute:
             yield from (f"## {each.name}", code(each.value), *docstrings.description(each, {}))
         else:
-            has_constructor = each.name not in (*_RETURNED, "OptionArguments")
+            has_constructor = each.name not in (*_RETURNED, "OptionArguments", "QueryOptions")
             yield from docstrings.class_head(each, _base_links(each, objects), has_constructor)
             described = [*elsewhere, *(base for other in each.mro() if other in objects for base in _with_bases(other))]
             yield from _members([cls for cls in _with_bases(each) if cls not in described], f"{each.name}.")
@@ -134,7 +166,7 @@ def _members(classes: list[griffe.Class], prefix: str) -> Iterator[str]:
     found: dict[str, Any] = {}
     for cls in classes:
         for name, member in cls.members.items():
-            is_shown = not name.startswith("_") or name == "__call__"
+            is_shown = (not name.startswith("_") or name == "__call__") and (name, cls.module.name) != _CLAUSE
             if is_shown and f"{cls.name}.{name}" not in _FOR_TRIVET and not _only_overrides(member, classes):
                 found.setdefault(name, member)
     attributes = [each for each in found.values() if each.is_attribute]

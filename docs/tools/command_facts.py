@@ -4,10 +4,11 @@ import textwrap
 from pathlib import Path
 from typing import Final
 
-from trivet_node.command import BLOCKING, READONLY, Command, KeySpec
+from trivet_node.command import BLOCKING, READONLY, WRITE, Command, KeySpec
 from trivet_node.commands.table import COMMANDS
 
 MODULE: Final = Path(__file__).parents[2] / "wire/trivet_wire/command_facts.py"
+_FLAGS: Final = ((WRITE, "write"), (READONLY, "readonly"), (BLOCKING, "blocking"))
 _HEAD: Final = '''# Generated from the rows of trivet_node/commands/ by docs/tools/command_facts.py. Do not edit.
 """The keys and flags of a node's commands, for clients, proxies and tools."""
 
@@ -39,7 +40,7 @@ def command_facts() -> str:
 
 def _facts(row: Command) -> str:
     places = tuple(_place(spec) for spec in row.key_specs if not spec.is_unknown)
-    flags = " ".join(name for flag, name in ((READONLY, "readonly"), (BLOCKING, "blocking")) if row.flags & flag)
+    flags = " ".join(name for flag, name in _FLAGS if row.flags & flag)
     return f"{places}, {flags!r}".replace("'", '"')
 
 

@@ -150,6 +150,10 @@ def _is_field(member: griffe.Object) -> bool:
 def _constructor(cls: griffe.Class) -> list[griffe.Parameter]:
     if "__init__" in cls.all_members:
         return list(cls.all_members["__init__"].parameters)
+    return [parameter for each in reversed([cls, *cls.mro()]) for parameter in _own_fields(each)]
+
+
+def _own_fields(cls: griffe.Class) -> list[griffe.Parameter]:
     is_keyword_only = any("kw_only=True" in str(each.value) for each in cls.decorators)
     kind = ParameterKind.keyword_only if is_keyword_only else ParameterKind.positional_or_keyword
     return [

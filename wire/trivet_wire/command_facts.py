@@ -11,69 +11,67 @@ KeyPlace = tuple[bytes | None, int, int, int, int, int | None, int]
 GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     (
         ((None, 1, -1, 1, 0, None, 0),), "",
-        "del ssubscribe sunsubscribe unlink watch ",
+        "ssubscribe sunsubscribe watch ",
     ),
     (
         ((None, 1, -1, 1, 0, None, 0),), "readonly",
         "exists mget pfcount sdiff sinter sunion touch ",
     ),
     (
-        ((None, 1, -1, 2, 0, None, 0),), "",
+        ((None, 1, -1, 1, 0, None, 0),), "write",
+        "del unlink ",
+    ),
+    (
+        ((None, 1, -1, 2, 0, None, 0),), "write",
         "mset msetnx ",
     ),
     (
-        ((None, 1, -1, 3, 0, None, 0),), "",
+        ((None, 1, -1, 3, 0, None, 0),), "write",
         "json.mset ",
-    ),
-    (
-        ((None, 1, -2, 1, 0, None, 0),), "blocking",
-        "blpop brpop bzpopmax bzpopmin ",
     ),
     (
         ((None, 1, -2, 1, 0, None, 0),), "readonly",
         "json.mget ",
     ),
     (
-        ((None, 1, 0, 1, 0, 0, 1),), "",
-        "lmpop zmpop ",
+        ((None, 1, -2, 1, 0, None, 0),), "write blocking",
+        "blpop brpop bzpopmax bzpopmin ",
     ),
     (
         ((None, 1, 0, 1, 0, 0, 1),), "readonly",
         "sintercard zdiff zinter zintercard zunion ",
     ),
     (
-        ((None, 1, 0, 1, 0, None, 0), (None, 2, -1, 1, 0, None, 0)), "",
+        ((None, 1, 0, 1, 0, 0, 1),), "write",
+        "lmpop zmpop ",
+    ),
+    (
+        ((None, 1, 0, 1, 0, None, 0), (None, 2, -1, 1, 0, None, 0)), "write",
         "pfmerge sdiffstore sinterstore sunionstore ",
     ),
     (
-        ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, 0, 1)), "",
+        ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, 0, 1)), "write",
         "zdiffstore zinterstore zunionstore ",
     ),
     (
-        ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, None, 0)), "",
-        "copy geosearchstore lmove rename renamenx rpoplpush smove zrangestore ",
-    ),
-    (
-        ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, None, 0)), "blocking",
+        ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, None, 0)), "write blocking",
         "blmove brpoplpush ",
     ),
     (
-        ((None, 1, 0, 1, 0, None, 0), (b"STORE", 5, 0, 1, 0, None, 0), (b"STOREDIST", 5, 0, 1, 0, None, 0)), "",
+        ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, None, 0)), "write",
+        "copy geosearchstore lmove rename renamenx rpoplpush smove zrangestore ",
+    ),
+    (
+        ((None, 1, 0, 1, 0, None, 0), (b"STORE", 5, 0, 1, 0, None, 0), (b"STOREDIST", 5, 0, 1, 0, None, 0)), "write",
         "georadiusbymember ",
     ),
     (
-        ((None, 1, 0, 1, 0, None, 0), (b"STORE", 6, 0, 1, 0, None, 0), (b"STOREDIST", 6, 0, 1, 0, None, 0)), "",
+        ((None, 1, 0, 1, 0, None, 0), (b"STORE", 6, 0, 1, 0, None, 0), (b"STOREDIST", 6, 0, 1, 0, None, 0)), "write",
         "georadius ",
     ),
     (
         ((None, 1, 0, 1, 0, None, 0),), "",
-        "append bitfield decr decrby delex delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat "
-        "hgetdel hgetex hincrby hincrbyfloat hmset hpersist hpexpire hpexpireat hset hsetex hsetnx incr incrby "
-        "incrbyfloat increx json.arrappend json.arrinsert json.arrpop json.arrtrim json.clear json.del json.forget "
-        "json.merge json.numincrby json.nummultby json.numpowby json.set json.strappend json.toggle linsert lpop "
-        "lpush lpushx lrem lset ltrim move persist pexpire pexpireat pfadd psetex restore restore-asking rpop rpush "
-        "rpushx sadd set setbit setex setnx setrange sort spop spublish srem xack xackdel xadd xautoclaim xclaim xdel "
-        "xdelex xsetid xtrim zadd zincrby zpopmax zpopmin zrem zremrangebylex zremrangebyrank zremrangebyscore ",
+        "spublish ",
     ),
     (
         ((None, 1, 0, 1, 0, None, 0),), "readonly",
@@ -86,7 +84,17 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
         "zscore ",
     ),
     (
-        ((None, 1, 0, 2, 0, 0, 1),), "",
+        ((None, 1, 0, 1, 0, None, 0),), "write",
+        "append bitfield decr decrby delex delifeq expire expireat geoadd getdel getex getset hdel hexpire hexpireat "
+        "hgetdel hgetex hincrby hincrbyfloat hmset hpersist hpexpire hpexpireat hset hsetex hsetnx incr incrby "
+        "incrbyfloat increx json.arrappend json.arrinsert json.arrpop json.arrtrim json.clear json.del json.forget "
+        "json.merge json.numincrby json.nummultby json.numpowby json.set json.strappend json.toggle linsert lpop "
+        "lpush lpushx lrem lset ltrim move persist pexpire pexpireat pfadd psetex restore restore-asking rpop rpush "
+        "rpushx sadd set setbit setex setnx setrange sort spop srem xack xackdel xadd xautoclaim xclaim xdel xdelex "
+        "xsetid xtrim zadd zincrby zpopmax zpopmin zrem zremrangebylex zremrangebyrank zremrangebyscore ",
+    ),
+    (
+        ((None, 1, 0, 2, 0, 0, 1),), "write",
         "msetex ",
     ),
     (
@@ -98,20 +106,16 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
         "eval evalsha fcall ",
     ),
     (
-        ((None, 2, 0, 1, 0, 0, 1),), "blocking",
-        "blmpop bzmpop ",
-    ),
-    (
         ((None, 2, 0, 1, 0, 0, 1),), "readonly",
         "eval_ro evalsha_ro fcall_ro ",
     ),
     (
-        ((None, 2, 0, 1, 0, None, 0), (None, 3, -1, 1, 0, None, 0)), "",
-        "bitop ",
+        ((None, 2, 0, 1, 0, 0, 1),), "write blocking",
+        "blmpop bzmpop ",
     ),
     (
-        ((None, 2, 0, 1, 0, None, 0),), "",
-        "pfdebug xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|setid ",
+        ((None, 2, 0, 1, 0, None, 0), (None, 3, -1, 1, 0, None, 0)), "write",
+        "bitop ",
     ),
     (
         ((None, 2, 0, 1, 0, None, 0),), "readonly",
@@ -119,7 +123,11 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
         "xinfo|groups xinfo|stream ",
     ),
     (
-        ((None, 3, 0, 1, 0, None, 0), (b"KEYS", -2, -1, 1, 0, None, 0)), "",
+        ((None, 2, 0, 1, 0, None, 0),), "write",
+        "pfdebug xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|setid ",
+    ),
+    (
+        ((None, 3, 0, 1, 0, None, 0), (b"KEYS", -2, -1, 1, 0, None, 0)), "write",
         "migrate ",
     ),
     (
@@ -127,20 +135,25 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
         "xread ",
     ),
     (
-        ((b"STREAMS", 4, -1, 1, 2, None, 0),), "blocking",
+        ((b"STREAMS", 4, -1, 1, 2, None, 0),), "write blocking",
         "xreadgroup ",
     ),
     (
         (), "",
-        "acl asking auth bgrewriteaof bgsave client cluster command config debug discard echo exec failover flushall "
-        "flushdb ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.config ft.create ft.drop ft.dropindex function "
-        "hello hotkeys info json.debug lastsave latency memory module monitor multi object pfselftest ping psubscribe "
-        "psync publish pubsub punsubscribe quit readonly readwrite receipts replconf replicaof reset role save script "
-        "select shutdown slaveof slowlog subscribe swapdb sync time unsubscribe unwatch wait waitaof xgroup xinfo ",
+        "acl asking auth bgrewriteaof bgsave client cluster command config debug discard echo exec failover ft.config "
+        "function hello hotkeys info json.debug lastsave latency memory module monitor multi object pfselftest ping "
+        "psubscribe psync publish pubsub punsubscribe quit readonly readwrite receipts replconf replicaof reset role "
+        "save script select shutdown slaveof slowlog subscribe sync time unsubscribe unwatch wait waitaof xgroup "
+        "xinfo ",
     ),
     (
         (), "readonly",
         "dbsize ft._list ft.info ft.search ft.tagvals keys lolwut randomkey scan ",
+    ),
+    (
+        (), "write",
+        "flushall flushdb ft.aliasadd ft.aliasdel ft.aliasupdate ft.alter ft.create ft.drop ft.dropindex "
+        "function|delete function|flush function|load function|restore swapdb ",
     ),
 )
 # The commands that only read data, with all their subcommands.

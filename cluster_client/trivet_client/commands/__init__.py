@@ -9,6 +9,8 @@ from trivet_client.commands.field_expiry import FieldExpiryCommands
 from trivet_client.commands.geo import GeoCommands
 from trivet_client.commands.hashes import HashCommands
 from trivet_client.commands.hyperloglogs import HyperLogLogCommands
+from trivet_client.commands.indexes import SearchCommands
+from trivet_client.commands.json_documents import JsonCommands
 from trivet_client.commands.keys import KeyCommands
 from trivet_client.commands.lists import ListCommands
 from trivet_client.commands.scripting import ScriptingCommands
@@ -32,9 +34,11 @@ class Commands(
     GeoCommands[V],
     HashCommands[V],
     HyperLogLogCommands[V],
+    JsonCommands[V],
     KeyCommands[V],
     ListCommands[V],
     ScriptingCommands[V],
+    SearchCommands[V],
     ServerCommands[V],
     SetCommands[V],
     SortCommands[V],

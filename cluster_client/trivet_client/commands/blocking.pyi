@@ -19,6 +19,8 @@ from trivet_client.commands.base import (
 from trivet_client.commands.bitmaps import BitField, Overflow, RangeUnit
 from trivet_client.commands.connections import ClientType
 from trivet_client.commands.geo import GeoOrder, GeoQuery, Unit
+from trivet_client.commands.indexes import Clause, QueryOptions, Row
+from trivet_client.commands.json_documents import Documents
 from trivet_client.commands.keys import ExpiryCondition
 from trivet_client.commands.lists import Side
 from trivet_client.commands.sorted_sets import Aggregate, Scored, WeightedKeys
@@ -34,11 +36,13 @@ from trivet_client.results import (
     DeliveredEntry,
     GeoMatch,
     GroupInfo,
+    IndexInfo,
     LcsMatches,
     Library,
     PendingEntry,
     PendingSummary,
     Position,
+    SearchResult,
     SlowCommand,
     StreamInfo,
     User,
@@ -570,6 +574,142 @@ class _HyperLogLogCommands(_CommandRunner[V], metaclass=ABCMeta):
 
     def pfmerge(self, dest: Key, *sources: Key) -> bool:
         """PFMERGE: add to `dest` what the sources have seen."""
+
+class _SearchCommands(_CommandRunner[V], metaclass=ABCMeta):
+    """FT.CREATE and its family. `index` is the name of an index, or an alias."""
+
+    def ft_create(
+        self,
+        index: Key,
+        *fields: Clause,
+        on: Literal["HASH", "JSON"] = "HASH",
+        prefix: Keys = (),
+        language: str | None = None,
+        stop_words: Values | None = None,
+        score: float | None = None,
+        score_field: str | None = None,
+    ) -> bool:
+        """FT.CREATE: index the hashes or documents whose keys begin with a `prefix`, or all of them."""
+
+    def ft_alter(self, index: Key, *fields: Clause) -> bool:
+        """FT.ALTER: add fields to an index."""
+
+    def ft_dropindex(self, index: Key, *, delete_documents: bool = False) -> bool:
+        """FT.DROPINDEX: remove an index, and with `delete_documents` also its keys."""
+
+    def ft_list(self) -> list[V]:
+        """FT._LIST: return the names of all indexes, sorted."""
+
+    def ft_info(self, index: Key) -> IndexInfo[V]:
+        """FT.INFO: return the definition and the size of an index."""
+
+    def ft_aliasadd(self, alias: Key, index: Key) -> bool:
+        """FT.ALIASADD: give an index a further name."""
+
+    def ft_aliasupdate(self, alias: Key, index: Key) -> bool:
+        """FT.ALIASUPDATE: let an alias, which need not exist, name this index."""
+
+    def ft_aliasdel(self, alias: Key) -> bool:
+        """FT.ALIASDEL: remove an alias."""
+
+    def ft_tagvals(self, index: Key, field: str) -> set[V]:
+        """FT.TAGVALS: return all tags of a field."""
+
+    def ft_search(
+        self,
+        index: Key,
+        query: str = "*",
+        *,
+        fields: Values | Mapping[str, str] | None = None,
+        with_scores: bool = False,
+        sort_by: str | None = None,
+        desc: bool = False,
+        offset: int = 0,
+        count: int = 10,
+        in_keys: Keys | None = None,
+        in_fields: Values | None = None,
+        language: str | None = None,
+        **options: Unpack[QueryOptions],
+    ) -> SearchResult[V]:
+        """FT.SEARCH: return the number of matches, and `count` documents with their `fields`, by default all.
+
+        A mapping gives fields or paths other names. The vector in a hash is no text, so with decode_responses leave it
+        out of `fields`, or search with `client.as_bytes()`.
+        """
+
+    def ft_aggregate(self, index: Key, query: str, *steps: Clause, **options: Unpack[QueryOptions]) -> list[Row]:
+        """FT.AGGREGATE: pass the matches through the steps, and return all rows. See also ft_aggregate_iter()."""
+
+class _JsonCommands(_CommandRunner[V], metaclass=ABCMeta):
+    """JSON.SET and its family. A value is anything that `json.dumps()` accepts, except NaN and infinity."""
+
+    def json_set(self, key: Key, path: str, value: Any, *, nx: bool = False, xx: bool = False) -> bool:
+        """JSON.SET: store a value at the path, which is `$` for the whole document; return whether it was stored."""
+
+    def json_merge(self, key: Key, path: str, patch: Any) -> bool:
+        """JSON.MERGE: merge a patch into each match. A member whose new value is None is deleted."""
+
+    def json_mset(self, documents: Documents) -> bool:
+        """JSON.MSET: store several values atomically. The keys must share a slot."""
+
+    @overload
+    def json_get(self, key: Key, /) -> Any:
+        """JSON.GET: return the document, the matches of one path, or those of several by path; None without the key."""
+
+    @overload
+    def json_get(self, key: Key, path: str, /) -> list[Any] | None: ...
+    @overload
+    def json_get(self, key: Key, path: str, other: str, /, *paths: str) -> dict[str, list[Any]] | None: ...
+    def json_mget(self, keys: Keys, path: str | None = None) -> list[Any]:
+        """JSON.MGET: return for each key its document, or the matches of `path`; None for a key without a document."""
+
+    def json_del(self, key: Key, path: str = "$") -> int:
+        """JSON.DEL: delete the matches, and return their number."""
+
+    def json_clear(self, key: Key, path: str = "$") -> int:
+        """JSON.CLEAR: empty arrays and objects, and set numbers to 0; return how many have changed."""
+
+    def json_type(self, key: Key, path: str = "$") -> list[str]:
+        """JSON.TYPE: return the type of each match, such as `object` or `integer`."""
+
+    def json_toggle(self, key: Key, path: str) -> list[bool | None]:
+        """JSON.TOGGLE: invert booleans, and return their new values."""
+
+    def json_numincrby(self, key: Key, path: str, amount: float) -> list[float | None]:
+        """JSON.NUMINCRBY: add to numbers, and return their new values. The sum of two integers is an int."""
+
+    def json_nummultby(self, key: Key, path: str, factor: float) -> list[float | None]:
+        """JSON.NUMMULTBY: multiply numbers, and return their new values."""
+
+    def json_strappend(self, key: Key, path: str, text: str) -> list[int | None]:
+        """JSON.STRAPPEND: append to strings, and return their new lengths."""
+
+    def json_strlen(self, key: Key, path: str = "$") -> list[int | None]:
+        """JSON.STRLEN: return the lengths of strings."""
+
+    def json_arrappend(self, key: Key, path: str, *values: Any) -> list[int | None]:
+        """JSON.ARRAPPEND: append to arrays, and return their new lengths."""
+
+    def json_arrinsert(self, key: Key, path: str, index: int, *values: Any) -> list[int | None]:
+        """JSON.ARRINSERT: insert into arrays before `index`, and return their new lengths."""
+
+    def json_arrindex(self, key: Key, path: str, value: Any, start: int = 0, stop: int = 0) -> list[int | None]:
+        """JSON.ARRINDEX: return the first position of a value in arrays, or -1. A `stop` of 0 means the end."""
+
+    def json_arrlen(self, key: Key, path: str = "$") -> list[int | None]:
+        """JSON.ARRLEN: return the lengths of arrays."""
+
+    def json_arrpop(self, key: Key, path: str = "$", index: int = -1) -> list[Any]:
+        """JSON.ARRPOP: remove an element from arrays, and return it; None for an empty array."""
+
+    def json_arrtrim(self, key: Key, path: str, first: int, last: int) -> list[int | None]:
+        """JSON.ARRTRIM: keep only the elements from `first` to `last` of arrays, and return their new lengths."""
+
+    def json_objkeys(self, key: Key, path: str = "$") -> list[list[str] | None]:
+        """JSON.OBJKEYS: return the names of the members of objects."""
+
+    def json_objlen(self, key: Key, path: str = "$") -> list[int | None]:
+        """JSON.OBJLEN: return the numbers of members of objects."""
 
 class _KeyCommands(_CommandRunner[V], metaclass=ABCMeta):
     """DEL, EXPIRE and their family. Several keys in one command must share a slot; see the `_nonatomic` methods."""
@@ -1862,9 +2002,11 @@ class BlockingCommands(
     _GeoCommands[V],
     _HashCommands[V],
     _HyperLogLogCommands[V],
+    _JsonCommands[V],
     _KeyCommands[V],
     _ListCommands[V],
     _ScriptingCommands[V],
+    _SearchCommands[V],
     _ServerCommands[V],
     _SetCommands[V],
     _SortCommands[V],

@@ -18,9 +18,12 @@ def _commands() -> dict[bytes, CommandInfo]:
     for name, key_specs, flags in rows:
         if b"|" in name:
             commands[name.partition(b"|")[0]].subcommands[name] = CommandInfo(key_specs, flags)
-    # Servers describe the target of SORT as unknown. Only sentinels have the other command.
+    # Servers describe the target of SORT as unknown.
     commands[b"sort"] = CommandInfo((KeySpec(None, 1), KeySpec(b"STORE", 2)))
+    # Only sentinels have it.
     commands[b"sentinel"] = CommandInfo(())
+    # Servers call it a read. But each one moves the cursor, so the client must not repeat it.
+    commands[b"ft.cursor"] = CommandInfo(())
     return commands
 
 

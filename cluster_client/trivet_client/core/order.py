@@ -41,6 +41,9 @@ def is_repeatable(arguments: Sequence[bytes]) -> bool:
     name = arguments[0].upper()
     if name in _REPEATABLE_WITHOUT_OPTIONS:
         return not any(argument.upper() in _ONCE_ONLY_OPTIONS for argument in arguments[3:])
+    if name == b"JSON.SET":
+        # Any other path could match something else the second time.
+        return len(arguments) == 4 and arguments[2] in (b"$", b".")
     return name in _REPEATABLE or b" ".join(arguments[:2]).upper() in _REPEATABLE_SUBCOMMANDS
 
 

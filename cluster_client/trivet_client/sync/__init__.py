@@ -26,6 +26,7 @@ from trivet_client.promise import Promise
 from trivet_client.slots import key_slot
 from trivet_client.sync.client import BaseClient, Client, ClusterClient
 from trivet_client.sync.connection import Connection, open_connection
+from trivet_client.sync.cursors import Rows
 from trivet_client.sync.pipeline import Pipeline
 from trivet_client.sync.scripts import Script
 from trivet_client.sync.sentinel import SentinelClient
@@ -44,6 +45,7 @@ __all__ = [
     "Promise",
     "Transaction",
     "Script",
+    "Rows",
     "Connection",
     "open_connection",
     "ErrorReply",

@@ -37,6 +37,7 @@ from trivet_client.slots import key_slot
 from trivet_client.sync.across_slots import AcrossSlots
 from trivet_client.sync.broadcast import BroadcastCommands
 from trivet_client.sync.connection import Connection, open_connection
+from trivet_client.sync.cursors import Cursors
 from trivet_client.sync.dispatcher import Dispatcher
 from trivet_client.sync.pipeline import Pipeline
 from trivet_client.sync.scans import Scans
@@ -50,7 +51,7 @@ from trivet_wire.addresses import Address
 T = TypeVar("T")
 
 
-class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V]):
+class BaseClient(BroadcastCommands[V], AcrossSlots[V], Scans[V], Cursors[V]):
     """The base class of all clients. Any number of tasks or threads can share a client.
 
     A client connects at its first call, or at the start of an `with` block, whose end closes it. Each call can
@@ -254,7 +255,9 @@ advise(BaseClient, ("select",), "use the option database")
 advise(BaseClient, ("client_setname",), "use the option client_name")
 advise(BaseClient, ("auth", "hello"), "use the options username, password and protocol")
 advise(BaseClient, ("monitor", "connection_pool"), "use client.connection() for a connection of your own")
-advise(BaseClient, ("object", "json", "ft", "ts", "bf", "cluster", "command"), "use client.execute(name, ...)")
+advise(BaseClient, ("json",), "use client.json_get(key) and the other json_ methods")
+advise(BaseClient, ("ft",), "use client.ft_search(index, query) and the other ft_ methods")
+advise(BaseClient, ("object", "ts", "bf", "cluster", "command"), "use client.execute(name, ...)")
 
 
 def _random_source(rng: random.Random | None, choice: random.Random | None) -> random.Random:

@@ -73,6 +73,8 @@ _KINDS: Final = _kinds(
         (ADMIN, "shutdown slaveof slowlog client|kill client|pause client|unpause client|unblock function|kill"),
         # It changes another server before it has a receipt.
         (ADMIN, "migrate"),
+        # It moves a cursor, so a second one would skip rows.
+        (ADMIN, "ft.cursor"),
         (PLAIN, "function eval eval_ro"),
         (PLAIN, b" ".join(waits.NAMES).decode()),
         (LOGIN, "auth"),

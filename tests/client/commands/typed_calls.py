@@ -7,7 +7,8 @@ from typing import Any, assert_type
 
 from trivet_client import BaseClient, Client, ClusterClient, Promise, SentinelClient
 from trivet_client.recipes import Cache
-from trivet_client.results import GeoMatch, StreamEntry, StreamInfo
+from trivet_client.results import GeoMatch, SearchResult, StreamEntry, StreamInfo
+from trivet_client.search import GroupBy, Reduce, TagField, VectorField
 from trivet_client.sync import ClusterClient as BlockingClient
 from trivet_client.sync.recipes import Cache as BlockingCache
 
@@ -101,3 +102,19 @@ async def cached_methods(shop: Shop) -> None:
     assert_type(shop.tax(1), int)
     assert_type(Shop.count("Rome"), int)
     shop.stock(1)  # type: ignore[arg-type]
+
+
+async def with_documents() -> None:
+    client = ClusterClient(["localhost:7000"], decode_responses=True)
+    assert_type(await client.json_get("k"), Any)
+    assert_type(await client.json_get("k", "$.a"), list[Any] | None)
+    assert_type(await client.json_get("k", "$.a", "$.b"), dict[str, list[Any]] | None)
+    assert_type(await client.json_mset({"k": {"a": 1}}), bool)
+    assert_type(client.pipeline().json_arrlen("k"), Promise[list[int | None]])
+    assert_type(await client.ft_create("i", TagField("user"), VectorField("$.v", "v", dimensions=3), on="JSON"), bool)
+    result = await client.ft_search("i", "@user:{$u}=>[KNN 3 @v $v]", params={"u": "ada", "v": [0.5, 1, 2]})
+    assert_type(result.documents[0].key, str)
+    assert_type(client.pipeline().ft_search("i", fields=["user"]), Promise[SearchResult[str]])
+    async for row in client.ft_aggregate_iter("i", "*", GroupBy("@user", [Reduce("n", "COUNT")])):
+        assert_type(row, dict[str, Any])
+    await client.ft_create("i", "user", "TAG")  # type: ignore[arg-type]

@@ -10,8 +10,6 @@ from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, P
 
 # Stands for the reply to a request that may have run.
 DROPPED: Final = ErrorReply("the node no longer has its receipt")
-_WRITES_WITHOUT_KEYS: Final = frozenset({"FLUSHALL", "FLUSHDB", "SWAPDB", "PUBLISH"})
-_FUNCTION_WRITES: Final = frozenset({b"LOAD", b"DELETE", b"FLUSH", b"RESTORE"})
 
 
 def is_recorded_write(call: Call) -> bool:
@@ -21,9 +19,7 @@ def is_recorded_write(call: Call) -> bool:
         return False
     if info.key_specs or isinstance(call, TransactionCall):
         return True
-    if call.name == "FUNCTION":
-        return b"".join(call.arguments[1:2]).upper() in _FUNCTION_WRITES
-    return call.name in _WRITES_WITHOUT_KEYS or "write" in info.flags
+    return "write" in info.flags or call.name == "PUBLISH"
 
 
 def settle(exchange: CoveredExchange, last: int, receipts: Sequence[bytes | None]) -> None:

@@ -169,7 +169,7 @@ _MAKERS: Final[dict[str, _Maker]] = {
 }
 KINDS: Final = tuple(_MAKERS)
 # The kinds for commands that work on a key of any type.
-TYPES: Final = ("string", "list", "set", "hash", "expiring", "zset", "stream")
+TYPES: Final = ("string", "list", "set", "hash", "expiring", "zset", "stream", "json")
 
 
 def _small(kind: str, name: str, style: Style = _TEXT) -> Scene:

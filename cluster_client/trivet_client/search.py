@@ -1,0 +1,211 @@
+"""The fields of an index, the steps of an aggregation, and the functions that put users' text and vectors in a query.
+
+A field's `path` is the field of a hash, or a path such as `$.title` in a document. Queries call it `@name`, which a
+path needs. The steps of an aggregation run in their order, and name a property as `@name`.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import Final, Literal
+
+from attrs import frozen
+
+from trivet_client.arguments import Argument
+from trivet_client.commands.base import counted, flags, listed, option
+from trivet_client.vectors import VectorType, pack_vector, unpack_vector
+
+__all__ = [
+    "TextField",
+    "TagField",
+    "NumericField",
+    "GeoField",
+    "VectorField",
+    "Load",
+    "GroupBy",
+    "Reduce",
+    "Apply",
+    "Filter",
+    "SortBy",
+    "Limit",
+    "escape_tag",
+    "escape_words",
+    "pack_vector",
+    "unpack_vector",
+]
+
+_PUNCTUATION_OR_SPACE: Final = re.compile(r"[\t-\r -/:-@\[-^`{-~]")
+# ASCII's punctuation, spaces and control characters separate words. An underscore does not.
+_WORD: Final = re.compile(r"[0-9A-Za-z_\x80-\U0010ffff]+")
+# The syntax has no empty query. A text contains this word only if it has the backslash, too.
+_NO_WORD: Final = r"\?"
+
+
+@frozen
+class _Named:
+    path: str
+    name: str | None = None
+
+
+@frozen(kw_only=True)
+class _Field(_Named):
+    index_missing: bool = False
+
+    def _arguments(self, *words: Argument, sortable: bool = False) -> list[Argument]:
+        return [self.path, *option("AS", self.name), *words, *flags(INDEXMISSING=self.index_missing, SORTABLE=sortable)]
+
+
+@frozen(kw_only=True)
+class TextField(_Field):
+    """Words, for queries such as `@title:(red shoes)`. With `stem`, a word also finds its other forms."""
+
+    weight: float | None = None
+    stem: bool = True
+    sortable: bool = False
+    index_empty: bool = False
+
+    def arguments(self) -> list[Argument]:
+        options = [*option("WEIGHT", self.weight), *flags(NOSTEM=not self.stem, INDEXEMPTY=self.index_empty)]
+        return self._arguments("TEXT", *options, sortable=self.sortable)
+
+
+@frozen(kw_only=True)
+class TagField(_Field):
+    """Exact values, for queries such as `@user:{ada}`. In a hash, the default `separator` of tags is a comma."""
+
+    separator: str | None = None
+    case_sensitive: bool = False
+    sortable: bool = False
+    index_empty: bool = False
+
+    def arguments(self) -> list[Argument]:
+        options = flags(CASESENSITIVE=self.case_sensitive, INDEXEMPTY=self.index_empty)
+        return self._arguments("TAG", *option("SEPARATOR", self.separator), *options, sortable=self.sortable)
+
+
+@frozen(kw_only=True)
+class NumericField(_Field):
+    """A number, for queries such as `@price:[10 20]`."""
+
+    sortable: bool = False
+
+    def arguments(self) -> list[Argument]:
+        return self._arguments("NUMERIC", sortable=self.sortable)
+
+
+@frozen
+class GeoField(_Field):
+    """A text `longitude,latitude`, for queries such as `@place:[13.4 52.5 10 km]`."""
+
+    def arguments(self) -> list[Argument]:
+        return self._arguments("GEO")
+
+
+@frozen(kw_only=True)
+class VectorField(_Field):
+    """A vector, for queries such as `*=>[KNN 5 @embedding $vector AS distance]`. Trivet's results are always exact."""
+
+    dimensions: int
+    metric: Literal["COSINE", "L2", "IP"] = "COSINE"
+    type: VectorType = "FLOAT32"
+    algorithm: Literal["FLAT", "HNSW"] = "FLAT"
+
+    def arguments(self) -> list[Argument]:
+        attributes = counted(["TYPE", self.type, "DIM", self.dimensions, "DISTANCE_METRIC", self.metric])
+        return self._arguments("VECTOR", self.algorithm, *attributes)
+
+
+@frozen
+class Load:
+    """Reads a field or a path of each document into its row, as the property `name`. `*` reads all fields."""
+
+    path: str
+    name: str | None = None
+
+    def arguments(self) -> list[Argument]:
+        return ["LOAD", "*"] if self.path == "*" else ["LOAD", *counted([self.path, *option("AS", self.name)])]
+
+
+@frozen
+class Reduce:
+    """Computes the property `name` of a group, as in `Reduce("total", "SUM", "@price")` or `Reduce("n", "COUNT")`."""
+
+    name: str
+    function: str
+    operands: Argument | Sequence[Argument] = ()
+
+    def arguments(self) -> list[Argument]:
+        return ["REDUCE", self.function, *counted(self.operands), "AS", self.name]
+
+
+@frozen
+class GroupBy:
+    """Makes one row of all rows with the same properties. Without properties, all rows are one group."""
+
+    properties: str | Sequence[str]
+    reducers: Sequence[Reduce] = ()
+
+    def arguments(self) -> list[Argument]:
+        return ["GROUPBY", *counted(self.properties), *(word for each in self.reducers for word in each.arguments())]
+
+
+@frozen
+class Apply:
+    """Computes the property `name` of each row, as in `Apply("gross", "@price * 1.2")`."""
+
+    name: str
+    expression: str
+
+    def arguments(self) -> list[Argument]:
+        return ["APPLY", self.expression, "AS", self.name]
+
+
+@frozen
+class Filter:
+    """Keeps the rows for which an expression such as `@price > 10` is true."""
+
+    expression: str
+
+    def arguments(self) -> list[Argument]:
+        return ["FILTER", self.expression]
+
+
+@frozen
+class SortBy:
+    """Sorts the rows, and keeps the first `count`. `-@price` sorts downwards. Give a `count`, or a server keeps 10."""
+
+    properties: str | Sequence[str]
+    count: int | None = None
+
+    def arguments(self) -> list[Argument]:
+        names = [str(each) for each in listed(self.properties)]
+        order = [word for name in names for word in (name.removeprefix("-"), "DESC" if name[:1] == "-" else "ASC")]
+        return ["SORTBY", *counted(order), *option("MAX", self.count)]
+
+
+@frozen
+class Limit:
+    """Keeps `count` rows after the first `offset`."""
+
+    count: int
+    offset: int = 0
+
+    def arguments(self) -> list[Argument]:
+        return ["LIMIT", self.offset, self.count]
+
+
+def escape_tag(text: str) -> str:
+    """Return the text as one tag between the braces of a query: `f"@user:{{{escape_tag(name)}}}"`.
+
+    No character acts as syntax. An empty text needs a field with `index_empty`.
+    """
+    return _PUNCTUATION_OR_SPACE.sub(r"\\\g<0>", text) or '""'
+
+
+def escape_words(text: str, match: Literal["all", "any", "phrase"] = "all") -> str:
+    """Return a query for the words of a text: `f"@title:{escape_words(question)}"`.
+
+    Punctuation only separates words, as it does in documents, so no character acts as syntax. A text without words
+    finds nothing.
+    """
+    form, separator = {"all": ("({})", " "), "any": ("({})", "|"), "phrase": ('"{}"', " ")}[match]
+    return form.format(separator.join(_WORD.findall(text)) or _NO_WORD)
