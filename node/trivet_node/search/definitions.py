@@ -7,8 +7,10 @@ and shown by FT.INFO. Options that would change a result, and that Trivet does n
 import math
 from typing import Final, final
 
+from trivet_node.search.aggregation.parser import parse_condition
 from trivet_node.search.arguments import UNKNOWN, Arguments, bad_arguments, shown, unsupported
 from trivet_node.values.doubles import parse_double
+from trivet_node.values.json.paths import parse_path
 from trivet_wire.errors import CommandError
 
 TEXT: Final = b"TEXT"
@@ -181,7 +183,8 @@ def _read_option(definition: IndexDefinition, reader: Arguments) -> None:
     elif option == b"PREFIX":
         definition.prefixes = tuple(reader.counted(option)) or (b"",)
     elif option == b"FILTER":
-        raise unsupported(b"FILTER in FT.CREATE")
+        definition.filter = reader.text(option)
+        parse_condition(definition.filter)
     elif option == b"LANGUAGE":
         definition.language = parse_language(reader.text(option), b"Invalid language")
     elif option == b"SCORE":
@@ -224,8 +227,18 @@ def _add_field(definition: IndexDefinition, field: FieldDefinition) -> None:
         if len(definition.text_positions) == TEXT_FIELDS_MAX:
             raise CommandError(b"Schema is limited to %d TEXT fields" % TEXT_FIELDS_MAX)
         definition.text_positions = (*definition.text_positions, field.position)
+    if definition.on_json:
+        _check_path(definition, field)
     definition.fields.append(field)
     definition.fields_by_name[field.name] = field
+
+
+def _check_path(definition: IndexDefinition, field: FieldDefinition) -> None:
+    try:
+        parse_path(field.path)
+    except CommandError:
+        names = (shown(field.path), shown(field.name), shown(definition.name))
+        raise CommandError(b"Invalid JSONPath '%s' in attribute '%s' in index '%s'" % names) from None
 
 
 def _read_field(definition: IndexDefinition, reader: Arguments) -> FieldDefinition:

@@ -1,13 +1,15 @@
 """A request that every shard answers in part.
 
     part = request.run_part(index, view)        on each shard
-    result = request.merge(parts)               on the node that the client has asked
+    result = request.merge(parts, ...)          on the node that the client has asked
     request.write_reply(reply, result)
 
 Each shard parses the arguments itself. A part that comes from another node is encoded on its way.
 """
 
 import importlib
+from collections.abc import Callable
+from random import Random
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from mypy_extensions import mypyc_attr
@@ -50,19 +52,19 @@ class Request(Generic[PartT, ResultT]):
     def decode_part(self, data: bytes) -> PartT:
         raise NotImplementedError
 
-    def merge(self, parts: list[PartT]) -> ResultT:
+    def merge(self, parts: list[PartT], check_time: Callable[[], None], random: Random) -> ResultT:
         raise NotImplementedError
 
     def write_reply(self, reply: ReplyBuffer, result: ResultT) -> None:
         raise NotImplementedError
 
 
-def parse_request(definition: IndexDefinition, arguments: list[bytes]) -> Request[Any, Any]:
+def parse_request(definition: IndexDefinition, arguments: list[bytes], default_dialect: int = 1) -> Request[Any, Any]:
     """Parse a whole FT.SEARCH, FT.AGGREGATE, FT.INFO or FT.TAGVALS. Raises CommandError."""
     command = arguments[0].upper()
     parse = _LOADED.get(command)
     if parse is None:
         module, function = _PARSERS[command]
         parse = _LOADED[command] = getattr(importlib.import_module(module), function)
-    request: Request[Any, Any] = parse(definition, arguments)
+    request: Request[Any, Any] = parse(definition, arguments, default_dialect)
     return request

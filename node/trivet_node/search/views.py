@@ -19,6 +19,8 @@ class View:
         slots: bytes = b"",
         may_see: Callable[[bytes], bool] | None = None,
         check_time: Callable[[], None] = _no_time_limit,
+        *,
+        is_only_part: bool = False,
     ) -> None:
         # Returns the current value of a key or None, and changes nothing.
         self.value: Callable[[bytes], object] = value
@@ -29,3 +31,5 @@ class View:
         self.may_see: Callable[[bytes], bool] | None = may_see
         # Raises CommandError if the request has run for too long. Loops call it about once in a millisecond.
         self.check_time: Callable[[], None] = check_time
+        # Whether no other part will be merged with this one. Then rows that LIMIT skips need not be loaded.
+        self.is_only_part: bool = is_only_part

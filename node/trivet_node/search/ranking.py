@@ -1,0 +1,151 @@
+"""The order of the rows of FT.SEARCH, on a shard and in the merge.
+
+Without SORTBY, rows go by descending score, then by the distance of KNN, then by key. With SORTBY, they go by the value
+and then by key, both in the given direction. Documents without a value come last in either direction.
+"""
+
+import heapq
+import math
+from typing import Any, Final, TypeAlias, final
+
+from pyroaring import BitMap
+
+from trivet_node.search.definitions import NUMERIC, IndexDefinition
+from trivet_node.search.fields import FieldReader, content
+from trivet_node.search.indexes.numbers import NumberIndex
+from trivet_node.search.matching import Matches, distance_order
+from trivet_node.values.progress import sort_in_runs
+
+SortValue: TypeAlias = float | bytes | None
+
+# To sort a match costs as much as to pass so many documents in the index of numbers.
+_SORT_COST: Final = 8
+
+
+@final
+class Hit:
+    """A match on its way into the reply. `fields` has names and values in turn, and a value may be None."""
+
+    def __init__(self, key: bytes, score: float, distance: float, value: SortValue, fields: list[bytes | None]) -> None:
+        self.key: bytes = key
+        self.score: float = score
+        # That of KNN, or 0.
+        self.distance: float = distance
+        self.value: SortValue = value
+        self.fields: list[bytes | None] = fields
+
+
+@final
+class Order:
+    """SORTBY: an attribute of the schema, or else the name of a distance."""
+
+    def __init__(self, definition: IndexDefinition, name: bytes, is_descending: bool) -> None:
+        self.name: bytes = name
+        self.is_descending: bool = is_descending
+        self.reader: FieldReader | None = None if definition.field(name) is None else FieldReader(definition, name)
+
+    def candidates(self, matches: Matches, count: int) -> BitMap:
+        """Return matches among which the first `count` are. If they are many, the index of numbers tells."""
+        numbers = self._numbers(matches)
+        if numbers is None or len(matches) ** 2 * _SORT_COST <= max(count, 512) * numbers.records:
+            return matches.documents
+        return numbers.leading(matches.documents, count, self.is_descending)
+
+    def values(self, matches: Matches, documents: list[int]) -> list[SortValue]:
+        search, reader = matches.search, self.reader
+        if reader is None or reader.field is None:
+            distances = search.distances.get(self.name, {})
+            return [_without_nan(distances.get(document, math.nan)) for document in documents]
+        numbers = self._numbers(matches)
+        if numbers is not None:
+            firsts = numbers.firsts
+            return [_without_nan(firsts[document]) for document in documents]
+        stored = search.index.columns[reader.field.position].sort_values
+        if stored is not None:
+            return [stored[document] for document in documents]
+        values: list[SortValue] = []
+        for document in documents:
+            search.step(4)
+            values.append(reader.sort_value(content(search.view.value(search.index.key_of[document]))))
+        return values
+
+    def _numbers(self, matches: Matches) -> NumberIndex | None:
+        field = None if self.reader is None else self.reader.field
+        if field is None or field.kind != NUMERIC:
+            return None
+        numbers = matches.search.index.columns[field.position].index
+        return numbers if isinstance(numbers, NumberIndex) else None
+
+
+def best_by_score(matches: Matches, scores: dict[int, float], count: int) -> list[int]:
+    """Return the first `count` documents of a query without KNN, in order."""
+    key_of = matches.search.index.key_of
+    kept: list[tuple[float, bytes, int]] = []
+    # Nothing after this can be among the first.
+    worst_score, worst_key = -math.inf, b""
+    is_full = False
+    for document in matches.documents:
+        score = scores.get(document, 0.0)
+        if is_full and (score < worst_score or (score == worst_score and key_of[document] > worst_key)):
+            continue
+        kept.append((-score, key_of[document], document))
+        if len(kept) >= 2 * count + 16:
+            matches.search.step(len(kept))
+            kept = sort_in_runs(kept)[:count]
+            worst_score, worst_key, is_full = -kept[-1][0], kept[-1][1], True
+    return [each[2] for each in sort_in_runs(kept)[:count]]
+
+
+def best_by_score_and_distance(
+    matches: Matches, scores: dict[int, float], distances: dict[int, float], count: int
+) -> list[int]:
+    key_of = matches.search.index.key_of
+    rows = [(-scores.get(each, 0.0), distance_order(distances[each]), key_of[each], each) for each in matches.documents]
+    return [row[3] for row in sort_in_runs(rows)[:count]]
+
+
+def best_by_value(keys: list[bytes], values: list[SortValue], count: int, is_descending: bool) -> list[int]:
+    """Return the places in `keys` and `values` of the first `count` rows, in order."""
+    numbers: list[object] = []
+    texts: list[object] = []
+    others: list[object] = []
+    for at, value in enumerate(values):
+        if value is None:
+            others.append((0, keys[at], at))
+        else:
+            (texts if isinstance(value, bytes) else numbers).append((value, keys[at], at))
+    places: list[int] = []
+    for rows in [texts, numbers, others] if is_descending else [numbers, texts, others]:
+        if rows and len(places) < count:
+            places += [row[2] for row in _first(rows, count - len(places), is_descending)]
+    return places
+
+
+def in_order(hits: list[Hit], order: Order | None, count: int) -> list[Hit]:
+    """Return the first `count` hits."""
+    if order is None:
+        return sort_in_runs(hits, _by_score)[:count]
+    places = best_by_value([hit.key for hit in hits], [hit.value for hit in hits], count, order.is_descending)
+    return [hits[at] for at in places]
+
+
+def nearest_hits(hits: list[Hit], count: int) -> list[Hit]:
+    return hits if len(hits) <= count else sort_in_runs(hits, _by_distance)[:count]
+
+
+def _first(rows: list[Any], count: int, is_descending: bool) -> list[Any]:
+    if len(rows) <= 16 * count:
+        return sort_in_runs(rows, None, is_descending)[:count]
+    return heapq.nlargest(count, rows) if is_descending else heapq.nsmallest(count, rows)
+
+
+def _by_score(hit: Hit) -> tuple[float, float, bytes]:
+    return -hit.score, distance_order(hit.distance), hit.key
+
+
+def _by_distance(hit: Hit) -> tuple[float, bytes]:
+    return distance_order(hit.distance), hit.key
+
+
+def _without_nan(number: float) -> float | None:
+    return None if math.isnan(number) else number

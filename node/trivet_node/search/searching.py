@@ -1,0 +1,320 @@
+"""FT.SEARCH.
+
+A shard contributes its total and its first offset + limit hits, with their fields. After KNN it contributes all its k
+nearest, unless they are sorted by their distance, because only the merge knows which of them are the k nearest of all.
+"""
+
+from typing import Final, final
+
+from pyroaring import BitMap
+
+from trivet_node.search import parts, ranking
+from trivet_node.search.arguments import UNKNOWN, Arguments, parse_integer, shown, unsupported
+from trivet_node.search.definitions import IndexDefinition
+from trivet_node.search.fields import FieldReader, all_fields, number_text
+from trivet_node.search.index import Index
+from trivet_node.search.matching import Matches, find_matches
+from trivet_node.search.query.filters import read_filter, read_geo_filter
+from trivet_node.search.query.options import BM25STD_NORM, QueryOptions
+from trivet_node.search.query.parser import parse_query
+from trivet_node.search.query.tree import Query
+from trivet_node.search.ranking import Hit, Order, SortValue
+from trivet_node.search.requests import Request
+from trivet_node.search.views import View
+from trivet_node.values.progress import PROGRESS
+from trivet_wire.errors import CommandError
+from trivet_wire.replies import RESP2, ReplyBuffer
+
+RESULTS_MAX: Final = 1_000_000
+
+_REFUSED: Final[list[bytes]] = [b"SUMMARIZE", b"HIGHLIGHT", b"WITHPAYLOADS", b"WITHCURSOR", b"WITHRAWIDS"]
+
+
+@final
+class Page:
+    """A part or a result. `best_score` is the highest of all matches, and known only if BM25STD.NORM needs it."""
+
+    def __init__(self, total: int, hits: list[Hit], best_score: float) -> None:
+        self.total: int = total
+        self.hits: list[Hit] = hits
+        self.best_score: float = best_score
+
+
+@final
+class _Statement:
+    """The arguments after the query."""
+
+    def __init__(self, definition: IndexDefinition, arguments: list[bytes], dialect: int) -> None:
+        self.options: QueryOptions = QueryOptions(dialect)
+        self.offset: int = 0
+        self.limit: int = 10
+        self.has_content: bool = True
+        self.with_scores: bool = False
+        self.with_sort_keys: bool = False
+        self.order: Order | None = None
+        # With RETURN: what each name in the reply shows.
+        self.returned: dict[bytes, bytes] | None = None
+        reader = Arguments(arguments, 3)
+        while reader.remaining() > 0:
+            given = reader.text(b"")
+            option = given.upper()
+            if not (self._read_flag(option) or self._read(definition, option, reader)):
+                raise CommandError(b"%s `%s` at position %d for <main>" % (UNKNOWN, shown(given), reader.position - 3))
+
+    def _read_flag(self, option: bytes) -> bool:
+        if option == b"NOCONTENT":
+            self.has_content = False
+        elif option == b"WITHSCORES":
+            self.with_scores = True
+        elif option == b"WITHSORTKEYS":
+            self.with_sort_keys = True
+        else:
+            return False
+        return True
+
+    def _read(self, definition: IndexDefinition, option: bytes, reader: Arguments) -> bool:
+        if option == b"LIMIT":
+            self._read_limit(reader)
+        elif option == b"RETURN":
+            self._read_return(Arguments(reader.counted(option), 0))
+        elif option == b"SORTBY":
+            self._read_order(definition, reader)
+        elif option == b"FILTER":
+            self.options.filters.append(read_filter(definition, reader))
+        elif option == b"GEOFILTER":
+            self.options.filters.append(read_geo_filter(definition, reader))
+        elif option in _REFUSED:
+            raise unsupported(option)
+        else:
+            return self.options.read(option, reader)
+        return True
+
+    def _read_limit(self, reader: Arguments) -> None:
+        if reader.remaining() < 2:
+            raise CommandError(b"LIMIT requires two arguments")
+        offset, limit = parse_integer(reader.text(b"LIMIT")), parse_integer(reader.text(b"LIMIT"))
+        if offset is None or limit is None or offset < 0 or limit < 0:
+            raise CommandError(b"LIMIT needs two numeric arguments")
+        if limit == 0 and offset != 0:
+            raise CommandError(b"The `offset` of the LIMIT must be 0 when `num` is 0")
+        if limit > RESULTS_MAX or offset > RESULTS_MAX:
+            raise CommandError(
+                b"%s exceeds maximum of %d" % (b"LIMIT" if limit > RESULTS_MAX else b"OFFSET", RESULTS_MAX)
+            )
+        self.offset, self.limit = offset, limit
+
+    def _read_return(self, reader: Arguments) -> None:
+        returned: dict[bytes, bytes] = {}
+        while reader.remaining() > 0:
+            source = name = reader.text(b"RETURN")
+            if reader.accept(b"AS"):
+                if reader.remaining() == 0:
+                    raise CommandError(b"RETURN path AS name - must be accompanied with NAME")
+                if reader.peek() == b"AS":
+                    raise CommandError(b"Alias for RETURN cannot be `AS`")
+                name = reader.text(b"RETURN")
+            returned.setdefault(name, source)
+        self.returned = returned
+        if not returned:
+            self.has_content = False
+
+    def _read_order(self, definition: IndexDefinition, reader: Arguments) -> None:
+        if self.order is not None:
+            raise CommandError(b"Multiple SORTBY steps are not allowed")
+        if reader.remaining() == 0:
+            raise CommandError(b"Bad SORTBY arguments")
+        name = reader.text(b"SORTBY")
+        self.order = Order(definition, name, not reader.accept(b"ASC") and reader.accept(b"DESC"))
+
+
+@final
+class _Output:
+    """A field of the reply. Without a reader, `source` is the name of a distance."""
+
+    def __init__(self, name: bytes, source: bytes, reader: FieldReader | None) -> None:
+        self.name: bytes = name
+        self.source: bytes = source
+        self.reader: FieldReader | None = reader
+
+
+@final
+class SearchRequest(Request[Page, Page]):
+    def __init__(self, definition: IndexDefinition, text: bytes, statement: _Statement) -> None:
+        super().__init__(statement.options.timeout_ms)
+        self.query: Query = parse_query(definition, text, statement.options)
+        self._statement: _Statement = statement
+        order = statement.order
+        if order is not None and order.reader is None and order.name not in self.query.distance_names:
+            raise CommandError(b"Property `%s` not loaded nor in schema" % shown(order.name))
+        self._outputs: list[_Output] = self._plan_outputs(definition) if statement.has_content else []
+        self._is_normalized: bool = statement.with_scores and self.query.scorer == BM25STD_NORM
+
+    def _plan_outputs(self, definition: IndexDefinition) -> list[_Output]:
+        """Distances come first, then the field of SORTBY, and then the others."""
+        order, returned, distances = self._statement.order, self._statement.returned, self.query.distance_names
+        first = distances if order is None else [*distances, order.name]
+        sources = {name: name for name in first if returned is None or name in returned}
+        if returned is not None:
+            sources.update(returned)
+        return [
+            _Output(name, source, None if source in distances else FieldReader(definition, source))
+            for name, source in sources.items()
+        ]
+
+    def run_part(self, index: Index, view: View) -> Page:
+        statement = self._statement
+        matches = find_matches(index, self.query, view)
+        if statement.limit == 0 or len(matches) == 0:
+            return Page(len(matches), [], 0.0)
+        needs_all_scores = statement.order is None or self._is_normalized
+        scores = matches.scores_of(matches.documents) if needs_all_scores else None
+        documents, hits = self._first_hits(matches, scores, view.is_only_part)
+        if scores is None and statement.with_scores:
+            scores = matches.scores_of(BitMap(documents))
+            for at, hit in enumerate(hits):
+                hit.score = scores.get(documents[at], 0.0)
+        if statement.has_content:
+            for at in range(statement.offset if view.is_only_part else 0, len(hits)):
+                hits[at].fields = self._load(matches, documents[at], hits[at].key)
+        return Page(len(matches), hits, max(scores.values()) if scores and self._is_normalized else 0.0)
+
+    def _first_hits(
+        self, matches: Matches, scores: dict[int, float] | None, is_only_part: bool
+    ) -> tuple[list[int], list[Hit]]:
+        """Return documents and their hits in order, without fields."""
+        order, nearest = self._statement.order, self.query.nearest
+        count = self._statement.offset + self._statement.limit
+        if nearest is not None and not is_only_part and not self._is_by_distance():
+            count = len(matches)
+        key_of = matches.search.index.key_of
+        distances = {} if nearest is None else matches.search.distances[nearest.name]
+        known: dict[int, float] = scores or {}
+        values: list[SortValue] = []
+        if order is not None:
+            documents = list(order.candidates(matches, count))
+            values = order.values(matches, documents)
+            places = ranking.best_by_value([key_of[each] for each in documents], values, count, order.is_descending)
+            documents, values = [documents[at] for at in places], [values[at] for at in places]
+        elif nearest is None:
+            documents = ranking.best_by_score(matches, known, count)
+        else:
+            documents = ranking.best_by_score_and_distance(matches, known, distances, count)
+        hits = [
+            Hit(key_of[each], known.get(each, 0.0), distances.get(each, 0.0), values[at] if values else None, [])
+            for at, each in enumerate(documents)
+        ]
+        return documents, hits
+
+    def _is_by_distance(self) -> bool:
+        """Return whether the rows begin with the nearest. BM25STD.NORM needs the scores of all k nearest anyway."""
+        order, nearest = self._statement.order, self.query.nearest
+        if order is None or nearest is None or self._is_normalized:
+            return False
+        return order.name == nearest.name and not order.is_descending
+
+    def _load(self, matches: Matches, document: int, key: bytes) -> list[bytes | None]:
+        search, dialect = matches.search, self._statement.options.dialect
+        value = search.view.value(key)
+        fields: list[bytes | None] = []
+        for output in self._outputs:
+            reader = output.reader
+            if reader is None:
+                distance = search.distances.get(output.source, {}).get(document)
+                if distance is not None:
+                    fields += [output.name, number_text(distance)]
+            else:
+                reader.append_to(fields, output.name, value, dialect)
+        if self._statement.returned is None:
+            _append_others(fields, all_fields(value, dialect))
+        search.step(4 + len(fields))
+        return fields
+
+    def encode_part(self, part: Page) -> bytes:
+        hits = [(hit.key, hit.score, hit.distance, hit.value, hit.fields) for hit in part.hits]
+        return parts.encode((part.total, hits, part.best_score))
+
+    def decode_part(self, data: bytes) -> Page:
+        total, hits, best_score = parts.decode(data, parts.PAGE)
+        return Page(total, [Hit(hit[0], hit[1], hit[2], hit[3], hit[4]) for hit in hits], best_score)
+
+    def merge(self, parts: list[Page], check_time: object = None, random: object = None) -> Page:
+        statement, nearest = self._statement, self.query.nearest
+        total = sum([part.total for part in parts])
+        hits = [hit for part in parts for hit in part.hits]
+        best_score = max([0.0, *[part.best_score for part in parts]])
+        if nearest is not None and len(parts) > 1:
+            total = min(total, nearest.count)
+            hits = ranking.nearest_hits(hits, nearest.count)
+            best_score = max([0.0, *[hit.score for hit in hits]])
+        if len(parts) > 1:
+            hits = ranking.in_order(hits, statement.order, statement.offset + statement.limit)
+        return Page(total, hits[statement.offset : statement.offset + statement.limit], best_score)
+
+    def write_reply(self, reply: ReplyBuffer, result: Page) -> None:
+        statement = self._statement
+        scale = result.best_score if self._is_normalized and result.best_score > 0.0 else 1.0
+        width = 1 + int(statement.with_scores) + int(statement.with_sort_keys) + int(statement.has_content)
+        if reply.protocol == RESP2:
+            reply.array(1 + len(result.hits) * width)
+            reply.integer(result.total)
+            for hit in result.hits:
+                self._write_hit(reply, hit, scale)
+            return
+        reply.raw(b"%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n")
+        reply.array(len(result.hits))
+        for hit in result.hits:
+            reply.map(width + 1)
+            self._write_hit(reply, hit, scale)
+            reply.raw(b"+values\r\n*0\r\n")
+        reply.raw(b"+total_results\r\n:%d\r\n+warning\r\n*0\r\n" % result.total)
+
+    def _write_hit(self, reply: ReplyBuffer, hit: Hit, scale: float) -> None:
+        PROGRESS.step()
+        _write_name(reply, b"id")
+        reply.bulk(hit.key)
+        if self._statement.with_scores:
+            _write_name(reply, b"score")
+            reply.double(hit.score / scale)
+        if self._statement.with_sort_keys:
+            _write_name(reply, b"sortkey")
+            _write_sort_key(reply, hit.value)
+        if self._statement.has_content:
+            _write_name(reply, b"extra_attributes")
+            reply.map(len(hit.fields) >> 1)
+            for item in hit.fields:
+                if item is None:
+                    reply.null()
+                else:
+                    reply.bulk(item)
+
+
+def parse_search(definition: IndexDefinition, arguments: list[bytes], default_dialect: int = 1) -> SearchRequest:
+    """Parse a whole FT.SEARCH. Raises CommandError."""
+    if len(arguments) < 3:
+        raise CommandError(b"ERR wrong number of arguments for 'ft.search' command")
+    return SearchRequest(definition, arguments[2], _Statement(definition, arguments, default_dialect))
+
+
+def _append_others(fields: list[bytes | None], pairs: list[bytes]) -> None:
+    """Append the fields of a document. Each replaces the value of the same name that is there already."""
+    places = {fields[at]: at for at in range(0, len(fields), 2)}
+    if not places:
+        fields.extend(pairs)
+        return
+    for at in range(0, len(pairs), 2):
+        if pairs[at] in places:
+            fields[places[pairs[at]] + 1] = pairs[at + 1]
+        else:
+            fields += [pairs[at], pairs[at + 1]]
+
+
+def _write_name(reply: ReplyBuffer, name: bytes) -> None:
+    if reply.protocol != RESP2:
+        reply.simple(name)
+
+
+def _write_sort_key(reply: ReplyBuffer, value: SortValue) -> None:
+    if value is None:
+        reply.null()
+    else:
+        reply.bulk(b"$" + value if isinstance(value, bytes) else b"#%.17g" % value)

@@ -1,0 +1,62 @@
+"""Splits text into words and tags, as RediSearch does, and finds the stem of a word.
+
+Spaces, tabs and ASCII punctuation other than `_` separate words, unless a backslash stands before them. Other control
+characters, such as line breaks, vanish and separate nothing. A NUL ends the text. So no word has a control character.
+"""
+
+import re
+from typing import Any, Final
+
+import Stemmer
+
+from trivet_node.search.definitions import FieldDefinition, lower_case
+
+# A shorter word of a document is not stemmed.
+STEMMED_BYTES_MIN: Final = 4
+
+_SEPARATORS: Final = b" \t,./(){}[]:;~!@#$%^&*-=+|'`\"<>?"
+_CONTROLS: Final = bytes([*range(9), *range(10, 32), 127])
+_TO_SPACES: Final = bytes.maketrans(_SEPARATORS, b" " * len(_SEPARATORS)).lower()
+_WORD: Final = re.compile(rb"(?:[^%s\\]++|\\.?)++" % re.escape(_SEPARATORS), re.DOTALL)
+_WORD_OF_PHRASE: Final = re.compile(rb"(?:[^%s\\]++|\\.?)++" % re.escape(_SEPARATORS.replace(b"$", b"")), re.DOTALL)
+_ESCAPE: Final = re.compile(rb"\\(.?)", re.DOTALL)
+_STEMMERS: Final[dict[bytes, Any]] = {}
+
+
+def split_words(text: bytes) -> list[bytes]:
+    """Return the words of a document in lower case, with any stop words."""
+    text = _before_nul(text)
+    if not text.isascii():
+        text = lower_case(text)
+    if b"\\" in text:
+        return _without_escapes(_WORD.findall(text.lower()))
+    return text.translate(_TO_SPACES, _CONTROLS).split()
+
+
+def split_phrase(text: bytes) -> list[bytes]:
+    """Return the words between the quotes of a query. There, `$` separates nothing."""
+    return _without_escapes(_WORD_OF_PHRASE.findall(lower_case(text)))
+
+
+def split_tags(field: FieldDefinition, text: bytes) -> list[bytes]:
+    text = _before_nul(text)
+    tags = [tag.strip() for tag in text.split(field.separator)] if field.separator else [text]
+    return [tag if field.is_case_sensitive else lower_case(tag) for tag in tags if tag or field.indexes_empty]
+
+
+def stem(language: bytes, word: bytes) -> bytes:
+    stemmer = _STEMMERS.get(language)
+    if stemmer is None:
+        # Without a cache: an index asks only once for each of its words.
+        stemmer = _STEMMERS[language] = Stemmer.Stemmer(language.decode(), 0)
+    found: bytes = stemmer.stemWord(word)
+    return found
+
+
+def _before_nul(text: bytes) -> bytes:
+    return text[: text.index(0)] if 0 in text else text
+
+
+def _without_escapes(words: list[bytes]) -> list[bytes]:
+    plain = [_ESCAPE.sub(rb"\1", word).translate(None, _CONTROLS + b"\t") for word in words]
+    return [word for word in plain if word]
