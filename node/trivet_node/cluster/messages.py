@@ -13,10 +13,13 @@ A message is a RESP array of bulk strings: the kind, the header, and further par
     AUTH-ACK         a vote
     CLAIM-REQ        a returned primary's request to confirm its claim on slots; the time of the request
     CLAIM-ACK        the confirmation; the time of the request
+    SEARCH           a piece of a letter about search indexes (letters.py): its offset, the letter's size, the bytes.
+                     Without parts: the sender has dropped a piece, because it does not know the receiver
 
 The header and the records are words `name=value`, separated by spaces. A reader skips unknown names, so that nodes of
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.
 `kinds` lists the kinds that the sender understands beyond the basic ones (versions.py).
+`search` is a digest of the sender's index definitions, if it has any.
 (Redis Cluster has the same messages in binary form: "Heartbeat packet content".)
 """
 
@@ -48,6 +51,7 @@ MANUAL_PAUSED: Final = "mfpaused"
 PUBLISH_SHARD: Final = "publishshard"
 CLAIM_REQUEST: Final = "claim-req"
 CLAIM_ACK: Final = "claim-ack"
+SEARCH: Final = "search"
 
 # In the order of CLUSTER INFO.
 KINDS: Final = (
@@ -64,6 +68,7 @@ KINDS: Final = (
     PUBLISH_SHARD,
     CLAIM_REQUEST,
     CLAIM_ACK,
+    SEARCH,
 )
 # The kinds that every version understands. This list never changes.
 BASIC_KINDS: Final = (PING, PONG, MEET, FAIL, PUBLISH, AUTH_REQUEST, AUTH_ACK, UPDATE, PUBLISH_SHARD)
@@ -111,6 +116,7 @@ class NodeRecord:
         self.importing: dict[str, int] = {}
         self.current_epoch: int = 0
         self.kinds: list[str] | None = None
+        self.search_digest: str = ""
         self.metadata: dict[str, str] = {}
 
 
@@ -147,6 +153,7 @@ def encode_header(
     table: SlotTable | None = None,
     *,
     doubt: int = 0,
+    search_digest: str = "",
 ) -> bytes:
     """Return the complete header. A primary gives its `table` if slots are open. See also encode_short_header().
 
@@ -158,6 +165,8 @@ def encode_header(
         words.append(f"slots={format_slots(primary.slots)}")
     if doubt:
         words.append(f"doubt={doubt}")
+    if search_digest:
+        words.append(f"search={search_digest}")
     if table is not None:
         words.append(f"migrating={_format_moves(slots_by_node(table.migrating))}")
         words.append(f"importing={_format_moves(slots_by_node(table.importing))}")
@@ -260,7 +269,13 @@ def _decode(arguments: list[bytes], known: dict[bytes, NodeRecord]) -> Message:
         raise MessageError(f"{kind} without the time of the request")
     if kind in _MANUAL_PARTS and not (len(parts) == _MANUAL_PARTS[kind] and all(part.isdigit() for part in parts)):
         raise MessageError(f"{kind} with wrong numbers")
+    if kind == SEARCH and parts and not (len(parts) == 3 and all(_is_size(part) for part in parts[:2])):
+        raise MessageError(f"{kind} without an offset and a size")
     return Message(kind, sender, [], parts)
+
+
+def _is_size(part: bytes) -> bool:
+    return part.isdigit() and len(part) < 19
 
 
 def _known_record(data: bytes, known: dict[bytes, NodeRecord]) -> NodeRecord:
@@ -278,6 +293,8 @@ def decode_record(data: bytes) -> NodeRecord:
         name, _, value = word.partition("=")
         if name == "kinds":
             record.kinds = value.split(",")
+        elif name == "search":
+            record.search_digest = value
         elif name not in ("host", "hostname") and not name.startswith(_METADATA):
             _set_field(record, name, value)
         elif fits_in_address(word):

@@ -5,7 +5,16 @@
 
 from typing import Final
 
-from trivet_node.cluster import confirmation, election, introductions, manual_failover, messages, sending, versions
+from trivet_node.cluster import (
+    confirmation,
+    election,
+    introductions,
+    letters,
+    manual_failover,
+    messages,
+    sending,
+    versions,
+)
 from trivet_node.cluster.claims import collisions, dead_claims, missed_moves, reopened_imports, successors
 from trivet_node.cluster.claims.ownership import accept_claim, anticipate_claim, give_up, newer_owners
 from trivet_node.cluster.effects import DeliverToShardSubscribers, DeliverToSubscribers, Disconnect, Log, Received
@@ -119,6 +128,8 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
             sender.answered_ping_ms = ping_ms
         if sender is not None and claim_request_ms != NEVER:
             confirmation.count_pong(state, sender, message.records, claim_request_ms)
+    elif message.kind == messages.SEARCH:
+        letters.receive(state, link, sender is not None, message.payload)
     elif sender is not None:
         if message.kind in _REPLICA_REQUESTS and not sender.slots:
             # The sender may have become a replica since the last heartbeat that this node has read. But if it owns
@@ -186,6 +197,7 @@ def _handle_heartbeat(
     if state.myself.primary_id == sender.id:
         copy_from_primary(state, record.migrating, record.importing)
     collisions.resolve(state, sender, record)
+    letters.compare_digest(state, sender, record.search_digest)
     _handle_gossip(state, sender, message)
     if link.number == sender.link:
         introductions.meet_if_due(state, sender)

@@ -82,9 +82,7 @@ def send_message(state: ClusterState, link: int, kind: str, parts: list[bytes]) 
 
 def publish(state: ClusterState, kind: str, channel: bytes, message: bytes, receivers: list[ClusterNode]) -> None:
     """Send a published message to those of `receivers` that are connected."""
-    primary = state.shard_primary(state.myself) or state.myself
-    header = messages.encode_short_header(state.myself, state.options.announce_host, primary, state.current_epoch)
-    data = messages.encode_message(kind, header, [channel, message])
+    data = messages.encode_message(kind, short_header(state), [channel, message])
     for node in receivers:
         if node.link_is_up:
             send(state, node.link, kind, data)
@@ -108,6 +106,12 @@ def ping_idle(state: ClusterState, nodes: list[ClusterNode]) -> None:
             ping(state, node)
 
 
+def short_header(state: ClusterState) -> bytes:
+    """Return the header for the kinds of messages of which there are many."""
+    primary = state.shard_primary(state.myself) or state.myself
+    return messages.encode_short_header(state.myself, state.options.announce_host, primary, state.current_epoch)
+
+
 def _header(state: ClusterState) -> bytes:
     primary = state.shard_primary(state.myself) or state.myself
     table = state.table
@@ -119,4 +123,5 @@ def _header(state: ClusterState) -> bytes:
         state.current_epoch,
         table if has_open_slots else None,
         doubt=claim_doubt(state),
+        search_digest=state.mail.digest,
     )

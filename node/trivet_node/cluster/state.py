@@ -10,6 +10,7 @@ the square of the nodes for each piece, so a large cluster (ClusterState.is_larg
     a change in another shard      is saved with the next ones, at a limited rate       machine.py
 """
 
+from collections import deque
 from random import Random
 from typing import Final, final
 
@@ -60,6 +61,34 @@ class Link:
         self.pings: list[int] = []
         # When each of them was sent.
         self.ping_times_ms: list[int] = []
+        # The pieces of the letter that is arriving, and their size (letters.py).
+        self.pieces: list[bytes] = []
+        self.pieces_bytes: int = 0
+
+
+@final
+class Outbox:
+    """The letters that wait for one link. `sent_bytes` of the first one are sent, and `waiting_bytes` of all are not."""
+
+    def __init__(self) -> None:
+        self.letters: deque[bytes] = deque()
+        self.sent_bytes: int = 0
+        self.waiting_bytes: int = 0
+
+
+@final
+class Mail:
+    """What this node exchanges with others about search indexes (letters.py)."""
+
+    def __init__(self) -> None:
+        # The digest of this node's index definitions; empty if it has never had any.
+        self.digest: str = ""
+        # The IDs of the primaries whose heartbeats have shown another digest.
+        self.differing: dict[str, None] = {}
+        # Complete letters, each with the number of its link.
+        self.inbox: deque[tuple[int, bytes]] = deque()
+        # By the number of the link. None of them is empty.
+        self.outboxes: dict[int, Outbox] = {}
 
 
 @final
@@ -147,6 +176,7 @@ class ClusterState:
         self.nodes: dict[str, ClusterNode] = {myself.id: myself}
         self.table: SlotTable = SlotTable()
         self.key_moves: KeyMoves = KeyMoves()
+        self.mail: Mail = Mail()
         self.current_epoch: int = 0
         self.last_vote_epoch: int = 0
         self.healthy: bool = False
