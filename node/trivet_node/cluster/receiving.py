@@ -131,11 +131,15 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
     elif message.kind == messages.SEARCH:
         letters.receive(state, link, sender is not None, message.payload)
     elif sender is not None:
-        if message.kind in _REPLICA_REQUESTS and not sender.slots:
-            # The sender may have become a replica since the last heartbeat that this node has read. But if it owns
-            # slots, it has won its election meanwhile, and the request is late.
-            _update_role(state, sender, message.sender)
+        _update_role_of_requester(state, sender, message)
         _handle_message(state, link, sender, message)
+
+
+def _update_role_of_requester(state: ClusterState, sender: ClusterNode, message: Message) -> None:
+    if message.kind in _REPLICA_REQUESTS and not sender.slots:
+        # The sender may have become a replica since the last heartbeat that this node has read. But if it owns
+        # slots, it has won its election meanwhile, and the request is late.
+        _update_role(state, sender, message.sender)
 
 
 def _known_sender(state: ClusterState, message: Message) -> ClusterNode | None:

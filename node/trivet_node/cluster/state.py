@@ -68,7 +68,7 @@ class Link:
 
 @final
 class Outbox:
-    """The letters that wait for one link. `sent_bytes` of the first one are sent, and `waiting_bytes` of all are not."""
+    """The letters for one link. `sent_bytes` of the first one are sent, and `waiting_bytes` of all are not."""
 
     def __init__(self) -> None:
         self.letters: deque[bytes] = deque()

@@ -28,10 +28,12 @@ from trivet_node.cluster.effects import (
     Tick,
 )
 from trivet_node.cluster.machine import ClusterMachine
+from trivet_node.cluster.nodes import earliest
 from trivet_node.cluster.secret import NONCE_BYTES
 from trivet_node.config.settings import Config
 from trivet_node.server import cluster
 from trivet_node.server.drivers import ClusterBusControl
+from trivet_node.server.search.cluster import driver as search
 from trivet_node.server.state import Server
 from trivet_node.shell import older_nodes
 from trivet_node.shell.bus_link import BusLink
@@ -246,12 +248,14 @@ class ClusterBus(ClusterBusControl):
         return bool(events)
 
     def _reset_timer(self) -> None:
-        """Set the timer to the next deadline of the cluster machine."""
+        """Set the timer to the next deadline of the cluster machine, or of the searches."""
         if self._full_links:
             self._timer.relative_deadline = 0
             return
-        delay_s = max(0, self._machine.next_deadline() - self._host.monotonic_ms()) / MS_PER_S
-        self._timer.relative_deadline = delay_s
+        due_ms = self._machine.next_deadline()
+        if search.is_in_use(self._server, self._machine.state):
+            due_ms = earliest(due_ms, search.next_deadline(self._server, self._machine.state))
+        self._timer.relative_deadline = max(0, due_ms - self._host.monotonic_ms()) / MS_PER_S
 
     def _handle_event(self, event: Event) -> None:
         self._step(event)
@@ -269,8 +273,21 @@ class ClusterBus(ClusterBusControl):
     def _finish_events(self) -> None:
         """Carry out the effects that had to wait, reset the timer, and write to clients."""
         cluster.carry_out_deferred(self._server)
+        if search.is_in_use(self._server, self._machine.state):
+            self._serve_searches()
         self._reset_timer()
         self._flush_clients()
+
+    def _serve_searches(self) -> None:
+        """An answer leaves only after the writes that it shows have gone to the file and to the replicas."""
+        server, state = self._server, self._machine.state
+        try:
+            search.work(server, state, self._host.monotonic_ms())
+            cluster.carry_out_deferred(server)
+            self._flush_clients()
+            search.send(server, state)
+        except Exception:
+            self._host.log_exception("The work for searches has failed")
 
     def _accept(self, descriptor: int) -> None:
         """Accept a connection on the listener with this file descriptor. Do nothing if it belongs to a closed link."""

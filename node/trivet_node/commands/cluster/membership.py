@@ -13,6 +13,7 @@ from trivet_node.server.execution import receipts
 from trivet_node.server.failover import promotion
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import require_loaded
+from trivet_node.server.search.sharing import forget_entries
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_node.values.strings import parse_integer
@@ -61,6 +62,9 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
     administration.reset(state, kind != b"soft", redirects=kind == b"redirect")
     commit(server)
     receipts.end_all(server)
+    # The indexes belong to the cluster that this node leaves. Only that is propagated, not CLUSTER RESET.
+    forget_entries(server)
+    server.propagation.rewrite_as([])
     client.reply.ok()
 
 

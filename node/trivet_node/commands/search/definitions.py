@@ -8,6 +8,7 @@ from trivet_node.search.catalog import INDEX
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.search import deletion, upkeep, waiting
 from trivet_node.server.search.changes import deletes_documents, plan_change
+from trivet_node.server.search.cluster.commands import needs_shards, start_change, wake
 from trivet_node.server.search.rights import rights_of
 from trivet_node.server.search.sharing import store_entries
 from trivet_node.server.state import Server
@@ -60,12 +61,16 @@ def list_(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def run_change(server: Server, client: Client, arguments: list[bytes]) -> None:
     """Run a command that changes the catalog. `arguments[0]` is its original name, whatever `rename-command` says."""
+    if needs_shards(server, client, True):
+        start_change(server, client, arguments)
+        return
     entries = plan_change(server, arguments)
     if deletes_documents(arguments) and not _delete_documents(server, client, arguments):
         return
     store_entries(server, entries)
     server.propagation.rewrite_as([])
     upkeep.follow_catalog(server)
+    wake(server)
     client.reply.ok()
 
 

@@ -194,7 +194,12 @@ def _refused_without_memory(server: Server, client: Client, command: Command, fl
 def _refused_as_write(server: Server, checks: i64, command: Command, flags: i64) -> bytes | None:
     if checks & (CHECK_DISK | CHECK_AOF) != 0 and command.name == "ping":
         return _disk_error(server, checks)
-    return refused_write(server, checks) if flags & WRITE != 0 else None
+    if flags & WRITE == 0:
+        return None
+    if checks & CHECK_CLUSTER != 0 and checks & CHECK_READ_ONLY != 0 and command.name.startswith("ft."):
+        # A replica of a cluster has the primaries change the indexes.
+        return None
+    return refused_write(server, checks)
 
 
 def _disk_error(server: Server, checks: i64) -> bytes:

@@ -12,6 +12,7 @@ index up to date before each query. So a query sees all earlier writes, and no e
     live.py         one index: its build, and the expiry of its documents
     waiting.py      clients that wait until an index is complete
     queries.py      runs a query
+    cluster/        queries and changes for all shards
     rights.py       which keys a user may find
 
 A node imports indexes.py, live.py and the extra only when it has an index.

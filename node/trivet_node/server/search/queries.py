@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from trivet_node.clients.client import Client
 from trivet_node.server.search import upkeep, waiting
+from trivet_node.server.search.cluster.commands import needs_shards, start_query
 from trivet_node.server.search.rights import key_filter, rights_of
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
@@ -39,7 +40,11 @@ def run_query(
     """Run a query, and call `finish` with the request and its result. Raises CommandError.
 
     If the index is incomplete, block the client instead. Its handler then runs again later. FT.INFO never waits.
+    If other shards have a part, also block the client. `finish` is then called later.
     """
+    if needs_shards(server, client, False):
+        start_query(server, client, arguments, lambda request, parts: _merge(server, request, parts), finish)
+        return
     command = arguments[0].upper()
     live = upkeep.open_index(server, upkeep.resolve(server, command, arguments[1]))
     request = parse_query(server, live, arguments)
@@ -54,6 +59,10 @@ def run_query(
         result.percent_indexed = live.built_share()
         result.uses = live.uses
     finish(request, result)
+
+
+def _merge(server: Server, request: "Request[Any, Any]", parts: list[Any]) -> Any:
+    return request.merge(parts, _TimeLimit(server, timeout_of(server, request)).check, server.random)
 
 
 def parse_query(server: Server, live: "LiveIndex", arguments: list[bytes]) -> "Request[Any, Any]":

@@ -5,9 +5,10 @@ apply()                             a change from the primary or from the append
 flush()                             FLUSHALL or FLUSHDB
 """
 
+from trivet_node.cluster.effects import ResetTimer
 from trivet_node.search.catalog import FORGET, STORE, Entry, encode_entries
 from trivet_node.server.search.state import read_entries
-from trivet_node.server.state import Server
+from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.replies import encode_command
 
 
@@ -33,9 +34,25 @@ def apply(server: Server, change: bytes) -> None:
 
 
 def flush(server: Server) -> None:
-    """Drop all indexes, whichever database is flushed, as Redis 8 does. Replicas do the same for the same command."""
-    if server.search.catalog.size_bytes != 0 and not server.config.cluster_enabled:
+    """Drop all indexes, whichever database is flushed, as Redis 8 does. Replicas do the same for the same command.
+
+    In a cluster, only a primary with slots does so. Its tombstones go to its replicas and to all other shards. Each
+    replaces only the version that this node has, so that a shard that lags drops no newer index.
+    """
+    catalog = server.search.catalog
+    if catalog.size_bytes == 0:
+        return
+    if not server.config.cluster_enabled:
         apply(server, FORGET)
+    elif _serves_slots(server):
+        living = [entry for entry in catalog.entries() if entry.words]
+        store_entries(server, [Entry(each.kind, each.name, each.counter, each.origin + b"-", []) for each in living])
+        server.drivers.cluster_bus.perform(ResetTimer())
+
+
+def _serves_slots(server: Server) -> bool:
+    is_primary = server.role.is_primary and server.checks & CHECK_LOADING == 0
+    return is_primary and server.cluster is not None and server.cluster.state.myself.is_voter()
 
 
 def _add_change(server: Server, change: bytes) -> None:

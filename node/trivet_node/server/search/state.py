@@ -8,6 +8,7 @@ from trivet_node.search.catalog import SEARCH_MARK, Catalog, Entry, decode_entri
 from trivet_node.server.drivers import Log
 
 if TYPE_CHECKING:
+    from trivet_node.server.search.cluster.state import Coordinator
     from trivet_node.server.search.indexes import Indexes
 
 
@@ -24,6 +25,8 @@ class SearchState:
         self.unfreed_bytes: i64 = 0
         # False if surely no client waits for an index.
         self.has_waits: bool = False
+        # None until search is used in a cluster.
+        self.coordinator: Coordinator | None = None
 
     def memory_bytes(self) -> i64:
         """Return the memory that maxmemory limits."""

@@ -32,12 +32,13 @@ _TIMEOUT_MS: Final = 10_000
 
 @final
 class Publication:
-    """A message for the subscribers of other nodes."""
+    """A message for the subscribers of other nodes. With a `link` of the bus, it is an answer about search instead."""
 
-    def __init__(self, channel: bytes, message: bytes, is_for_shard: bool) -> None:
+    def __init__(self, channel: bytes, message: bytes, is_for_shard: bool, link: int | None = None) -> None:
         self.channel: bytes = channel
         self.message: bytes = message
         self.is_for_shard: bool = is_for_shard
+        self.link: int | None = link
 
     def size_bytes(self) -> int:
         return len(self.channel) + len(self.message) + _REPLY_OVERHEAD_BYTES

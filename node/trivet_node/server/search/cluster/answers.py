@@ -1,0 +1,203 @@
+"""What a primary does with the question of a coordinator.
+
+It answers for a slot only if it would run a GET on that slot now, and changes something only if it would run a write.
+Otherwise the answer is Later: nothing waits here. The caller lets each answer pass the same checks as a reply.
+"""
+
+from collections import Counter
+from typing import TYPE_CHECKING, Final
+
+from trivet_node.clients.pause import NOTHING, WRITES
+from trivet_node.cluster.nodes import NEVER
+from trivet_node.cluster.slots import slot_flags, slots_by_node, slots_in
+from trivet_node.cluster.state import ClusterState
+from trivet_node.command import CommandError
+from trivet_node.keyspace.slot_migration import keys_in_slot
+from trivet_node.search.catalog import Entry, decode_entries, encode_entries
+from trivet_node.server.connections.admission import refused_write
+from trivet_node.server.search import deletion, queries, upkeep
+from trivet_node.server.search.changes import deletes_documents, plan_change
+from trivet_node.server.search.cluster.messages import (
+    AS_OWNER,
+    AS_SOURCE,
+    NO_SLOTS,
+    Answer,
+    Compare,
+    Confirm,
+    Decide,
+    Entries,
+    Later,
+    Question,
+    Refused,
+    Same,
+    Slots,
+    Store,
+    Visit,
+    Visited,
+    version_of,
+)
+from trivet_node.server.search.sharing import store_entries
+from trivet_node.server.state import CHECK_LOADING, CHECK_SUSPENDED, Server
+from trivet_node.values.progress import with_progress
+
+if TYPE_CHECKING:
+    from trivet_node.server.search.live import LiveIndex
+
+_BUILDING: Final = Later(b"is still building the index", is_building=True)
+_PERCENT: Final = 100
+
+
+def writes(question: Question) -> bool:
+    """Return whether the primary must be able to write for a question."""
+    if isinstance(question, Visit):
+        return deletes_documents(question.arguments)
+    return question.must_be_writable if isinstance(question, Compare) else not isinstance(question, Confirm)
+
+
+def hindrance(server: Server, state: ClusterState, is_write: bool) -> Later | None:
+    """Return why this node cannot read or write as a primary now, or None."""
+    if server.checks & CHECK_LOADING != 0:
+        return Later(b"is loading its data")
+    if not (state.myself.is_primary() and server.role.is_primary) or server.deferred_effects:
+        return Later(b"is not a primary now")
+    if not state.healthy and (is_write or not state.options.allow_reads_when_down):
+        return Later(b"regards the cluster as down")
+    is_unconfirmed = state.unconfirmed_since_ms != NEVER or state.unheard_since_ms != NEVER
+    if (state.healthy and is_unconfirmed) or server.checks & CHECK_SUSPENDED != 0:
+        return Later(b"does not know whether it still serves its slots")
+    # With synchronous replication, a read may have to delete expired keys.
+    permitted_pauses = (NOTHING,) if is_write or server.keyspace.replicates_expiry else (NOTHING, WRITES)
+    if server.pauses.kind not in permitted_pauses:
+        return Later(b"has paused its clients")
+    refused = refused_write(server, server.checks) if is_write else None
+    return None if refused is None else Later(b"refuses writes with " + refused.partition(b" ")[0])
+
+
+def answer(server: Server, state: ClusterState, question: Question) -> Answer:
+    """Do what a question asks for. There must be no hindrance(). The caller propagates the effects."""
+    catalog = server.search.catalog
+    try:
+        if isinstance(question, Visit):
+            return _visit(server, state, question)
+        if isinstance(question, Confirm):
+            return Same() if question.table_version == _table_version(server, state) else Later(b"is moving slots")
+        if isinstance(question, Compare):
+            return Same() if question.digest == catalog.digest() else Entries(catalog.encode())
+        return _store(server, question) if isinstance(question, Store) else _decide(server, question)
+    except CommandError as error:
+        return Refused(error.text)
+
+
+def _store(server: Server, question: Store) -> Answer:
+    entries = decode_entries(question.entries)
+    if entries is None:
+        raise CommandError(b"ERR Another node has sent unreadable index definitions")
+    store_entries(server, entries)
+    upkeep.follow_catalog(server)
+    return Same()
+
+
+def _decide(server: Server, question: Decide) -> Answer:
+    known = server.search.catalog.entries()
+    named = [entry for entry in known if entry.name == question.arguments[1]]
+    if named and max(named, key=lambda entry: entry.counter).origin == question.change_id:
+        return Entries(encode_entries([entry for entry in known if entry.origin == question.change_id]))
+    planned = plan_change(server, question.arguments)
+    entries = [Entry(each.kind, each.name, each.counter, question.change_id, each.words) for each in planned]
+    store_entries(server, entries)
+    upkeep.follow_catalog(server)
+    return Entries(encode_entries(entries))
+
+
+def _visit(server: Server, state: ClusterState, visit: Visit) -> Answer:
+    entry = server.search.catalog.resolve(visit.arguments[1])
+    visited = _choose_slots(server, state, visit)._replace(version=version_of(entry))
+    if not visited.slots:
+        return visited
+    if entry is not None and visited.version != visit.version:
+        visited = visited._replace(definition=entry.words)
+    try:
+        live = upkeep.open_index(server, upkeep.resolve(server, visit.arguments[0], visit.arguments[1]))
+        if deletes_documents(visit.arguments):
+            return _delete(server, state, live, visit, visited)
+        return _query(server, state, live, visit, visited)
+    except CommandError as error:
+        return visited._replace(error=error.text)
+
+
+def _choose_slots(server: Server, state: ClusterState, visit: Visit) -> Visited:
+    """Return an answer that has only the slots for which this node can answer."""
+    table = state.table
+    wanted = visit.slots & ~_held_slots(server)
+    owned = wanted & state.myself.slots
+    moves = {target: slots & owned for target, slots in slots_by_node(table.migrating).items() if slots & owned}
+    # The sets do not overlap.
+    migrating = sum(moves.values())
+    if visit.role == AS_OWNER:
+        return Visited(Slots(owned & ~migrating), b"", open_slots=Slots(migrating))
+    if visit.role != AS_SOURCE:
+        # The target may have become the owner before the source knows that.
+        importing = wanted & sum(slots_by_node(table.importing).values())
+        slots = (importing | owned) & ~migrating
+        return Visited(visit.slots if slots == visit.slots else NO_SLOTS, b"")
+    if not moves:
+        return Visited(NO_SLOTS, b"")
+    target = min(moves)
+    return Visited(Slots(moves[target]), b"", target_id=target.encode(), table_version=_table_version(server, state))
+
+
+def _held_slots(server: Server) -> int:
+    """Return the slots on which requests wait, because an atomic move is about to end."""
+    flags = server.pauses.held_slots
+    return int(flags[::-1].translate(bytes.maketrans(b"\x00\x01", b"01")), 2) if flags else 0
+
+
+def _table_version(server: Server, state: ClusterState) -> bytes:
+    return b"%b %d" % (server.run_id.encode(), state.table.version)
+
+
+def _query(server: Server, state: ClusterState, live: "LiveIndex", visit: Visit, visited: Visited) -> Answer:
+    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+
+    request = parse_request(live.definition, visit.arguments, visit.dialect)
+    if request.timeout_ms is None:
+        request.timeout_ms = visit.timeout_ms
+    is_info = visit.arguments[0] == b"FT.INFO"
+    if not upkeep.catch_up(server, live) and not is_info:
+        return _BUILDING
+    live.uses += visit.role == AS_OWNER
+    slots = slot_flags(visited.slots)
+    part = queries.run_local_part(server, request, live, visit.rights, slots=slots, hidden=visit.hidden)
+    if is_info and visit.role != AS_OWNER:
+        # The other figures are those of the whole index, which this node gives as an owner.
+        part.counts = Counter(documents=part.counts["documents"])
+    percent = int(_PERCENT * live.built_share())
+    return visited._replace(
+        part=request.encode_part(part),
+        built_percent=_PERCENT if upkeep.is_complete(server, live) else min(percent, _PERCENT - 1),
+        uses=live.uses,
+        keys=_keys_of_source(server, state, live, visited.slots) if visit.role == AS_SOURCE else None,
+    )
+
+
+def _keys_of_source(server: Server, state: ClusterState, live: "LiveIndex", slots: int) -> list[bytes]:
+    """Return the keys for which this node would not send a client to the target. They need not be documents here."""
+    database = server.keyspace.database(0)
+    keys: list[bytes] = []
+    for slot in slots_in(slots):
+        present = keys_in_slot(database, slot, int(database.table.slot_sizes[slot]))
+        keys += [key for key in with_progress(present) if live.definition.covers(key) and not database.is_expired(key)]
+        keys += [key for index, key in state.key_moves.doubted.get(slot, {}) if index == 0]
+    return keys
+
+
+def _delete(server: Server, state: ClusterState, live: "LiveIndex", visit: Visit, visited: Visited) -> Answer:
+    if visited.version != visit.version:
+        raise CommandError(b"ERR The index has changed while its documents were deleted. Send the command again")
+    deletion.require_rights(live, visit.rights)
+    if any(visited.slots >> slot & 1 for slot in state.key_moves.doubted):
+        return Later(b"waits until the target of a failed MIGRATE has deleted its copies")
+    if not upkeep.catch_up(server, live):
+        return _BUILDING
+    deletion.delete_documents(server, live, visit.rights, slot_flags(visited.slots))
+    return visited

@@ -1,0 +1,160 @@
+"""The commands of clients in a cluster: each starts a job, and its client waits. `arguments[0]` is the original name.
+
+    needs_shards()      whether a command must go this way, or runs as on a lone node
+    start_query()       FT.SEARCH, FT.AGGREGATE, FT.INFO, FT.TAGVALS
+    start_change()      FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP and the commands for aliases
+
+The catalog of this node decides nothing: it may be a replica that lags.
+"""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from trivet_node.clients.client import CLUSTER_READONLY, PRIMARY, Client
+from trivet_node.cluster.effects import ResetTimer
+from trivet_node.cluster.slots import ALL_SLOTS
+from trivet_node.cluster.state import ClusterState
+from trivet_node.command import CommandError
+from trivet_node.search.catalog import INDEX, Entry
+from trivet_node.server.execution import receipts
+from trivet_node.server.execution.blocking import may_block
+from trivet_node.server.search import upkeep
+from trivet_node.server.search.changes import deletes_documents
+from trivet_node.server.search.cluster import plans
+from trivet_node.server.search.cluster.jobs import Job, Limits, OutOfTime
+from trivet_node.server.search.cluster.messages import Visit, Visited, version_of
+from trivet_node.server.search.cluster.state import ShardsWait, coordinator_of
+from trivet_node.server.search.rights import rights_of
+from trivet_node.server.state import CHECK_LOADING, Server
+
+if TYPE_CHECKING:
+    from trivet_node.search.requests import Request
+
+Merge = Callable[["Request[Any, Any]", list[Any]], Any]
+Finish = Callable[["Request[Any, Any]", Any], None]
+
+# For how long a command tries again at most, for example while a shard fails over.
+_RETRY_MAX_MS: Final = 3000
+# How much longer than its time limit a query waits for an answer. The shard itself reports a query that is too slow.
+_TRANSFER_MS: Final = 1000
+# For a query without a time limit, and for deleting documents. A node that is alive may still have dropped an answer.
+_UNLIMITED: Final = Limits(_RETRY_MAX_MS, 60_000, 2**62)
+_CHANGE_LIMITS: Final = Limits(_RETRY_MAX_MS, _RETRY_MAX_MS, 0)
+_CHANGE_ID_BYTES: Final = 16
+_PERCENT: Final = 100
+
+
+def needs_shards(server: Server, client: Client, is_change: bool) -> bool:
+    """Return False outside a cluster, and if this node would run the client's commands on all slots now."""
+    if server.cluster is None or client.flags & PRIMARY != 0 or server.checks & CHECK_LOADING != 0:
+        return False
+    state = server.cluster.state
+    may_serve = server.role.is_primary or (client.flags & CLUSTER_READONLY != 0 and not is_change)
+    has_all = state.shard_slots() == ALL_SLOTS and not state.table.migrating and not server.pauses.held_slots
+    return not (may_serve and has_all and state.healthy)
+
+
+def wake(server: Server) -> None:
+    """Have driver.py work soon."""
+    if server.cluster is not None:
+        server.drivers.cluster_bus.perform(ResetTimer())
+
+
+def start_query(server: Server, client: Client, arguments: list[bytes], merge: Merge, finish: Finish) -> None:
+    """Block the client. When all shards have answered, `merge` their parts, and call `finish` with the result."""
+    state = _state_for_waiting(server, arguments)
+    catalog, config = server.search.catalog, server.config
+    entry = catalog.resolve(arguments[1])
+    rights = rights_of(client, arguments)
+    visit = Visit(arguments, rights, version_of(entry), config.search_default_dialect, config.search_timeout)
+    words = [] if entry is None else entry.words
+    request = _parse_known(server, visit)
+    timeout_ms = visit.timeout_ms if request is None or request.timeout_ms is None else request.timeout_ms
+
+    def reply(job: Job) -> None:
+        answers: list[Visited] = _result_of(job)
+        definition = answers[0].definition
+        parsed = request if request is not None and definition is None else _parse(server, definition or words, visit)
+        result = merge(parsed, [parsed.decode_part(answer.part) for answer in answers])
+        if arguments[0] == b"FT.INFO":
+            _add_progress(result, answers)
+        finish(parsed, result)
+
+    limits = Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED
+    _start(server, Job(plans.visit_all(state, catalog, visit), limits), ShardsWait(client, reply, None))
+
+
+def start_change(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """Block the client until the primaries of all slots have the change."""
+    state = _state_for_waiting(server, arguments)
+    limits = _UNLIMITED if deletes_documents(arguments) else _CHANGE_LIMITS
+    coordinator = coordinator_of(server)
+    change = coordinator.unsettled.pop(tuple(arguments), None)
+    if change is None:
+        change = plans.Change(server.drivers.process.random_bytes(_CHANGE_ID_BYTES).hex().encode(), arguments)
+
+    def reply(job: Job) -> None:
+        if isinstance(job.error, OutOfTime) and change.has_begun:
+            coordinator.keep_unsettled(change)
+            text = b"ERR Only some shards may have the change, because %b. Send the command again"
+            raise CommandError(text % job.error.text)
+        _result_of(job)
+        client.reply.ok()
+
+    if client.numbering is not None:
+        # Other shards act before this node could store a receipt. After a break, the request "may have run" (rule X7).
+        receipts.add_unknown_outcome(server, client, client.numbering)
+    plan = plans.change(state, server.search.catalog, change, rights_of(client, arguments, writes=True))
+    _start(server, Job(plan, limits), ShardsWait(client, reply, change))
+
+
+def _state_for_waiting(server: Server, arguments: list[bytes]) -> ClusterState:
+    if not may_block(server):
+        raise CommandError(b"ERR %b needs other shards, so it cannot run in a transaction or a script" % arguments[0])
+    assert server.cluster is not None
+    return server.cluster.state
+
+
+def _start(server: Server, job: Job, wait: ShardsWait) -> None:
+    coordinator = coordinator_of(server)
+    coordinator.jobs.start(job)
+    coordinator.waits[job] = wait
+    server.blocking.block(wait)
+    wake(server)
+
+
+def _result_of(job: Job) -> Any:
+    if isinstance(job.error, OutOfTime):
+        if job.error.is_building:
+            raise CommandError(b"Timeout limit was reached: %b. Try again" % job.error.text)
+        raise CommandError(b"CLUSTERDOWN Search needs all shards, but " + job.error.text)
+    if job.error is not None:
+        raise job.error
+    return job.result
+
+
+def _parse_known(server: Server, visit: Visit) -> "Request[Any, Any] | None":
+    """Parse a query for this node's version of the index. Only the shards can tell whether an error is real."""
+    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+
+    try:
+        live = upkeep.open_index(server, upkeep.resolve(server, visit.arguments[0], visit.arguments[1]))
+        return parse_request(live.definition, visit.arguments, visit.dialect)
+    except CommandError:
+        return None
+
+
+def _parse(server: Server, words: list[bytes], visit: Visit) -> "Request[Any, Any]":
+    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+
+    # This names the extra if it is missing.
+    live = upkeep.new_index(server, Entry(INDEX, words[1], 0, b"", words))
+    return parse_request(live.definition, visit.arguments, visit.dialect)
+
+
+def _add_progress(totals: Any, answers: list[Visited]) -> None:
+    """Complete the result of FT.INFO. The slowest shard says how much is built."""
+    percent = min(answer.built_percent for answer in answers)
+    totals.is_indexing = percent < _PERCENT
+    totals.percent_indexed = percent / _PERCENT
+    totals.uses = max(answer.uses for answer in answers)

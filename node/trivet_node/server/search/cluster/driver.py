@@ -1,0 +1,210 @@
+"""The work for searches between two events of the bus. The shell keeps this order:
+
+    work()             answer questions, continue jobs, and reply to the clients whose jobs have ended
+    (it then writes the append-only file, the replication stream and the replies)
+    send()             let questions and answers leave
+    next_deadline()    when to call these again if nothing happens before
+
+So an answer leaves when a reply would. With synchronous replication, it also waits for the members, as a published
+message does. This holds for the answers of a node to itself, too. `now_ms` is the monotonic time.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from trivet_node.cluster import letters, messages, versions
+from trivet_node.cluster.nodes import NEVER
+from trivet_node.cluster.state import ANNOUNCE_SOON, ClusterState
+from trivet_node.command import CommandError
+from trivet_node.server import cluster
+from trivet_node.server.checks import end_frozen_view
+from trivet_node.server.connections import pause
+from trivet_node.server.execution.blocking import serve_ready_keys
+from trivet_node.server.search.cluster import answers, plans
+from trivet_node.server.search.cluster.jobs import Job, Limits
+from trivet_node.server.search.cluster.messages import Answer, Later, Question, Refused, Store, decode, encode
+from trivet_node.server.search.cluster.state import Coordinator, ShardsWait, coordinator_of
+from trivet_node.server.state import CHECK_LOADING, Server
+
+# After this time, further letters wait until the clients have had their turn.
+_TURN_US: Final = 2000
+# A node answers Later while so much waits for the coordinator's link.
+_WAITING_MAX_BYTES: Final = 64 * 1024 * 1024
+# How much a link gets at once, unless cluster-link-sendbuf-limit is small.
+_SENT_AT_ONCE_BYTES: Final = 256 * 1024
+_PULL_LIMITS: Final = Limits(0, 5000, 0)
+_INTERNAL_ERROR: Final = b"ERR internal error, see the log of the server"
+
+
+def is_in_use(server: Server, state: ClusterState) -> bool:
+    """Return whether the other functions may have something to do."""
+    search, mail = server.search, state.mail
+    return search.coordinator is not None or search.catalog.size_bytes != 0 or bool(mail.inbox or mail.differing)
+
+
+def work(server: Server, state: ClusterState, now_ms: int) -> None:
+    """Call this when no command runs."""
+    coordinator = coordinator_of(server)
+    clock = server.stopwatch.clock
+    end_us = clock.lap_us() + _TURN_US
+    _update_digest(server, state, coordinator, announces=True)
+    for _ in range(len(state.mail.inbox)):
+        _read_letter(server, state, coordinator, *state.mail.inbox.popleft())
+        if clock.lap_us() >= end_us:
+            break
+    if state.mail.differing and coordinator.pull is None:
+        _start_pull(server, state, coordinator)
+    for job, wait in list(coordinator.waits.items()):
+        # A change goes on without its client, so that the shards do not stay different.
+        if wait.change is None and not _is_waiting(server, wait):
+            coordinator.jobs.cancel(job)
+            del coordinator.waits[job]
+    for job in coordinator.jobs.advance(state, now_ms):
+        if job is coordinator.pull:
+            coordinator.pull = None
+        else:
+            _finish(server, coordinator.waits.pop(job), job)
+
+
+def send(server: Server, state: ClusterState) -> None:
+    if state.mail.outboxes:
+        limit_bytes = server.config.cluster_link_sendbuf_limit // 2 or _SENT_AT_ONCE_BYTES
+        cluster.send_letters(server, min(limit_bytes, _SENT_AT_ONCE_BYTES))
+
+
+def next_deadline(server: Server, state: ClusterState) -> int:
+    """Return a monotonic time, 0 for "at once", or NEVER."""
+    coordinator = coordinator_of(server)
+    if state.mail.inbox or letters.can_send(state):
+        return 0
+    if coordinator.announced_generation != server.search.catalog.generation and server.role.is_primary:
+        return 0
+    return coordinator.jobs.next_deadline() if coordinator.jobs else NEVER
+
+
+def _update_digest(server: Server, state: ClusterState, coordinator: Coordinator, announces: bool) -> None:
+    """Put the catalog's digest into the heartbeats. A primary that `announces` it sends one to all nodes soon."""
+    catalog = server.search.catalog
+    if coordinator.announced_generation == catalog.generation:
+        return
+    coordinator.announced_generation = catalog.generation
+    digest = catalog.digest().hex() if catalog.size_bytes != 0 else ""
+    if digest != state.mail.digest:
+        state.mail.digest = digest
+        if announces and digest and state.myself.is_primary():
+            state.todo |= ANNOUNCE_SOON
+            cluster.commit(server)
+
+
+def _start_pull(server: Server, state: ClusterState, coordinator: Coordinator) -> None:
+    differing = state.mail.differing
+    node = state.nodes.get(next(iter(differing)))
+    del differing[next(iter(differing))]
+    if node is None or not versions.understands(node, messages.SEARCH) or answers.hindrance(server, state, True):
+        return
+    coordinator.pull = Job(plans.pull(server.search.catalog, state.myself, node), _PULL_LIMITS)
+    coordinator.jobs.start(coordinator.pull)
+
+
+def _read_letter(server: Server, state: ClusterState, coordinator: Coordinator, link: int, letter: bytes) -> None:
+    if letter == letters.RETURNED:
+        coordinator.jobs.receive_returned(link)
+        return
+    try:
+        number, message = decode(letter)
+    except ValueError as error:
+        server.log.warning(f"Skipped a message about search on the cluster bus: {error}")
+        return
+    if isinstance(message, Answer):
+        coordinator.jobs.receive(link, number, message)
+    elif link == letters.OWN_LINK or link in state.links:
+        answer = _answer(server, state, link, message)
+        # The coordinator sends the same entries to the other primaries.
+        _update_digest(server, state, coordinator, announces=not isinstance(message, Store))
+        if isinstance(answer, Later):
+            letters.post(state, link, encode(number, answer))
+        else:
+            cluster.post_answer(server, link, encode(number, answer))
+
+
+def _answer(server: Server, state: ClusterState, link: int, question: Question) -> Answer:
+    if letters.waiting_bytes(state, link) > _WAITING_MAX_BYTES:
+        return Later(b"has too many answers that wait for the network")
+    try:
+        is_write = answers.writes(question)
+        if later := _hindrance(server, state, is_write):
+            return later
+        with _as_command(server):
+            answer = answers.answer(server, state, question)
+            # A replica may have replaced this node during long work.
+            is_replaced = is_write and cluster.lost_slots(server)
+    except Exception:
+        server.log.exception("Failed to answer another node's question about search")
+        return Refused(_INTERNAL_ERROR)
+    if is_replaced:
+        return Later(b"is not a primary now")
+    return (_hindrance(server, state, True) if is_write else None) or answer
+
+
+def _hindrance(server: Server, state: ClusterState, is_write: bool) -> Later | None:
+    if server.checks & CHECK_LOADING == 0:
+        server.update_time()
+        cluster.check_absence(server, server.stopwatch.clock.monotonic_ms())
+        pause.end_due_pauses(server)
+    return answers.hindrance(server, state, is_write)
+
+
+@contextmanager
+def _as_command(server: Server) -> Iterator[None]:
+    """Let the time and the cluster stand still as for a command, and propagate the effects at the end."""
+    server.update_time()
+    server.call_depth += 1
+    try:
+        yield
+    finally:
+        server.call_depth -= 1
+        if server.checks & CHECK_LOADING == 0:
+            server.collect_expired()
+            server.propagate()
+            if server.frozen_view is not None:
+                end_frozen_view(server)
+            if server.keyspace.ready:
+                serve_ready_keys(server)
+
+
+def _is_waiting(server: Server, wait: ShardsWait) -> bool:
+    return server.blocking.wait_of(wait.client.id) is wait
+
+
+def _finish(server: Server, wait: ShardsWait, job: Job) -> None:
+    if not _is_waiting(server, wait):
+        return
+    client = wait.client
+    size = len(client.reply)
+    server.caller = client
+    with _as_command(server):
+        error = _append_reply(server, wait, job)
+        server.caller = None
+    if error:
+        client.reply.truncate(size)
+        client.reply.error(error)
+        server.stats.count_error(error)
+        if client.last_command is not None:
+            client.last_command.failed_calls += 1
+    if wait.change is not None and client.numbering is not None:
+        # The request has got its number at its start.
+        client.numbering.is_waiting = False
+    server.blocking.release(wait, size)
+
+
+def _append_reply(server: Server, wait: ShardsWait, job: Job) -> bytes:
+    """Return the error that must replace the reply; empty if there is none."""
+    try:
+        wait.finish(job)
+    except CommandError as error:
+        return error.text
+    except Exception:
+        server.log.exception("Failed to merge the answers of the shards")
+        return _INTERNAL_ERROR
+    return b""

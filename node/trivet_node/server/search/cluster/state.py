@@ -1,0 +1,46 @@
+"""What a node keeps as a coordinator. None of it is saved."""
+
+from collections.abc import Callable
+from typing import Final
+
+from trivet_node.clients.blocking import FOREVER, Wait
+from trivet_node.clients.client import Client
+from trivet_node.server.search.cluster.jobs import Job, Jobs
+from trivet_node.server.search.cluster.plans import Change
+from trivet_node.server.state import Server
+
+_UNSETTLED_MAX: Final = 100
+
+
+class ShardsWait(Wait):
+    """A client that waits for a job, which has its own time limits. `finish` appends the reply or raises its error."""
+
+    def __init__(self, client: Client, finish: Callable[[Job], None], change: Change | None) -> None:
+        super().__init__(client, FOREVER)
+        self.can_be_unblocked = False
+        self.finish = finish
+        # None for a query.
+        self.change = change
+
+
+class Coordinator:
+    def __init__(self) -> None:
+        self.jobs = Jobs()
+        self.waits: dict[Job, ShardsWait] = {}
+        # The job that takes entries from another primary.
+        self.pull: Job | None = None
+        # The generation of the catalog whose digest the heartbeats have.
+        self.announced_generation = 0
+        # The latest changes with an unknown outcome, by their arguments.
+        self.unsettled: dict[tuple[bytes, ...], Change] = {}
+
+    def keep_unsettled(self, change: Change) -> None:
+        self.unsettled[tuple(change.arguments)] = change
+        if len(self.unsettled) > _UNSETTLED_MAX:
+            del self.unsettled[next(iter(self.unsettled))]
+
+
+def coordinator_of(server: Server) -> Coordinator:
+    if server.search.coordinator is None:
+        server.search.coordinator = Coordinator()
+    return server.search.coordinator
