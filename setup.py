@@ -74,7 +74,7 @@ INTERPRETED = [
     "node/trivet_node/commands/debug/*.py",
     "node/trivet_node/commands/keys/migrate.py",
     "node/trivet_node/commands/scripting/functions.py",
-    *(f"node/trivet_node/commands/search/{name}.py" for name in ("config", "definitions", "refused")),
+    *(f"node/trivet_node/commands/search/{name}.py" for name in ("aggregate", "config", "definitions", "refused")),
     # All but time.py.
     "node/trivet_node/commands/server/[!t]*.py",
     "node/trivet_node/commands/streams/info.py",

@@ -141,14 +141,15 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     (
         (), "",
         "acl asking auth bgrewriteaof bgsave client cluster command config debug discard echo exec failover ft.config "
-        "function hello hotkeys info json.debug lastsave latency memory module monitor multi object pfselftest ping "
-        "psubscribe psync publish pubsub punsubscribe quit readonly readwrite receipts replconf replicaof reset role "
-        "save script select shutdown slaveof slowlog subscribe sync time unsubscribe unwatch wait waitaof xgroup "
-        "xinfo ",
+        "ft.cursor function hello hotkeys info json.debug lastsave latency memory module monitor multi object "
+        "pfselftest ping psubscribe psync publish pubsub punsubscribe quit readonly readwrite receipts replconf "
+        "replicaof reset role save script select shutdown slaveof slowlog subscribe sync time unsubscribe unwatch "
+        "wait waitaof xgroup xinfo ",
     ),
     (
         (), "readonly",
-        "dbsize ft._list ft.info ft.search ft.tagvals keys lolwut randomkey scan ",
+        "dbsize ft._list ft.aggregate ft.cursor|del ft.cursor|read ft.info ft.search ft.tagvals keys lolwut randomkey "
+        "scan ",
     ),
     (
         (), "write",
@@ -158,14 +159,15 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
 )
 # The commands that only read data, with all their subcommands.
 _READS: Final = (
-    "bitcount bitfield_ro bitpos dbsize digest dump eval_ro evalsha_ro exists expiretime fcall_ro ft._list ft.info "
-    "ft.search ft.tagvals geodist geohash geopos georadius_ro georadiusbymember_ro geosearch get getbit getrange "
-    "hexists hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals "
-    "json.arrindex json.arrlen json.debug json.get json.mget json.objkeys json.objlen json.resp json.strlen json.type "
-    "keys lcs lindex llen lolwut lpos lrange mget object pexpiretime pfcount pttl randomkey scan scard sdiff sinter "
-    "sintercard sismember smembers smismember sort_ro srandmember sscan strlen substr sunion touch ttl type xinfo "
-    "xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange "
-    "zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion "
+    "bitcount bitfield_ro bitpos dbsize digest dump eval_ro evalsha_ro exists expiretime fcall_ro ft._list "
+    "ft.aggregate ft.cursor ft.info ft.search ft.tagvals geodist geohash geopos georadius_ro georadiusbymember_ro "
+    "geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield "
+    "hscan hstrlen httl hvals json.arrindex json.arrlen json.debug json.get json.mget json.objkeys json.objlen "
+    "json.resp json.strlen json.type keys lcs lindex llen lolwut lpos lrange mget object pexpiretime pfcount pttl "
+    "randomkey scan scard sdiff sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen "
+    "substr sunion touch ttl type xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard "
+    "zlexcount zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore "
+    "zrevrank zscan zscore zunion "
 )
 # fmt: on
 READS: Final = frozenset(_READS.split())

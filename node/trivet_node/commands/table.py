@@ -24,6 +24,7 @@ from trivet_node.commands.lists import moves as list_moves
 from trivet_node.commands.lists import pops as list_pops
 from trivet_node.commands.scripting import eval as script_eval
 from trivet_node.commands.scripting import functions, scripts
+from trivet_node.commands.search import aggregate as search_aggregate
 from trivet_node.commands.search import config as search_config
 from trivet_node.commands.search import definitions as search_definitions
 from trivet_node.commands.search import queries as search_queries
@@ -101,6 +102,7 @@ COMMANDS: Final[list[Command]] = [
     *script_eval.COMMANDS,
     *functions.COMMANDS,
     *scripts.COMMANDS,
+    *search_aggregate.COMMANDS,
     *search_config.COMMANDS,
     *search_definitions.COMMANDS,
     *search_queries.COMMANDS,

@@ -4,6 +4,15 @@ values.py       the values in a row: how they convert, compare and sort
 parser.py       the text of an expression -> a tree
 expressions.py  the nodes of that tree, which evaluate themselves on a row
 functions.py    the functions of expressions; dates.py has the formats of timefmt() and parsetime()
+reducers.py     what REDUCE makes of a group's rows
+steps.py        APPLY, FILTER, GROUPBY, SORTBY and LIMIT, and the budget of time and memory that they share
+syntax.py       the command's arguments -> steps
+columns.py      which names a step may use, and which of them come from the document
+loading.py      reads those from a hash or a JSON document
+request.py      runs a plan in two halves: a part on each shard, and the rest where the parts meet
+parts.py        a part as bytes
+replies.py      rows as RESP2 and RESP3
+cursors.py      rows that wait for FT.CURSOR READ
 
 The rules are those of RediSearch in Redis 8. Expressions also serve the FILTER of FT.CREATE, so they import nothing of
 the extra "search".

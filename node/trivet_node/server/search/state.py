@@ -4,10 +4,11 @@ from typing import TYPE_CHECKING, final
 
 from mypy_extensions import i64
 
-from trivet_node.search.catalog import SEARCH_MARK, Catalog, Entry, decode_entries
+from trivet_node.search.catalog import INDEX, SEARCH_MARK, Catalog, Entry, decode_entries
 from trivet_node.server.drivers import Log
 
 if TYPE_CHECKING:
+    from trivet_node.search.aggregation.cursors import Cursors
     from trivet_node.server.search.cluster.state import Coordinator
     from trivet_node.server.search.indexes import Indexes
 
@@ -27,10 +28,20 @@ class SearchState:
         self.has_waits: bool = False
         # None until search is used in a cluster.
         self.coordinator: Coordinator | None = None
+        # None until a client uses one.
+        self.cursors: Cursors | None = None
 
     def memory_bytes(self) -> i64:
         """Return the memory that maxmemory limits."""
-        return self.index_bytes + self.catalog.size_bytes
+        cursor_bytes: i64 = 0 if self.cursors is None else self.cursors.used_bytes
+        return self.index_bytes + self.catalog.size_bytes + cursor_bytes
+
+    def expire_cursors(self, now_ms: int) -> None:
+        if self.cursors is not None:
+            self.cursors.advance(now_ms, self._has_index)
+
+    def _has_index(self, name: bytes) -> bool:
+        return self.catalog.find(INDEX, name) is not None
 
     def aux_fields(self) -> list[tuple[bytes, bytes]]:
         """Return what a snapshot needs; nothing on a node without entries."""

@@ -82,6 +82,7 @@ def block(
 def tick(server: Server) -> bool:
     """Work on the indexes, and serve the clients that wait for them. Return whether more work is left."""
     has_more = upkeep.work(server)
+    server.search.expire_cursors(server.keyspace.now_ms)
     if server.search.has_waits and server.checks & CHECK_LOADING == 0:
         waits = [wait for wait in server.blocking.keyless_waits() if isinstance(wait, IndexWait)]
         server.search.has_waits = len(waits) != 0

@@ -1,0 +1,104 @@
+"""WITHCURSOR and FT.CURSOR: batches, owners and limits."""
+
+import pytest
+
+from tests.support.node import TestNode
+from trivet_node.search.aggregation.cursors import MAX_CURSORS_OF_AN_INDEX, MAX_IDLE_MS
+
+QUERY = "FT.AGGREGATE numbers * LOAD 1 n WITHCURSOR"
+
+
+@pytest.fixture
+def node() -> TestNode:
+    node = TestNode()
+    node.run("FT.CREATE numbers SCHEMA n NUMERIC")
+    for number in range(7):
+        node.run(f"HSET number:{number} n {number}")
+    return node
+
+
+def numbers(batch: list) -> list[int]:
+    return [int(row[1]) for row in batch[1:]]
+
+
+def test_batches_show_the_data_of_the_first_request_and_keep_the_last_count(node):
+    first, cursor = node.run(f"{QUERY} COUNT 1")
+    node.run("DEL number:3")
+    node.run("HSET number:4 n 40")
+    replies = [node.run(f"FT.CURSOR READ numbers {cursor}{count}") for count in ("", " COUNT 2", "", "")]
+    assert [numbers(first)] + [numbers(batch) for batch, _ in replies] == [[0], [1], [2, 3], [4, 5], [6]]
+    assert [(batch[0], following) for batch, following in replies] == [(7, cursor)] * 3 + [(7, 0)]
+    assert node.run(f"FT.CURSOR READ numbers {cursor}") == f"Cursor not found, id: {cursor}"
+
+
+def test_a_result_that_fits_one_batch_needs_no_cursor(node):
+    batch, cursor = node.run(QUERY)
+    assert (numbers(batch), cursor) == (list(range(7)), 0)
+
+
+def test_resp3(node):
+    node.run("HELLO 3")
+    _, cursor = node.run(f"{QUERY} COUNT 6")
+    batch, cursor = node.run(f"FT.CURSOR READ numbers {cursor}")
+    assert (batch[b"results"], cursor) == ([{b"extra_attributes": {b"n": b"6"}, b"values": []}], 0)
+
+
+def test_bad_arguments_leave_the_cursor_as_it_is(node):
+    _, cursor = node.run(f"{QUERY} COUNT 1")
+    assert node.run("FT.CURSOR READ numbers x") == "Bad cursor ID"
+    assert node.run(f"FT.CURSOR READ numbers {cursor} COUNT -1") == "Bad value for COUNT: `-1`"
+    assert node.run(f"FT.CURSOR READ numbers {cursor} SIZE 1") == "Unknown argument `SIZE`"
+    assert numbers(node.run(f"FT.CURSOR READ numbers {cursor}")[0]) == [1]
+
+
+@pytest.mark.parametrize("end", ["FT.CURSOR DEL numbers {}", "FT.DROPINDEX numbers", "FLUSHALL"])
+def test_a_cursor_ends_and_frees_its_memory(node, end):
+    _, cursor = node.run(f"{QUERY} COUNT 1")
+    assert node.server.search.cursors.used_bytes > 0
+    assert node.run(end.format(cursor)) == b"OK"
+    assert node.run(f"FT.CURSOR DEL numbers {cursor}") == "Cursor does not exist"
+    assert node.server.search.cursors.used_bytes == 0
+
+
+@pytest.mark.parametrize(("option", "idle_ms"), [("MAXIDLE 500", 500), ("MAXIDLE 999999999", MAX_IDLE_MS)])
+def test_an_idle_cursor_expires_and_each_read_renews_it(node, option, idle_ms):
+    _, cursor = node.run(f"{QUERY} {option} COUNT 1")
+    for number in (1, 2):
+        node.tick(idle_ms)
+        assert numbers(node.run(f"FT.CURSOR READ numbers {cursor}")[0]) == [number]
+    node.tick(idle_ms + 1)
+    assert node.server.search.cursors.used_bytes == 0
+    assert node.run(f"FT.CURSOR READ numbers {cursor}") == f"Cursor not found, id: {cursor}"
+
+
+def test_only_the_same_user_with_the_same_key_patterns_finds_a_cursor(node):
+    ann, ann_again, bob = node.connect(), node.connect(), node.connect()
+    for name, connection in (("ann", ann), ("ann", ann_again), ("bob", bob)):
+        node.run(f"ACL SETUSER {name} on nopass +@all ~*")
+        assert connection.run(f"AUTH {name} any") == b"OK"
+    _, cursor = ann.run(f"{QUERY} COUNT 1")
+    assert bob.run(f"FT.CURSOR READ numbers {cursor}") == f"Cursor not found, id: {cursor}"
+    assert bob.run(f"FT.CURSOR DEL numbers {cursor}") == "Cursor does not exist"
+    assert numbers(ann_again.run(f"FT.CURSOR READ numbers {cursor}")[0]) == [1]
+    node.run("ACL SETUSER ann resetkeys ~number:0")
+    assert ann.run(f"FT.CURSOR READ numbers {cursor}") == f"Cursor not found, id: {cursor}"
+
+
+def test_an_index_has_a_limited_number_of_cursors(node):
+    cursors = {node.run(f"{QUERY} COUNT 6")[1] for _ in range(MAX_CURSORS_OF_AN_INDEX)}
+    assert len(cursors) == MAX_CURSORS_OF_AN_INDEX
+    assert node.run(f"{QUERY} COUNT 6") == "INDEX_CURSOR_LIMIT of 128 has been reached for an index"
+    node.run(f"FT.CURSOR DEL numbers {cursors.pop()}")
+    assert node.run(f"{QUERY} COUNT 6")[1] > 0
+
+
+def test_all_cursors_together_take_at_most_a_quarter_of_maxmemory(node):
+    node.call("HSET", "number:6", "text", "x" * 1_000_000)
+    node.run("CONFIG SET maxmemory 10000000")
+    node.tick()
+    query, before = "FT.AGGREGATE numbers * LOAD * WITHCURSOR COUNT 6", node.server.search.memory_bytes()
+    cursors = [node.run(query)[1], node.run(query)[1]]
+    assert node.server.search.memory_bytes() - before == pytest.approx(2_000_000, rel=0.01)
+    assert node.run(query) == "ERR The unread rows of all cursors would exceed the limit of 2500000 bytes"
+    assert [node.run(f"FT.CURSOR READ numbers {cursor}")[1] for cursor in cursors] == [0, 0]
+    assert node.server.search.memory_bytes() == before

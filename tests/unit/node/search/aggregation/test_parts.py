@@ -1,0 +1,107 @@
+"""An aggregation gives the same rows however its documents are spread over shards."""
+
+import json
+import shlex
+import struct
+from random import Random
+
+import pytest
+
+from trivet_node.search.aggregation.request import AggregateRequest, parse_aggregate
+from trivet_node.search.aggregation.steps import Budget, Table
+from trivet_node.search.definitions import parse_create
+from trivet_node.search.index import Index
+from trivet_node.search.views import View
+from trivet_node.values.json.documents import JsonDocument, parse_document
+from trivet_wire.errors import CommandError
+
+DEFINITION = parse_create(
+    b"FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC SORTABLE $.tag AS tag TAG "
+    b"$.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2".split()
+)
+QUERIES = ["*", "'@n:[2 inf]'", "'*=>[KNN 12 @v $v]'", "'@v:[VECTOR_RANGE 9 $v]=>{$YIELD_DISTANCE_AS: far}'"]
+PIPELINES = [
+    "LOAD *",
+    "LOAD 1 __key LIMIT 3 5",
+    "LOAD 2 __key $.any SORTBY 4 @$.any DESC @n ASC LIMIT 2 9",
+    "LOAD 2 __key tag FILTER exists(@n)&&@n!=3 SORTBY 2 @n DESC MAX 7 APPLY split(@tag) AS tags FILTER @n<5",
+    "SORTBY 1 @n MAX 15 GROUPBY 1 @tag REDUCE TOLIST 1 @n REDUCE FIRST_VALUE 1 @n SORTBY 1 @tag MAX 2",
+    "LOAD 4 tag $.any AS any APPLY split(@tag) AS t GROUPBY 1 @t REDUCE SUM 1 @any REDUCE STDDEV 1 @any "
+    "REDUCE QUANTILE 2 @n 0.5 REDUCE COUNT_DISTINCT 1 @any REDUCE RANDOM_SAMPLE 2 @n 2",
+    "FILTER exists(@n) LIMIT 0 0",
+]
+
+
+def documents(random: Random, count: int) -> dict[bytes, JsonDocument]:
+    """Few different values, so that there are many ties."""
+    made = {}
+    for number in range(count):
+        tree = {"tag": random.choice(["a", "b", "a,c"]), "v": [random.randrange(5)]}
+        tree |= {"n": random.randrange(6)} if random.random() < 0.8 else {}
+        tree |= {"any": random.choice([None, "x", "7", random.random(), [1, 2]])} if random.random() < 0.8 else {}
+        made[b"key:%d" % number] = parse_document(json.dumps(tree).encode())
+    return made
+
+
+def shard(values: dict[bytes, JsonDocument], keys: list[bytes]) -> Index:
+    index = Index(DEFINITION)
+    for key in keys:
+        index.put(key, values[key])
+    return index
+
+
+def parse(line: str, dialect: int = 2) -> AggregateRequest:
+    words = [word.encode() for word in shlex.split(f"FT.AGGREGATE i {line} DIALECT {dialect} PARAMS 2 v")]
+    return parse_aggregate(DEFINITION, [*words, struct.pack("<f", 1)])
+
+
+def merged(request: AggregateRequest, parts: list[Table]) -> str:
+    """NaN equals nothing, and dictionaries compare without their order. Their texts show both."""
+    return repr(request.merge(parts, lambda: None, Random(0)))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_shards_give_the_rows_of_one_node(seed):
+    random = Random(seed)
+    values = documents(random, 60)
+    keys, view = list(values), View(values.get)
+    whole = shard(values, keys)
+    random.shuffle(keys)
+    shards = [shard(values, part) for part in (keys[:5], keys[5:30], [], keys[30:])]
+    for line in (f"{query} {pipeline}" for query in QUERIES for pipeline in PIPELINES):
+        request = parse(line, dialect=2 + seed % 2)
+        parts = [request.decode_part(request.encode_part(request.run_part(index, view))) for index in shards]
+        assert sum(part.total for part in parts) > 5, line
+        assert merged(request, parts) == merged(request, [request.run_part(whole, view)]), line
+
+
+def test_a_shard_loads_and_sends_only_the_rows_that_may_survive():
+    values, read = documents(Random(1), 60), []
+    view = View(lambda key: read.append(key) or values[key])
+    part = parse("* LOAD * LIMIT 1 2").run_part(shard(values, list(values)), view)
+    assert (part.total, [key for key, _ in part.rows], read) == (60, read, [b"key:0", b"key:1", b"key:10"])
+
+
+def test_a_damaged_part_is_an_error():
+    request = parse("*")
+    data = request.encode_part(Table([(b"key", {b"n": 1.0})], 1))
+    for damaged in (b"", b"\x02" + data[1:], data[:-1], data + b"\0", request.encode_part(Table([(b"key", {})], 0))):
+        with pytest.raises(CommandError, match="cannot read"):
+            request.decode_part(damaged)
+
+
+@pytest.mark.parametrize("steps", ["APPLY 1+1+1+1+1", "FILTER 1+1+1+1+1", "GROUPBY 0 REDUCE COUNT 0"])
+def test_steps_of_the_merge_check_the_time(steps):
+    def time_is_up() -> None:
+        raise CommandError(b"Timeout limit was reached")
+
+    part = Table([(b"%d" % number, {}) for number in range(1000)], 1000)
+    with pytest.raises(CommandError, match="Timeout"):
+        parse(f"* LIMIT 0 1000 {steps}").merge([part], time_is_up, Random(0))
+
+
+def test_a_budget_limits_memory():
+    budget = Budget(lambda: None, memory_bytes=100)
+    budget.spend(1, 100)
+    with pytest.raises(CommandError, match="exceed the limit of 100 bytes"):
+        budget.spend(1, 1)
