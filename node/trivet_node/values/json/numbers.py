@@ -72,11 +72,16 @@ def narrow_arrays(tree: object, kind: bytes) -> None:
 
 
 def _shortest(number: float, kind: bytes) -> float:
-    """Return the number with the fewest decimal digits that has the same narrow form as `number`."""
+    """Return the number with the fewest decimal digits that has the same narrow form as `number`.
+
+    As in RedisJSON, a whole number of 16 bits keeps all its digits.
+    """
     PROGRESS.step()
     narrow = _narrowed(number, kind)
     if math.isinf(narrow):
         raise JsonError(b"ERR value out of range for " + kind)
+    if kind != b"FP32" and narrow.is_integer():
+        return narrow
     digits = NARROW_TYPES[kind]
     while True:
         short = float(format(narrow, f".{digits}g"))

@@ -22,11 +22,10 @@ from trivet_node.values.progress import PROGRESS
 MAX_REPLY_BYTES: Final = 128 * 1024 * 1024
 REPLY_TOO_LARGE: Final = b"ERR the reply would be larger than 128 MB"
 
-# In the shape of a text, all digits are zeros, and all containers begin with a bracket.
-_SHAPE: Final = bytes.maketrans(b"123456789{", b"000000000[")
+# In the shape of a text, digits are zeros, containers begin with a bracket, and all else before a number is a comma.
+_SHAPE: Final = bytes.maketrans(b"123456789{:- \t\r\n", b"000000000[,,,,,,")
 _LONG_DIGITS: Final = b"0" * 19
-_LONG_FRACTION: Final = b"." + _LONG_DIGITS
-_NEGATIVE_ZERO: Final = re.compile(rb"-0(?![0-9.eE])")
+_NEGATIVE_ZERO: Final = re.compile(rb"-0(?![^\s,\]}])")
 _INTEGER_MIN: Final = -(2**63)
 _UNSIGNED_MAX: Final = 2**64 - 1
 _LONG_TEXT_BYTES: Final = 64 * 1024
@@ -100,7 +99,9 @@ def utf8_length(string: str) -> int:
 
 def _has_long_integer(shape: bytes) -> bool:
     """Return whether a text may have an integer with 19 digits or more."""
-    return _LONG_DIGITS in shape and shape.count(_LONG_DIGITS) > shape.count(_LONG_FRACTION)
+    if _LONG_DIGITS not in shape:
+        return False
+    return shape.startswith(_LONG_DIGITS) or b"," + _LONG_DIGITS in shape or b"[" + _LONG_DIGITS in shape
 
 
 def _integer_or_float(digits: str) -> object:
