@@ -14,6 +14,7 @@ def snapshot_of(server: Server) -> bytes:
     """Return the RDB file that the server would write now."""
     created_ms = int(server.keyspace.now_ms)
     aux_fields = snapshot_aux_fields(server.replication, server.propagation.selected, created_ms, 0)
+    aux_fields += server.search.aux_fields()
     libraries = server.scripts.libraries.codes()
     writer = RdbWriter(server.keyspace, aux_fields, server.encoding_limits, WriterOptions(), libraries)
     return b"".join(writer.chunks())

@@ -148,8 +148,8 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     ),
     (
         (), "readonly",
-        "dbsize ft._list ft.aggregate ft.cursor|del ft.cursor|read ft.info ft.search ft.tagvals keys lolwut randomkey "
-        "scan ",
+        "dbsize ft._dump ft._list ft.aggregate ft.cursor|del ft.cursor|read ft.info ft.search ft.tagvals keys lolwut "
+        "randomkey scan ",
     ),
     (
         (), "write",
@@ -159,7 +159,7 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
 )
 # The commands that only read data, with all their subcommands.
 _READS: Final = (
-    "bitcount bitfield_ro bitpos dbsize digest dump eval_ro evalsha_ro exists expiretime fcall_ro ft._list "
+    "bitcount bitfield_ro bitpos dbsize digest dump eval_ro evalsha_ro exists expiretime fcall_ro ft._dump ft._list "
     "ft.aggregate ft.cursor ft.info ft.search ft.tagvals geodist geohash geopos georadius_ro georadiusbymember_ro "
     "geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield "
     "hscan hstrlen httl hvals json.arrindex json.arrlen json.debug json.get json.mget json.objkeys json.objlen "

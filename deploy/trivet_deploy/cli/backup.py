@@ -91,7 +91,8 @@ def restore(
                 reporter.notify("The target has only a part of the data. Run the command again to complete it.")
             raise
         expired = f" Left out {done.expired_keys:,} expired keys." if done.expired_keys else ""
-        return f"Restored {done.keys:,} keys and {done.libraries} function libraries.{expired}"
+        indexes = f" Created {done.indexes} search indexes." if done.indexes else ""
+        return f"Restored {done.keys:,} keys and {done.libraries} function libraries.{indexes}{expired}"
 
     _run(work, Servers(address_of(address), client_options(**connection)))
 

@@ -1,5 +1,6 @@
-"""Carries the keys, functions, scripts, settings and users of a group past a test, or to the group that replaces it."""
+"""Carries the keys, indexes, functions, scripts, settings and users of a group past a test, or to its successor."""
 
+import contextlib
 from collections.abc import Sequence
 
 import attrs
@@ -8,7 +9,7 @@ from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_deploy.testing.reset import Baseline, Changes
 from trivet_deploy.testing.servers import Server
-from trivet_wire.connection import Argument
+from trivet_wire.connection import Argument, ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
 _TIMEOUT_S = 60.0
@@ -16,12 +17,16 @@ _TIMEOUT_S = 60.0
 
 @attrs.frozen
 class Contents:
-    """Each key has its database, its name, the milliseconds until it expires or 0, and the result of DUMP."""
+    """Each key has its database, its name, the milliseconds until it expires or 0, and the result of DUMP.
+
+    `indexes` are the requests that create the search indexes and their aliases.
+    """
 
     keys: Sequence[tuple[int, bytes, int, bytes]]
     functions: bytes
     scripts: frozenset[bytes]
     changes: Changes
+    indexes: Sequence[Sequence[bytes]] = ()
 
 
 def contents_of(group: BreakableGroup) -> Contents:
@@ -40,7 +45,14 @@ def contents_of(group: BreakableGroup) -> Contents:
             keys += [(number, name, max(left_ms, 0), dump) for name, left_ms, dump in found if dump and left_ms]
     for baseline in baselines.values():
         baseline.keep(changes)
-    return Contents(keys, functions, scripts_of(group), changes)
+    return Contents(keys, functions, scripts_of(group), changes, _indexes_of(group))
+
+
+def _indexes_of(group: BreakableGroup) -> Sequence[Sequence[bytes]]:
+    """All shards have the same. Only Trivet can tell them."""
+    with contextlib.suppress(ErrorReply):
+        return [request for server in _primaries(group)[:1] for request in server.call("FT._DUMP")]
+    return ()
 
 
 def scripts_of(group: BreakableGroup) -> frozenset[bytes]:
@@ -60,6 +72,8 @@ def fill(group: BreakableGroup, contents: Contents) -> None:
     """Raises LocalServerError, ErrorReply or OSError."""
     if contents.keys or contents.functions:
         _restore_data(group, contents)
+    if contents.indexes:
+        _primaries(group)[0].call_all(("SELECT", 0), *contents.indexes, timeout_s=_TIMEOUT_S)
     for server in _nodes(group):
         cached = group.environment.scripts(server.folder)
         if (cached or frozenset()) != contents.scripts:

@@ -74,6 +74,9 @@ class Catalog:
         """Return the entries of one kind that are no tombstones."""
         return [entry for entry in self.entries() if entry.kind == kind and entry.words]
 
+    def has_indexes(self) -> bool:
+        return any(entry.kind == INDEX and entry.words for entry in self._entries.values())
+
     def find(self, kind: bytes, name: bytes) -> Entry | None:
         """Return an entry, or None if it is missing or a tombstone."""
         entry = self._entries.get((kind, name))
@@ -124,6 +127,12 @@ class Catalog:
     def changes(self) -> list[bytes]:
         """Return the changes that create all entries."""
         return [STORE + self.encode()] if self._entries else []
+
+    def requests(self) -> list[list[bytes]]:
+        """Return the commands with which a client creates the same indexes and aliases."""
+        aliases = [alias for alias in self.living(ALIAS) if self.behind_alias(alias.name) is not None]
+        creations = [index.words for index in self.living(INDEX)]
+        return creations + [[b"FT.ALIASUPDATE", alias.name, alias.words[0]] for alias in aliases]
 
     def digest(self) -> bytes:
         """Return 8 bytes that are the same for catalogs with the same entries."""

@@ -14,6 +14,7 @@ from trivet_node.cluster.slots import slot_flags
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import RdbReader, Record
+from trivet_node.search.catalog import SEARCH_MARK, Entry, decode_entries
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_wire.slots import key_slot
@@ -23,11 +24,12 @@ _BATCH_BYTES: Final = 64 * 1024
 
 
 class RdbFile:
-    """One pass over a file. `sha256` and `libraries` are set at the end of batches()."""
+    """One pass over a file. `sha256`, `libraries` and `search_entries` are set at the end of batches()."""
 
     def __init__(self, path: Path, reporter: Reporter) -> None:
         self.sha256 = ""
         self.libraries: list[bytes] = []
+        self.search_entries: list[Entry] = []
         self._path = path
         self._reporter = reporter
 
@@ -56,6 +58,10 @@ class RdbFile:
                 raise BackupError(f"{self._path} has further data after the end of its snapshot")
         self.sha256 = digest.hexdigest()
         self.libraries = [code for _, code in reader.libraries]
+        entries = decode_entries(reader.aux_fields.get(SEARCH_MARK, b""))
+        if entries is None:
+            raise BackupError(f"{self._path} is damaged: the definitions of its search indexes are unreadable")
+        self.search_entries = entries
 
 
 @attrs.define
@@ -70,6 +76,7 @@ class Contents:
     foreign_keys: int = 0
     used_slots: set[int] = attrs.Factory(set)
     libraries: list[bytes] = attrs.Factory(list)
+    search_entries: list[Entry] = attrs.Factory(list)
     has_field_expiry: bool = False
 
 
@@ -84,6 +91,7 @@ async def verify(files: list[tuple[Path, int]], reporter: Reporter) -> list[Cont
             _count(contents, batch, flags)
             await trio.lowlevel.checkpoint()
         contents.sha256, contents.libraries = file.sha256, file.libraries
+        contents.search_entries = file.search_entries
     return found
 
 

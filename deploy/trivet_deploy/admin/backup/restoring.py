@@ -2,7 +2,7 @@
 
 1. Verify all files, and that the target can store their data.
 2. Set a marker key that is named after the files. It permits the same restore again on a target that has data.
-3. Load the functions on all primaries, and send each key to the owner of its slot.
+3. Load the functions on all primaries, send each key to the owner of its slot, and create the search indexes.
 4. Wait for the replicas. If the layout has changed, a failover may have lost keys: repeat from step 2.
 5. Delete the marker.
 
@@ -27,6 +27,7 @@ from trivet_deploy.admin.backup.reporting import BackupError, Reporter, Temporar
 from trivet_deploy.tables import key_text
 from trivet_node.cluster.slots import slot_flags, slots_in
 from trivet_node.persistence.dump import dump_value
+from trivet_node.search.catalog import Catalog
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -47,6 +48,7 @@ class Restored:
     keys: int = 0
     expired_keys: int = 0
     libraries: int = 0
+    indexes: int = 0
 
 
 async def verify_sources(sources: Sequence[Path], reporter: Reporter) -> list[Contents]:
@@ -163,10 +165,30 @@ class Restore:
         self._batch = 0
         for contents in self._files:
             await self._send_file(contents, restored)
+        await self._create_indexes(layout[0].address, restored)
         for primary, loader in zip(layout, self._loaders, strict=True):
             if not await loader.finish(sum(entry["state"] == "online" for entry in _numbered(primary, "slave"))):
                 self._reporter.notify(f"A replica of {primary.address} lags. A failover now would lose keys.")
         return restored
+
+    async def _create_indexes(self, address: Address, restored: Restored) -> None:
+        """In a cluster, one node tells all shards. A target without search still gets the keys."""
+        catalog = Catalog(keeps_tombstones=True)
+        for contents in self._files:
+            catalog.store(catalog.newer_among(contents.search_entries))
+        for request in catalog.requests():
+            is_index = request[0] == b"FT.CREATE"
+            try:
+                if is_index and request[1] in await self._servers.call(address, "FT._LIST"):
+                    await self._servers.call(address, "FT.DROPINDEX", request[1])
+                await self._servers.call(address, *request)
+            except TemporaryError:
+                raise
+            except BackupError as error:
+                kind = "search index" if is_index else "alias"
+                self._reporter.notify(f"The {kind} {key_text(request[1])} is not restored: {error}")
+            else:
+                restored.indexes += is_index
 
     async def _send_file(self, contents: Contents, restored: Restored) -> None:
         by_slot = {slot: loader for loader in self._loaders for slot in slots_in(loader.primary.slots)}

@@ -1,4 +1,4 @@
-"""FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP, FT._LIST and the commands for aliases. (Redis: group "search".)"""
+"""FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP, FT._LIST, FT._DUMP and the commands for aliases."""
 
 from typing import Final
 
@@ -59,6 +59,14 @@ def list_(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.bulk(entry.name)
 
 
+def dump(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT._DUMP. Only Trivet has it."""
+    requests = server.search.catalog.requests()
+    client.reply.array(len(requests))
+    for request in requests:
+        client.reply.bulk_array(request)
+
+
 def run_change(server: Server, client: Client, arguments: list[bytes]) -> None:
     """Run a command that changes the catalog. `arguments[0]` is its original name, whatever `rename-command` says."""
     if needs_shards(server, client, True):
@@ -99,4 +107,5 @@ COMMANDS: Final[tuple[Command, ...]] = (
     Command("ft.aliasupdate", 3, aliasupdate, WRITE | DENYOOM, "search"),
     Command("ft.aliasdel", 2, aliasdel, WRITE, "search"),
     Command("ft._list", 1, list_, READONLY, "search"),
+    Command("ft._dump", 1, dump, READONLY, "search"),
 )

@@ -90,7 +90,7 @@ def mention_own_data(server: Server, handshake: Handshake) -> None:
     link = server.role.link
     if link is None or server.cluster is not None or server.synchronous.in_sync.members():
         return
-    if server.replication.divergence or server.keyspace.size() == 0:
+    if server.replication.divergence or _is_empty(server):
         return
     if server.replication.source == link.name():
         history = server.replication.history
@@ -141,7 +141,11 @@ def _may_give_up_data(server: Server, start: EmptyStart, offer: Offer) -> bool:
         history = server.replication.history
         is_later = offer.replication_id == history.previous_id and offer.next_offset > history.previous_end
         return is_later and start.dirty_after_copy == int(server.keyspace.dirty)
-    return _is_young(server, start) or server.keyspace.size() == 0
+    return _is_young(server, start) or _is_empty(server)
+
+
+def _is_empty(server: Server) -> bool:
+    return server.keyspace.size() == 0 and not server.search.catalog.has_indexes()
 
 
 def _is_young(server: Server, start: EmptyStart) -> bool:

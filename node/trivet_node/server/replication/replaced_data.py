@@ -18,6 +18,7 @@ from trivet_node.keyspace.slot_migration import count_keys
 from trivet_node.persistence.dump import dump_value
 from trivet_node.replication.history import History
 from trivet_node.replication.state import Replication
+from trivet_node.search.catalog import SEARCH_MARK
 from trivet_node.server.failover.promotion import keeps_files
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.lineage import PING_BYTES, Position, contains
@@ -31,6 +32,7 @@ _SEARCHED_BYTES: Final = 1024 * 1024
 
 def is_guarded(server: Server) -> bool:
     has_data = server.keyspace.size() != 0 or len(server.scripts.libraries.libraries) != 0
+    has_data = has_data or server.search.catalog.has_indexes()
     return has_data and keeps_files(server) and server.config.replica_replaced_files > 0
 
 
@@ -132,7 +134,7 @@ def _is_dataless(stream: bytes) -> bool:
     parser.feed(stream)
     try:
         while (arguments := parser.next()) is not None:
-            if arguments[0].upper() not in _DATALESS:
+            if arguments[0].upper() not in _DATALESS or arguments[-1].startswith(SEARCH_MARK):
                 return False
     except ProtocolError:
         return False

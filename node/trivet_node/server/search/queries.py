@@ -23,6 +23,8 @@ TIMED_OUT: Final = b"Timeout limit was reached"
 
 @final
 class _TimeLimit:
+    """The time limit of a request that begins to run now. Its checks also count as progress."""
+
     def __init__(self, server: Server, timeout_ms: int) -> None:
         self._server: Server = server
         self._timeout_ms: int = timeout_ms
@@ -53,11 +55,13 @@ def run_query(
     elif not waiting.is_ready(server, client, live, arguments, timeout_of(server, request)):
         return
     live.uses += 1
-    result = request.merge([run_local_part(server, request, live, rights_of(client, arguments))])
+    part = run_local_part(server, request, live, rights_of(client, arguments), is_only_part=True)
+    result = _merge(server, request, [part])
     if command == b"FT.INFO":
         result.is_indexing = not upkeep.is_complete(server, live)
         result.percent_indexed = live.built_share()
         result.uses = live.uses
+        result.cursors = 0 if server.search.cursors is None else server.search.cursors.count_of(live.entry.name)
     finish(request, result)
 
 
@@ -85,13 +89,15 @@ def run_local_part(
     *,
     slots: bytes = b"",
     hidden: list[bytes] | None = None,
+    is_only_part: bool = False,
 ) -> Any:
     """Return this node's part of a result. upkeep.catch_up() must just have succeeded. Raises CommandError.
 
-    View explains `slots` and `hidden`.
+    View explains the last three arguments.
     """
     from trivet_node.search.views import View  # noqa: PLC0415 (loaded at first use)
 
     may_see = key_filter(rights, live.definition.prefixes)
     limit = _TimeLimit(server, timeout_of(server, request))
-    return request.run_part(live.index, View(live.visible_value, hidden, slots, may_see, limit.check))
+    view = View(live.visible_value, hidden, slots, may_see, limit.check, is_only_part=is_only_part)
+    return request.run_part(live.index, view)

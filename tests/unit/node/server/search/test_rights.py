@@ -1,0 +1,57 @@
+"""A user finds no key that the ACL hides."""
+
+import pytest
+
+from tests.support.indexed_node import found, index_info
+from tests.support.node import TestNode
+
+
+@pytest.fixture
+def node():
+    node = TestNode()
+    node.run("FT.CREATE docs PREFIX 1 doc: SCHEMA tag TAG n NUMERIC")
+    node.first.run_all("HSET doc:a tag red\r\nHSET doc:b tag red,secret\r\nHSET doc:hidden n secret")
+    return node
+
+
+def user(node, rules):
+    assert node.run(f"ACL SETUSER someone on nopass {rules}") == b"OK"
+    client = node.connect()
+    client.run("AUTH someone x")
+    return client
+
+
+@pytest.mark.parametrize(
+    ("rules", "keys"),
+    [
+        ("+@all ~doc:a", ["doc:a"]),
+        ("+@all ~doc:*", ["doc:a", "doc:b"]),
+        ("+@all ~doc:a*", ["doc:a"]),
+        ("+@all ~doc:", []),
+        ("+@all", []),
+        ("+@all %W~* %R~doc:b", ["doc:b"]),
+        ("+@search ~doc:a '(+get ~*)'", ["doc:a"]),
+        ("+ft.search ~doc:a '(+ft.search ~doc:b)'", ["doc:a", "doc:b"]),
+        ("+ft.search|docs ~doc:a '(+ft.search|other ~*)'", ["doc:a"]),
+    ],
+)
+def test_a_search_has_the_keys_of_the_selectors_that_allow_it(node, rules, keys):
+    assert found(user(node, rules)) == keys
+
+
+def test_no_other_reply_reveals_a_hidden_key(node):
+    client = user(node, "+@all ~doc:a")
+    assert client.run("FT.SEARCH docs * LIMIT 0 0") == [1]
+    assert client.run("FT.SEARCH docs * INKEYS 1 doc:b") == [0]
+    assert client.run("FT.TAGVALS docs tag") == [b"red"]
+    assert client.call("EVAL", "return redis.call('FT.SEARCH', 'docs', '*', 'NOCONTENT')", 0) == [1, b"doc:a"]
+    assert "doc:hidden" in str(index_info(node))
+    info = index_info(client)
+    assert (int(info["num_docs"]), "hidden" in str(info), "secret" in str(info)) == (1, False, False)
+
+
+@pytest.mark.parametrize(("rules", "left"), [("~doc:?", 3), ("%R~*", 3), ("~doc:\\*", 3), ("%W~d*", 1)])
+def test_deleting_documents_needs_the_right_to_write_the_whole_prefix(node, rules, left):
+    reply = user(node, f"+@all {rules}").run("FT.DROPINDEX docs DD")
+    assert reply == b"OK" if left == 1 else reply.startswith("NOPERM")
+    assert (node.run("DBSIZE"), len(node.run("FT._LIST"))) == (left, int(left == 3))

@@ -1,0 +1,49 @@
+"""The extra "search" is loaded at first use, and a node without it loses nothing."""
+
+import sys
+
+import pytest
+
+from tests.support.indexed_node import COUNT, CREATE, settle
+from tests.support.receipts import loaded
+from tests.support.replication import ReplicationNode, synchronized
+from trivet_node.system.imports import report_imports
+from trivet_node.values.progress import PROGRESS
+
+
+@pytest.mark.interpreted
+def test_a_node_without_the_extra_keeps_the_definitions_for_others(monkeypatch):
+    first, second, third = ReplicationNode("a"), ReplicationNode("b"), ReplicationNode("c")
+    first.first.run_all(f"{CREATE}\r\nHSET doc:1 tag red")
+    first.record_stream()
+    first.run("FT.CREATE later SCHEMA a TAG")
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "pyroaring", None)
+        for name in ("trivet_node.search.index", "trivet_node.server.search.live"):
+            patch.delitem(sys.modules, name)
+        synchronized(second, first).cut()
+        settle(second)
+        assert sum("pip install 'trivet[search]'" in str(line) for line in second.host.log_lines) == 2
+        second.run("REPLICAOF NO ONE")
+        for line in (COUNT, "FT.INFO docs", "FT.CREATE new SCHEMA a TAG", "FT.DROPINDEX docs DD"):
+            assert "pip install 'trivet[search]'" in second.run(line)
+        assert second.first.run_all("HSET doc:2 tag red\r\nFT.DROPINDEX later\r\nFT._LIST") == [1, b"OK", [b"docs"]]
+        assert loaded(first.take_stream_bytes()).run("FT._LIST") == [b"later"]
+        synchronized(third, second)
+    assert third.run(COUNT) == [2]
+
+
+def test_each_imported_module_counts_as_progress(tmp_path, monkeypatch):
+    for name, text in {"slow_a": "import slow_b", "slow_b": "", "slow_c": ""}.items():
+        (tmp_path / f"{name}.py").write_text(text)
+    monkeypatch.syspath_prepend(tmp_path)
+    reports = []
+    PROGRESS.attach(lambda: reports.append(1))
+    try:
+        report_imports(True)
+        __import__("slow_a")
+        report_imports(False)
+        __import__("slow_c")
+    finally:
+        PROGRESS.attach(None)
+    assert len(reports) == 2
