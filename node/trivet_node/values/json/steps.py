@@ -5,12 +5,12 @@ are RedisJSON's where they differ from RFC 9535: an index before the beginning o
 a comparison with several values holds if it holds for one of them.
 """
 
+from collections.abc import Callable
 from typing import Final, final
 
 from mypy_extensions import i64
 
 from trivet_node.values.json.budget import Budget
-from trivet_node.values.json.regex import Regexes
 from trivet_node.values.json.trees import are_equal, count_values, is_number
 
 # The results of _order().
@@ -63,7 +63,7 @@ class Walk:
     def __init__(self, root: object) -> None:
         self.root: object = root
         self.budget: Budget = Budget(root)
-        self._regexes: Regexes | None = None
+        self._matches: Callable[[str, str], bool] | None = None
 
     def follow(self, steps: "list[Step]", start: object) -> list[Place]:
         """Return the places to which the steps lead from the value `start`."""
@@ -78,10 +78,13 @@ class Walk:
             places = found
         return places
 
-    def regexes(self) -> Regexes:
-        if self._regexes is None:
-            self._regexes = Regexes(self.budget)
-        return self._regexes
+    def matches(self, pattern: str, text: str) -> bool:
+        """Return whether a regular expression matches anywhere in `text`."""
+        if self._matches is None:
+            from trivet_node.values.json.regex import Regexes  # noqa: PLC0415 (few paths have a pattern)
+
+            self._matches = Regexes(self.budget).matches
+        return self._matches(pattern, text)
 
 
 class Step:
@@ -274,7 +277,7 @@ class Comparison(Condition):
     def _compare(self, walk: Walk, left: object, right: object) -> bool:
         walk.budget.spend(1 + len(left) // _CHARACTERS_PER_STEP if isinstance(left, str) else 1)
         if self._is_regex:
-            return isinstance(left, str) and isinstance(right, str) and walk.regexes().matches(right, left)
+            return isinstance(left, str) and isinstance(right, str) and walk.matches(right, left)
         if self._accepted != _UNORDERED:
             return _order(left, right) & self._accepted != 0
         if isinstance(left, (dict, list)) and isinstance(right, (dict, list)) and len(left) == len(right):
