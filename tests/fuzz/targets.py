@@ -7,7 +7,7 @@ import io
 from collections.abc import Callable
 from typing import Final
 
-from tests.fuzz import json_documents
+from tests.fuzz import json_documents, search
 from tests.support.node import TestNode
 from tests.support.snapshots import snapshot_of
 from trivet_node.config.settings import Config
@@ -92,6 +92,8 @@ FUNCTIONS: Final[dict[str, Target]] = {
     "snapshots": load_snapshot,
     "append-only": load_commands,
     "json": json_documents.parse_and_use,
+    "queries": search.run_search,
+    "indexes": search.create_index,
 }
 
 
@@ -99,6 +101,8 @@ def examples(target: str) -> list[bytes]:
     """Return valid inputs of a target, from which the fuzzer starts."""
     if target == "json":
         return json_documents.EXAMPLES
+    if target in ("queries", "indexes"):
+        return search.search_examples() if target == "queries" else search.create_examples()
     lines = [line for row in _COMMANDS.strip().splitlines() for line in row.split("|")]
     requests = [encode_request(line.split()) for line in lines]
     node = new_node()

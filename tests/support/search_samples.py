@@ -4,10 +4,10 @@ import struct
 from random import Random
 from typing import Any
 
-_WORDS = (
+_WORDS = str.split(
     "run runs running runner ran jump jumped jumping fox foxes box quick quickly the and Éclair éclairs straße 42 "
     r"snake_case new\-york"
-).split()
+)
 _TAGS = ["red", "Red", "green", "grey", "dark red", "a-b", "Ünï", "42"]
 _FORMATS = {"FLOAT32": "f", "FLOAT64": "d", "FLOAT16": "e", "INT8": "b", "UINT8": "B", "BFLOAT16": "f"}
 _CENTERS = [(13.4, 52.5), (179.9, -16.0), (-179.9, -16.0), (20.0, 84.0)]

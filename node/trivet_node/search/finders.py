@@ -16,13 +16,20 @@ from trivet_node.search.index import CHECK_MASK, Index
 from trivet_node.search.indexes.base import DistanceIndex
 from trivet_node.search.indexes.numbers import NumberIndex
 from trivet_node.search.indexes.places import PlaceIndex
+from trivet_node.search.indexes.terms import Terms
 from trivet_node.search.query import tree
 from trivet_node.search.scorers import Scorer
 from trivet_node.search.views import View
 from trivet_node.values.progress import PROGRESS
+from trivet_wire.errors import CommandError
 
 # The positions of each word in each TEXT field of one document.
 Positions: TypeAlias = dict[int, dict[bytes, list[int]]]
+
+# The words and tags that all patterns of a query may stand for.
+EXPANSIONS_MAX: Final = 100_000
+# The memory of the sets that all nodes of a query have found.
+FOUND_BYTES_MAX: Final = 256 * 1024 * 1024
 
 # To test a document against a range costs as much as to collect so many from it.
 _TEST_COST: Final = 3
@@ -38,6 +45,8 @@ class Search:
         # By the name of a distance.
         self.distances: dict[bytes, dict[int, float]] = {}
         self._work: int = 0
+        self._expansions: int = 0
+        self._found_bytes: int = 0
 
     def step(self, work: int = 1) -> None:
         """Report work, in units of about a microsecond. Raises CommandError if the time is up."""
@@ -49,6 +58,23 @@ class Search:
         self._work = 0
         PROGRESS.report()
         self.view.check_time()
+
+    def expand(self, terms: Terms, pattern: tree.Pattern) -> list[bytes]:
+        """Return the terms of a pattern in sorted order. Raises CommandError if the query has too many."""
+        found = terms.fitting(pattern, EXPANSIONS_MAX - self._expansions, self.check_time)
+        self._expansions += len(found)
+        if self._expansions > EXPANSIONS_MAX:
+            raise CommandError(b"ERR The prefixes and patterns of a query are limited to %d words" % EXPANSIONS_MAX)
+        self.step(16)
+        return found
+
+    def keep(self, found: BitMap) -> None:
+        """Count a set that the query keeps. Raises CommandError if they need too much memory."""
+        size_bytes = min(2 * len(found), len(self.index.key_of) >> 3)
+        self._found_bytes += size_bytes
+        if self._found_bytes > FOUND_BYTES_MAX:
+            raise CommandError(b"ERR The parts of a query are limited to %d bytes of matches" % FOUND_BYTES_MAX)
+        self.step(1 + (size_bytes >> 10))
 
     def positions(self, document: int) -> Positions:
         self.step(self.index.lengths[document])
@@ -65,7 +91,7 @@ class Finder:
     def find(self, within: BitMap | None) -> BitMap:
         """Return the documents that match, and remember them as `found`. `within` is None for all."""
         self.found = self._find(within)
-        self.search.step(1 + (self.size >> 8))
+        self.search.keep(self.found)
         return self.found
 
     def _find(self, within: BitMap | None) -> BitMap:

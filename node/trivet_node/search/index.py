@@ -53,7 +53,7 @@ class Column:
         self.sort_values: list[float | bytes | None] | None = None
         if field.is_sortable and field.kind != NUMERIC:
             self.sort_values = []
-        self._sort_bytes: int = 0
+        self.sort_bytes: int = 0
 
     def add_document(self) -> None:
         self.index.add_document()
@@ -68,11 +68,11 @@ class Column:
             else:
                 self.missing.discard(document)
         if self.sort_values is not None:
-            self._sort_bytes += _sort_bytes(sort_value) - _sort_bytes(self.sort_values[document])
+            self.sort_bytes += _sort_bytes(sort_value) - _sort_bytes(self.sort_values[document])
             self.sort_values[document] = sort_value
 
     def used_bytes(self) -> int:
-        return _EMPTY_FIELD_BYTES + self.index.used_bytes() + self._sort_bytes
+        return _EMPTY_FIELD_BYTES + self.index.used_bytes() + self.sort_bytes
 
     def free_some(self, count: int) -> bool:
         return self.index.free_some(count) or free_last(self.sort_values or [], count)
@@ -118,7 +118,7 @@ class Index:
         self.last_error_key: bytes = b""
         self._numbers: Table = Table()
         self._free: array[int] = array("I")
-        self._key_bytes: int = 0
+        self.key_bytes: int = 0
         self._filter: _Filter | None = _Filter(definition) if definition.filter else None
         self._score_reader: FieldReader | None = None
         if definition.score_field:
@@ -169,7 +169,7 @@ class Index:
         self._numbers.remove(key)
         self.documents.remove(document)
         self.key_of[document] = b""
-        self._key_bytes -= int(bytes_object_size(key))
+        self.key_bytes -= int(bytes_object_size(key))
         self._free.append(document)
         if self._slots is not None:
             self._slots.count(key, -1)
@@ -202,7 +202,7 @@ class Index:
     def used_bytes(self) -> int:
         """Return the memory of the current documents, without the places of removed ones that wait for reuse."""
         each = _DOCUMENT_BYTES + REFERENCE_BYTES * len(self.columns)
-        total = len(self) * each + self._key_bytes + len(self.own_scores) * (ENTRY_BYTES + 2 * NUMBER_BYTES)
+        total = len(self) * each + self.key_bytes + len(self.own_scores) * (ENTRY_BYTES + 2 * NUMBER_BYTES)
         for column in self.columns:
             total += column.used_bytes()
         return total if self._slots is None else total + SLOT_COUNT * self._slots.counts.itemsize
@@ -236,7 +236,7 @@ class Index:
         self.key_of[document] = key
         self._numbers.add(key, document)
         self.documents.add(document)
-        self._key_bytes += int(bytes_object_size(key))
+        self.key_bytes += int(bytes_object_size(key))
         if self._slots is not None:
             self._slots.count(key, 1)
         return document

@@ -1,11 +1,13 @@
 """FT.INFO: the definition of an index, and counts that are sums over the shards.
 
 The reply has the names of RediSearch, as far as they mean something here. A word that two fields or two shards have
-counts twice in `num_terms`.
+counts twice in `num_terms`. The offsets are the records of indexes/text.py.
 """
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
+from random import Random
 from typing import Final, final
 
 from trivet_node.search import parts
@@ -19,6 +21,7 @@ from trivet_node.search.views import View
 from trivet_wire.replies import RESP2, ReplyBuffer
 
 _MB: Final = 1024 * 1024
+_SIZES: Final = ("field_bytes", "vector_bytes", "sortable_bytes", "key_bytes")
 _NONE: Final = b"N/A"
 # What FT.INFO calls the attributes of HNSW, and their defaults.
 _GRAPH: Final = ((b"M", b"M", 16), (b"ef_construction", b"EF_CONSTRUCTION", 200), (b"ef_runtime", b"EF_RUNTIME", 10))
@@ -43,19 +46,22 @@ class InfoRequest(Request[Totals, Totals]):
         self._definition = definition
 
     def run_part(self, index: Index, view: View) -> Totals:
+        if view.may_see is not None:
+            # All else would tell of keys that the user may not see.
+            return Totals(Counter(documents=index.count(view)))
         counts = Counter(documents=index.count(view), numbers=len(index.key_of), failures=index.failures)
-        counts["bytes"] = index.used_bytes()
+        counts.update(bytes=index.used_bytes(), key_bytes=index.key_bytes, length=index.total_length)
+        counts["sortable_bytes"] = sum(column.sort_bytes for column in index.columns)
         for field_index in (column.index for column in index.columns):
-            counts["vector_bytes" if field_index.field.vector else "inverted_bytes"] += field_index.used_bytes()
+            counts["vector_bytes" if field_index.field.vector else "field_bytes"] += field_index.used_bytes()
             if isinstance(field_index, TextIndex):
                 counts["terms"] += len(field_index.terms)
+                counts["text_records"] += field_index.terms.records
+                counts["offset_bytes"] += field_index.record_bytes
             if isinstance(field_index, TextIndex | TagIndex):
                 counts["records"] += field_index.terms.records
             elif isinstance(field_index, NumberIndex):
                 counts["records"] += field_index.records
-        # The error repeats a value of the key.
-        if view.may_see is not None and not view.may_see(index.last_error_key):
-            return Totals(counts)
         return Totals(counts, index.last_error, index.last_error_key)
 
     def encode_part(self, part: Totals) -> bytes:
@@ -65,7 +71,7 @@ class InfoRequest(Request[Totals, Totals]):
         counts, last_error, last_error_key = parts.decode(data, parts.TOTALS)
         return Totals(Counter(counts), last_error, last_error_key)
 
-    def merge(self, parts: list[Totals], check_time: object = None, random: object = None) -> Totals:
+    def merge(self, parts: list[Totals], check_time: Callable[[], None], random: Random) -> Totals:
         last_error, last_error_key = max(((part.last_error, part.last_error_key) for part in parts), default=(b"", b""))
         return Totals(sum((part.counts for part in parts), Counter()), last_error, last_error_key)
 
@@ -148,17 +154,23 @@ def _vector_attributes(vector: VectorDefinition) -> dict[bytes, object]:
 
 def _statistics(totals: Totals) -> dict[bytes, object]:
     counts = totals.counts
+    inverted_bytes = counts["field_bytes"] - counts["offset_bytes"]
     return {
         b"num_docs": counts["documents"],
         b"max_doc_id": counts["numbers"],
         b"num_terms": counts["terms"],
         b"num_records": counts["records"],
-        b"inverted_sz_mb": counts["inverted_bytes"] / _MB,
+        b"inverted_sz_mb": inverted_bytes / _MB,
         b"vector_index_sz_mb": counts["vector_bytes"] / _MB,
-        b"doc_table_size_mb": (counts["bytes"] - counts["inverted_bytes"] - counts["vector_bytes"]) / _MB,
+        b"offset_vectors_sz_mb": counts["offset_bytes"] / _MB,
+        b"doc_table_size_mb": (counts["bytes"] - sum(counts[name] for name in _SIZES)) / _MB,
+        b"sortable_values_size_mb": counts["sortable_bytes"] / _MB,
+        b"key_table_size_mb": counts["key_bytes"] / _MB,
         b"total_index_memory_sz_mb": counts["bytes"] / _MB,
         b"records_per_doc_avg": counts["records"] / max(counts["documents"], 1),
-        b"bytes_per_record_avg": counts["inverted_bytes"] / max(counts["records"], 1),
+        b"bytes_per_record_avg": inverted_bytes / max(counts["records"], 1),
+        b"offsets_per_term_avg": counts["length"] / max(counts["text_records"], 1),
+        b"offset_bits_per_record_avg": 8 * counts["offset_bytes"] / max(counts["length"], 1),
         b"hash_indexing_failures": counts["failures"],
         b"indexing": int(totals.is_indexing),
         b"percent_indexed": float(totals.percent_indexed),

@@ -14,7 +14,7 @@ from trivet_node.search.definitions import NUMERIC, IndexDefinition
 from trivet_node.search.fields import FieldReader, content
 from trivet_node.search.indexes.numbers import NumberIndex
 from trivet_node.search.matching import Matches, distance_order
-from trivet_node.values.progress import sort_in_runs
+from trivet_node.values.progress import PROGRESS, sort_in_runs
 
 SortValue: TypeAlias = float | bytes | None
 
@@ -110,6 +110,7 @@ def best_by_value(keys: list[bytes], values: list[SortValue], count: int, is_des
     texts: list[object] = []
     others: list[object] = []
     for at, value in enumerate(values):
+        PROGRESS.step()
         if value is None:
             others.append((0, keys[at], at))
         else:

@@ -4,6 +4,8 @@ A shard contributes its total and its first offset + limit hits, with their fiel
 nearest, unless they are sorted by their distance, because only the merge knows which of them are the k nearest of all.
 """
 
+from collections.abc import Callable
+from random import Random
 from typing import Final, final
 
 from pyroaring import BitMap
@@ -27,7 +29,7 @@ from trivet_wire.replies import RESP2, ReplyBuffer
 
 RESULTS_MAX: Final = 1_000_000
 
-_REFUSED: Final[list[bytes]] = [b"SUMMARIZE", b"HIGHLIGHT", b"WITHPAYLOADS", b"WITHCURSOR", b"WITHRAWIDS"]
+_REFUSED: Final[list[bytes]] = [b"SUMMARIZE", b"HIGHLIGHT", b"WITHCURSOR", b"WITHRAWIDS"]
 
 
 @final
@@ -51,6 +53,8 @@ class _Statement:
         self.has_content: bool = True
         self.with_scores: bool = False
         self.with_sort_keys: bool = False
+        # No document has a payload, so each is null.
+        self.with_payloads: bool = False
         self.order: Order | None = None
         # With RETURN: what each name in the reply shows.
         self.returned: dict[bytes, bytes] | None = None
@@ -68,6 +72,8 @@ class _Statement:
             self.with_scores = True
         elif option == b"WITHSORTKEYS":
             self.with_sort_keys = True
+        elif option == b"WITHPAYLOADS":
+            self.with_payloads = True
         else:
             return False
         return True
@@ -222,6 +228,8 @@ class SearchRequest(Request[Page, Page]):
                 distance = search.distances.get(output.source, {}).get(document)
                 if distance is not None:
                     fields += [output.name, number_text(distance)]
+            elif output.source == b"__key":
+                fields += [output.name, key]
             else:
                 reader.append_to(fields, output.name, value, dialect)
         if self._statement.returned is None:
@@ -237,7 +245,7 @@ class SearchRequest(Request[Page, Page]):
         total, hits, best_score = parts.decode(data, parts.PAGE)
         return Page(total, [Hit(hit[0], hit[1], hit[2], hit[3], hit[4]) for hit in hits], best_score)
 
-    def merge(self, parts: list[Page], check_time: object = None, random: object = None) -> Page:
+    def merge(self, parts: list[Page], check_time: Callable[[], None], random: Random) -> Page:
         statement, nearest = self._statement, self.query.nearest
         total = sum([part.total for part in parts])
         hits = [hit for part in parts for hit in part.hits]
@@ -253,7 +261,8 @@ class SearchRequest(Request[Page, Page]):
     def write_reply(self, reply: ReplyBuffer, result: Page) -> None:
         statement = self._statement
         scale = result.best_score if self._is_normalized and result.best_score > 0.0 else 1.0
-        width = 1 + int(statement.with_scores) + int(statement.with_sort_keys) + int(statement.has_content)
+        flags = [statement.with_scores, statement.with_payloads, statement.with_sort_keys, statement.has_content]
+        width = 1 + flags.count(True)
         if reply.protocol == RESP2:
             reply.array(1 + len(result.hits) * width)
             reply.integer(result.total)
@@ -275,6 +284,9 @@ class SearchRequest(Request[Page, Page]):
         if self._statement.with_scores:
             _write_name(reply, b"score")
             reply.double(hit.score / scale)
+        if self._statement.with_payloads:
+            _write_name(reply, b"payload")
+            reply.null()
         if self._statement.with_sort_keys:
             _write_name(reply, b"sortkey")
             _write_sort_key(reply, hit.value)

@@ -1,5 +1,7 @@
 """FT.TAGVALS: the tags of the documents that a request may see, in sorted order."""
 
+from collections.abc import Callable
+from random import Random
 from typing import cast, final
 
 from trivet_node.search import parts
@@ -33,7 +35,7 @@ class TagValuesRequest(Request[list[bytes], list[bytes]]):
     def decode_part(self, data: bytes) -> list[bytes]:
         return cast(list[bytes], parts.decode(data, parts.TAGS))
 
-    def merge(self, parts: list[list[bytes]], check_time: object = None, random: object = None) -> list[bytes]:
+    def merge(self, parts: list[list[bytes]], check_time: Callable[[], None], random: Random) -> list[bytes]:
         return list(dict.fromkeys(sort_in_runs([tag for part in parts for tag in part])))
 
     def write_reply(self, reply: ReplyBuffer, result: list[bytes]) -> None:

@@ -99,7 +99,7 @@ def pattern_finder(search: Search, node: tree.Words) -> Finder:
     words: set[bytes] = set()
     for text in search.index.texts:
         if text.field.position in node.positions:
-            words.update(text.terms.fitting(node.pattern, search.check_time))
+            words.update(search.expand(text.terms, node.pattern))
     return _TextFinder(search, node.weight, [_word_term(search, word, node.positions) for word in sorted(words)], True)
 
 
@@ -161,7 +161,7 @@ class _TextFinder(Finder):
 class TagFinder(Finder):
     def __init__(self, search: Search, node: tree.Tags, index: TagIndex) -> None:
         groups = [[tag] for tag in node.tags]
-        groups += [index.terms.fitting(pattern, search.check_time) for pattern in node.patterns]
+        groups += [search.expand(index.terms, pattern) for pattern in node.patterns]
         # The documents of each tag, for each alternative in the braces.
         self._groups: list[list[BitMap]] = [_documents_of(search, index, tags) for tags in groups]
         self._sets: list[BitMap] = [documents for group in self._groups for documents in group]

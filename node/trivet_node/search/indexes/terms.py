@@ -14,9 +14,6 @@ from trivet_node.search.indexes.tables import ENTRY_BYTES, SortedTexts, Table
 from trivet_node.search.query.patterns import Matcher
 from trivet_node.search.query.tree import Pattern
 from trivet_node.values.allocation import REFERENCE_BYTES, bytes_object_size
-from trivet_wire.errors import CommandError
-
-EXPANSIONS_MAX: Final = 100_000
 
 _TUPLE_MAX: Final = 24
 # A bitmap becomes a tuple again at this size.
@@ -96,8 +93,8 @@ class Terms:
             terms += block
         return terms
 
-    def fitting(self, pattern: Pattern, check_time: Callable[[], None]) -> list[bytes]:
-        """Return the terms of a pattern in sorted order. Raises CommandError if they are too many."""
+    def fitting(self, pattern: Pattern, limit: int, check_time: Callable[[], None]) -> list[bytes]:
+        """Return the terms of a pattern in sorted order. Stop once they are more than `limit`."""
         matcher = Matcher(pattern)
         terms: list[bytes] = []
         if matcher.is_hopeless:
@@ -105,8 +102,8 @@ class Terms:
         for block in self._sorted.starting_with(matcher.start):
             check_time()
             terms += [term for term in block if matcher.fits(term)]
-            if len(terms) > EXPANSIONS_MAX:
-                raise CommandError(b"ERR A prefix or pattern is limited to %d words or tags" % EXPANSIONS_MAX)
+            if len(terms) > limit:
+                break
         return terms
 
     def free_some(self, count: int) -> bool:

@@ -45,7 +45,7 @@ class TextIndex(FieldIndex):
         self.terms: Terms = Terms()
         self.records: list[bytes] = []
         self._words_by_stem: Table = Table()
-        self._record_bytes: int = 0
+        self.record_bytes: int = 0
         # How often each occurrence of a word counts, and how often it counts for its stem.
         self.frequency: int = max(1, int(field.weight))
         self.stem_frequency: int = max(1, int(field.weight * _STEM_WEIGHT))
@@ -79,7 +79,7 @@ class TextIndex(FieldIndex):
         if old == new:
             return
         self.records[document] = new
-        self._record_bytes += _record_bytes(new) - _record_bytes(old)
+        self.record_bytes += _record_bytes(new) - _record_bytes(old)
         added = set(words)
         if old:
             before = set(words_of(old))
@@ -100,7 +100,7 @@ class TextIndex(FieldIndex):
         return None if found == word else found
 
     def used_bytes(self) -> int:
-        return self.terms.used_bytes + self._record_bytes + self._words_by_stem.size * _STEM_BYTES
+        return self.terms.used_bytes + self.record_bytes + self._words_by_stem.size * _STEM_BYTES
 
     def free_some(self, count: int) -> bool:
         return free_last(self.records, count) or self._words_by_stem.free_some(count) or self.terms.free_some(count)
