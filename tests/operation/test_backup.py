@@ -303,6 +303,20 @@ def test_expiring_fields(node: ServerProcess, tmp_path: Path) -> None:
         assert old.call("KEYS", "*") == [b"kept"]
 
 
+def test_documents_are_restored_only_where_they_fit(node: ServerProcess, tmp_path: Path) -> None:
+    require_redis_server()
+    text = b'{"a":[1.0,null,"%s"]}' % (b"x" * 20_000)
+    node.call("JSON.SET", "doc", "$", text)
+    node.call("PEXPIREAT", "doc", LATER_MS)
+    trivet("backup", at(node), tmp_path / "backup")
+    trivet("restore", tmp_path / "backup", at(node), "--flush")
+    assert (node.call("JSON.GET", "doc"), node.call("PEXPIRETIME", "doc"), node.call("DBSIZE")) == (text, LATER_MS, 1)
+    with start_redis_server(tmp_path) as old:
+        old.call("SET", "kept", 1)
+        assert "JSON documents" in trivet("restore", tmp_path / "backup", at(old), "--flush", status=1)
+        assert old.call("KEYS", "*") == [b"kept"]
+
+
 def test_an_interrupted_restore_runs_again(saved: Saved, node: ServerProcess, inject: Inject) -> None:
     inject("Restoring", "middle", lambda: signal.raise_signal(signal.SIGTERM))
     assert "Run the command again" in trivet("restore", saved[0], at(node), status=130)

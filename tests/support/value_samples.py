@@ -1,8 +1,9 @@
 """Values of every type and encoding, as random commands, and the contents of a server for comparisons.
 
-Both work with redis-server and with our nodes.
+Both work with redis-server and with our nodes, except for JSON documents, which only ALL_MAKERS has.
 """
 
+import json
 import random
 import socket
 from collections.abc import Callable
@@ -118,17 +119,60 @@ def stream(rng: random.Random, key: bytes) -> list[Request]:
     return requests
 
 
+def json_tree(rng: random.Random, depth: int = 2) -> object:
+    """Return any JSON value."""
+    kind = rng.randrange(7 if depth else 5)
+    if kind == 5:
+        return [json_tree(rng, depth - 1) for _ in range(rng.randrange(4))]
+    if kind == 6:
+        return {rng.choice("anxyé"): json_tree(rng, depth - 1) for _ in range(rng.randrange(4))}
+    numbers = (rng.randint(-300, 300), rng.choice((2**64 - 1, -(2**63), 1.0, -0.0, 1e300, rng.random())))
+    return (*numbers, rng.choice((None, True, False)), text(rng).decode("latin-1"), "\U0001f600")[kind]
+
+
+def document(rng: random.Random, key: bytes) -> list[Request]:
+    """Return commands that make a JSON document: a scalar, a text, a tree, or one near the limit between these."""
+    if rng.random() < 0.15:
+        return [[b"JSON.SET", key, b"$", json.dumps(json_tree(rng)).encode()]]
+    members = {"n": 1, "on": True, "s": "x" * rng.choice((0, 0, 8100, 9000)), "o": {}}
+    members["a"] = [json_tree(rng) for _ in range(rng.choice(SIZES[:9]))]
+    return [[b"JSON.SET", key, b"$", json.dumps(members).encode()], *(document_change(rng, key) for _ in range(3))]
+
+
+def document_change(rng: random.Random, key: bytes) -> Request:
+    """Return a command that changes a document of document(). It may fail, or find nothing to change."""
+    name, *words = rng.choice(_DOCUMENT_CHANGES).split()
+    values = {b"V": json.dumps(json_tree(rng)).encode(), b"LONG": b'"%s"' % long_text(rng)}
+    return [b"JSON." + name, key, *[values.get(word, word) for word in words]]
+
+
+_DOCUMENT_CHANGES = (
+    *(b"SET $.o.x V", b"SET $.s LONG", b'SET $.s ""', b"SET $..x V", b"MSET $.o.y V", b"MERGE $.o V", b"DEL $..y"),
+    *(
+        b"ARRAPPEND $.a V V",
+        b"ARRINSERT $.a 0 V",
+        b"ARRPOP $.a",
+        b"ARRTRIM $.a 1 50",
+        b"CLEAR $.a[*]",
+        b"FORGET $.a[0]",
+    ),
+    *(b"NUMINCRBY $..n 0.1", b"NUMMULTBY $.n 3", b"TOGGLE $.on", b'STRAPPEND $.s "more"'),
+)
+
+
 def without_negative_zero(request: Request) -> Request:
     """Return a request without the score -0: a small sorted set stores 0 instead, a large one does not."""
     return [b"0" if word == b"-0" else word for word in request]
 
 
-MAKERS: tuple[Callable[[random.Random, bytes], list[Request]], ...] = (string, list_, set_, zset, hash_, stream)
+Maker = Callable[[random.Random, bytes], list[Request]]
+MAKERS: tuple[Maker, ...] = (string, list_, set_, zset, hash_, stream)
+ALL_MAKERS: tuple[Maker, ...] = (*MAKERS, document)
 
 
-def requests_for(rng: random.Random, key: bytes) -> list[Request]:
+def requests_for(rng: random.Random, key: bytes, makers: tuple[Maker, ...] = MAKERS) -> list[Request]:
     """Return commands that make a value of any type under a key that is free."""
-    return rng.choice(MAKERS)(rng, key)
+    return rng.choice(makers)(rng, key)
 
 
 # The command that reads the whole value of each type.
@@ -139,6 +183,7 @@ QUESTIONS: dict[bytes, Callable[[bytes], Request]] = {
     b"zset": lambda key: [b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"],
     b"hash": lambda key: [b"HGETALL", key],
     b"stream": lambda key: [b"XINFO", b"STREAM", key, b"FULL", b"COUNT", b"0"],
+    b"ReJSON-RL": lambda key: [b"JSON.GET", key],
 }
 
 # For comparisons without encodings, each type stands for the encoding with the weakest guarantee of order.

@@ -95,6 +95,8 @@ def _read_snapshot(path: Path, summary: Summary) -> Steps:
             more = reader.step(_KEYS_PER_STEP)
             summary.take(keyspace)
             yield reader.source.offset()
+    for warning in reader.warnings:
+        _QuietLog().warning(warning)
 
 
 def _manifest_in(folder: Path) -> Manifest:

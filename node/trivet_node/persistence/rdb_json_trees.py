@@ -8,10 +8,10 @@ Malformed data raises ValueError.
 import math
 import struct
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import Final, TypeVar, final
 
 from trivet_node.persistence.rdb_modules import Item
+from trivet_node.values.json.numbers import narrow_arrays
 from trivet_node.values.json.trees import MAX_LOADED_DEPTH
 from trivet_node.values.progress import PROGRESS, with_progress
 
@@ -23,9 +23,11 @@ _CONSTANTS: Final[dict[int, object]] = {20: False, 21: True, 22: None}
 _FLOATS: Final = {25: ">e", 26: ">f", 27: ">d"}
 # From this value on, the low bits of a first byte give the size of the argument that follows.
 _LONG_ARGUMENT: Final = 24
-# The formats of `struct` for the tags of arrays. RedisJSON's own tag for bfloat16 holds the upper halves of floats.
-_ELEMENTS: Final = {64: "B", 69: "H", 70: "I", 71: "Q", 72: "b", 77: "h", 78: "i", 79: "q", 84: "e", 85: "f", 86: "d"}
+# RedisJSON's own tag for bfloat16, which is the upper half of a float.
 _BFLOAT16: Final = 0x10000
+# The formats of `struct` for the tags of arrays.
+_ELEMENTS: Final = dict(zip((64, 69, 70, 71, 72, 77, 78, 79, 84, 85, 86, _BFLOAT16), "BHIQbhiqefdH", strict=True))
+_NARROW: Final = {84: b"FP16", 85: b"FP32", _BFLOAT16: b"BF16"}
 
 T = TypeVar("T")
 
@@ -142,32 +144,16 @@ class _CborReader:
 
 def _numbers(tag: int, data: bytes) -> list[object]:
     """Return the elements of a typed array. Narrow floats get the few digits with which RedisJSON shows them."""
-    letter = "H" if tag == _BFLOAT16 else _ELEMENTS.get(tag)
-    if letter is None or len(data) % struct.calcsize("<" + letter) != 0:
+    letter = _ELEMENTS.get(tag, "")
+    if not letter or len(data) % struct.calcsize("<" + letter) != 0:
         raise ValueError(f"an array with the tag {tag} is invalid")
     numbers = struct.unpack(f"<{len(data) // struct.calcsize('<' + letter)}{letter}", data)
     if tag == _BFLOAT16:
         numbers = struct.unpack(f"<{len(numbers)}f", b"".join([struct.pack("<xxH", half) for half in numbers]))
-    elif letter not in "ef":
-        return [_finite(number) for number in numbers] if letter == "d" else list(numbers)
-    return [_shortest(_finite(number), letter) for number in with_progress(numbers)]
-
-
-def _shortest(number: float, letter: str) -> float:
-    """Return the decimal with the fewest digits that is the same narrow float. The letter H means bfloat16."""
-    if letter != "f" and number.is_integer():
-        return number
-    for digits in range(6, 10) if letter == "f" else range(1, 6):
-        rounded = float(f"{number:.{digits}g}")
-        with suppress(OverflowError):
-            if _narrow_bits(rounded, letter) == _narrow_bits(number, letter):
-                return rounded
-    return number
-
-
-def _narrow_bits(number: float, letter: str) -> int:
-    bits = int.from_bytes(struct.pack(">e" if letter == "e" else ">f", number))
-    return bits + 0x7FFF + (bits >> 16 & 1) >> 16 if letter == "H" else bits
+    elements: list[object] = [_finite(number) for number in with_progress(numbers)]
+    if tag in _NARROW:
+        narrow_arrays(elements, _NARROW[tag])
+    return elements
 
 
 def _finite(number: float) -> float:

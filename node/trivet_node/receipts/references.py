@@ -8,7 +8,7 @@ happened to the key since the read.
     digest     of the full record, 16 bytes
     count      of the references, 4 bytes, little-endian like all numbers
     for each   the number of literal bytes (8), the database (4), the sizes of the key (4) and of the field (4, or
-               -1 for a string); the literal bytes that precede the value; the key; the field
+               -1 for a string or a JSON document); the literal bytes that precede the value; the key; the field
     rest       the literal bytes after the last value
 
 A copy whose data differ gets another digest, and applies the stub.
@@ -24,18 +24,23 @@ from trivet_node.keyspace.keyspace import Database, Keyspace
 from trivet_node.receipts.records import Record, decode, new_record
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.hashes import Hash
+from trivet_node.values.json.documents import JsonDocument
 from trivet_node.values.strings import string_text
 
 # Shorter values stay in the record.
 LARGE_BYTES: Final = 1024
 SOURCES_MAX: Final = 1024
 
-_READING_VALUES: Final[frozenset[str]] = frozenset(["get", "getex", "mget", "hgetall", "hvals"])
+_READING_VALUES: Final[frozenset[str]] = frozenset(
+    ["get", "getex", "mget", "hgetall", "hvals", "json.get", "json.mget"]
+)
 _READING_FIELDS: Final[frozenset[str]] = frozenset(["hget", "hmget", "hgetex"])
 _NAME_MAX_BYTES: Final = 256
 _FIELDS_MAX: Final = 128
 # After so many comparisons have failed, the rest of a record stays as it is.
 _MISSES_MAX: Final = 32
+# A reply that is so many times smaller than the memory of a document has only a part of it.
+_TREE_FACTOR: Final = 32
 _HEADER: Final = Struct("<16sI")
 _REFERENCE: Final = Struct("<QIIi")
 
@@ -121,7 +126,10 @@ class _Writer:
         self._encoded: bytes = encoded
 
     def refer_to(self, source: Source, value: object) -> None:
-        if not isinstance(value, Hash):
+        if isinstance(value, JsonDocument):
+            if value.tree_bytes <= _TREE_FACTOR * (len(self._encoded) - self.position):
+                self._refer(source, value, None)
+        elif not isinstance(value, Hash):
             self._refer(source, value, None)
         elif source.fields or len(value) <= _FIELDS_MAX:
             for field in source.fields or value.fields():
@@ -131,7 +139,11 @@ class _Writer:
         text = _text_of(value, field)
         if not LARGE_BYTES <= len(text) <= len(self._encoded) - self.position:
             return
-        begin = self._find(bytes(text))
+        begin = self._find(bytes(text), b"$%d\r\n" % len(text))
+        if begin < 0 and isinstance(value, JsonDocument):
+            # The path `$` returns the document in an array. Only a failure of both forms counts.
+            self.misses -= 1
+            begin = self._find(bytes(text), b"$%d\r\n[" % (len(text) + 2))
         if begin < 0:
             return
         sizes = _REFERENCE.pack(
@@ -141,9 +153,8 @@ class _Writer:
         self.position = begin + len(text)
         self.count += 1
 
-    def _find(self, text: bytes) -> int:
-        """Return where the next bulk string with this text begins, or -1."""
-        line = b"$%d\r\n" % len(text)
+    def _find(self, text: bytes, line: bytes) -> int:
+        """Return where this text next begins right after `line`, the start of a bulk string; or -1."""
         begin = self.position
         while self.misses < _MISSES_MAX:
             found = self._encoded.find(line, begin)
@@ -167,9 +178,9 @@ def _value_of(database: Database, key: bytes) -> object:
 
 
 def _text_of(value: object, field: bytes | None) -> bytes | bytearray:
-    """Return a string, or a field of a hash. Return nothing for another type."""
+    """Return a string, the text of a document, or a field of a hash. Return nothing for another type."""
     if field is None:
-        return string_text(value) or b""
+        return value.text() if isinstance(value, JsonDocument) else string_text(value) or b""
     return (value.get(field) if isinstance(value, Hash) else None) or b""
 
 

@@ -3,14 +3,23 @@
 All raise TypeError for an object that no key can hold.
 """
 
+from typing import Final, get_args
+
 from trivet_node.values.digests import STRING_TYPE, mix, mix_type
 from trivet_node.values.strings import string_bytes, string_encoding, string_length
-from trivet_node.values.value import as_value
+from trivet_node.values.value import TypeName, as_value
+
+_BY_LOWER_CASE: Final[dict[bytes, bytes]] = {name.lower(): name for name in get_args(TypeName)}
 
 
 def type_name(value: object) -> bytes:
     """Return the name of a value's type for TYPE."""
     return b"string" if isinstance(value, (bytes, int, bytearray)) else as_value(value).type_name()
+
+
+def type_named(word: bytes) -> bytes:
+    """Return a type's name as type_name() spells it, whatever the case of `word`."""
+    return _BY_LOWER_CASE.get(word.lower(), word.lower())
 
 
 def encoding_name(value: object) -> bytes:

@@ -17,7 +17,7 @@ from tests.differential.harness.generator import Generator
 from tests.support.amount import scaled
 from tests.support.node import START_MS, TestNode
 from tests.support.scripted_node import ScriptedWorld
-from tests.support.value_samples import QUESTIONS, requests_for
+from tests.support.value_samples import ALL_MAKERS, QUESTIONS, document_change, requests_for
 from trivet_node.persistence.aof import WAITS_FOR_BASE
 from trivet_wire.connection import encode_request
 
@@ -132,7 +132,8 @@ class History:
 
     def create(self):
         key = self.rng.choice(KEYS)
-        self.send(["DEL", key], *requests_for(self.rng, key))
+        self.send(["DEL", key], *requests_for(self.rng, key, ALL_MAKERS))
+        self.send(*[document_change(self.rng, each) for each in KEYS])
 
     def change_long_string(self):
         self.send(*[each.split() for each in self.rng.choices(LONG_STRING_CHANGES, k=8)])

@@ -16,7 +16,6 @@ from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import RdbReader, Record
 from trivet_node.search.catalog import SEARCH_MARK, Entry, decode_entries
 from trivet_node.values.encoding_limits import EncodingLimits
-from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_wire.slots import key_slot
 
 # A batch ends after this many bytes of the file.
@@ -24,12 +23,13 @@ _BATCH_BYTES: Final = 64 * 1024
 
 
 class RdbFile:
-    """One pass over a file. `sha256`, `libraries` and `search_entries` are set at the end of batches()."""
+    """One pass over a file. The public attributes are set at the end of batches()."""
 
     def __init__(self, path: Path, reporter: Reporter) -> None:
         self.sha256 = ""
         self.libraries: list[bytes] = []
         self.search_entries: list[Entry] = []
+        self.warnings: list[str] = []
         self._path = path
         self._reporter = reporter
 
@@ -57,6 +57,7 @@ class RdbFile:
             if reader.source.take_buffered() or file.read(1):
                 raise BackupError(f"{self._path} has further data after the end of its snapshot")
         self.sha256 = digest.hexdigest()
+        self.warnings = reader.warnings
         self.libraries = [code for _, code in reader.libraries]
         entries = decode_entries(reader.aux_fields.get(SEARCH_MARK, b""))
         if entries is None:
@@ -77,7 +78,8 @@ class Contents:
     used_slots: set[int] = attrs.Factory(set)
     libraries: list[bytes] = attrs.Factory(list)
     search_entries: list[Entry] = attrs.Factory(list)
-    has_field_expiry: bool = False
+    # The classes of the values.
+    classes: set[type] = attrs.Factory(set)
 
 
 async def verify(files: list[tuple[Path, int]], reporter: Reporter) -> list[Contents]:
@@ -92,6 +94,8 @@ async def verify(files: list[tuple[Path, int]], reporter: Reporter) -> list[Cont
             await trio.lowlevel.checkpoint()
         contents.sha256, contents.libraries = file.sha256, file.libraries
         contents.search_entries = file.search_entries
+        for warning in file.warnings:
+            reporter.notify(f"{contents.path}: {warning}")
     return found
 
 
@@ -101,4 +105,4 @@ def _count(contents: Contents, batch: list[Record], flags: bytes) -> None:
     contents.foreign_keys += len(batch) - len(own)
     contents.used_slots.update(slot for slot in set(slots) if flags[slot])
     contents.keys.update([record[0] for record in own])
-    contents.has_field_expiry |= ExpiringHash in {type(record[2]) for record in own}
+    contents.classes.update({type(record[2]) for record in own})

@@ -32,6 +32,7 @@ from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import from_pairs
+from trivet_node.values.json.documents import new_document
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument
 from trivet_wire.reply_parsing import entry_fields
@@ -92,11 +93,11 @@ class Restore:
                 raise BackupError(f"{primary.address} is a replica; give the address of its primary")
             await self._require(f"database {last_database}", primary.address, "SELECT", last_database)
             await self._servers.call(primary.address, "SELECT", 0)
-        if any(contents.has_field_expiry for contents in self._files):
-            # This key has expired, so the server only decodes its value.
-            probe = b"{%s}:probe" % self._marker
-            request: list[Argument] = ["RESTORE", probe, 1, _expiring_hash_payload(), "ABSTTL"]
-            await self._require("hashes with expiring fields", self._marker_owner(layout), *request)
+        for name, sample in _newer_values().items():
+            if any(type(sample) in contents.classes for contents in self._files):
+                # This key has expired, so the server only decodes its value.
+                probe, payload = b"{%s}:probe" % self._marker, dump_value(sample, EncodingLimits(), False)
+                await self._require(name, self._marker_owner(layout), "RESTORE", probe, 1, payload, "ABSTTL")
         if self._existing != "refuse" or await self._servers.call(self._marker_owner(layout), "EXISTS", self._marker):
             return
         for primary in layout:
@@ -232,8 +233,8 @@ def _merged_libraries(files: list[Contents], reporter: Reporter) -> list[bytes]:
     return list(codes.values())
 
 
-def _expiring_hash_payload() -> bytes:
-    limits = EncodingLimits()
-    value = ExpiringHash(from_pairs([b"field", b"value"], limits))
-    value.expiry_times.put(b"field", 2**45)
-    return dump_value(value, limits, False)
+def _newer_values() -> dict[str, object]:
+    """Return a sample of each kind of value that Redis 7.0 lacks."""
+    expiring = ExpiringHash(from_pairs([b"field", b"value"], EncodingLimits()))
+    expiring.expiry_times.put(b"field", 2**45)
+    return {"hashes with expiring fields": expiring, "JSON documents": new_document(None)}

@@ -27,7 +27,7 @@ class Totals:
 
 @attrs.frozen(order=True)
 class LargeKey:
-    """A key. `size` is its number of elements or, for a string, of bytes."""
+    """A key. `size` is its number of elements or, for a string, of bytes. A JSON document is one element."""
 
     memory: int
     database: int

@@ -33,6 +33,7 @@ _SIZE_OF: Final = {
     "zset": ("ZCARD", "members"),
     "hash": ("HLEN", "fields"),
     "stream": ("XLEN", "entries"),
+    "ReJSON-RL": ("MEMORY USAGE", "bytes of memory"),
 }
 
 
@@ -108,7 +109,7 @@ class Node(ServerConnection):
             hot = evolve(hot, type=(await self.call("TYPE", hot.key)).decode())
             if hot.type in _SIZE_OF:
                 command, unit = _SIZE_OF[hot.type]
-                hot = evolve(hot, size=f"{await self.call(command, hot.key)} {unit}")
+                hot = evolve(hot, size=f"{await self.call(*command.split(), hot.key)} {unit}")
         except (SamplingError, ErrorReply):
             return hot
         return hot

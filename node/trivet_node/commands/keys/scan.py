@@ -23,7 +23,7 @@ from trivet_node.server.state import Server
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.strings import parse_integer
-from trivet_node.values.types import type_name
+from trivet_node.values.types import type_name, type_named
 from trivet_wire import errors
 from trivet_wire.glob import glob_match
 
@@ -74,7 +74,7 @@ class ScanOptions:
             elif word == b"MATCH":
                 self.pattern = value
             elif word == b"TYPE" and allows_type:
-                self.type = option(value).lower()
+                self.type = type_named(option(value))
             else:
                 raise CommandError(errors.SYNTAX)
             position += 2

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.fake_host import MEMORY_STEPS
 from tests.support.node import Connection, TestNode
-from tests.support.value_samples import MAKERS, Request
+from tests.support.value_samples import ALL_MAKERS, Request
 from trivet_node.config.settings import Config
 from trivet_node.values.sizes import memory_bytes, recount_bytes
 from trivet_wire.connection import Argument
@@ -109,7 +109,7 @@ def test_memory_is_either_overhead_or_data() -> None:
     assert 0 < float(fields["used_memory_dataset_perc"].rstrip("%")) <= 100
 
 
-@pytest.mark.parametrize("make", MAKERS)
+@pytest.mark.parametrize("make", ALL_MAKERS)
 def test_every_value_has_a_size(make: Callable[[random.Random, bytes], list[Request]]) -> None:
     node = TestNode()
     rng = random.Random(1)

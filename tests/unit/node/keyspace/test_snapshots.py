@@ -12,7 +12,7 @@ from tests.support import samples
 from tests.support.amount import scaled
 from tests.support.node import TestNode
 from tests.support.samples import DATA_SAMPLES, ROWS, sender
-from tests.support.value_samples import QUESTIONS, random_changes, requests_for
+from tests.support.value_samples import ALL_MAKERS, QUESTIONS, document, document_change, random_changes, requests_for
 from trivet_node.command import MAY_REPLICATE, WRITE
 from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import end_snapshot, new_staging_keyspace, start_snapshot
@@ -35,6 +35,7 @@ pytestmark = pytest.mark.long
 
 Contents = dict[tuple[int, bytes], tuple[bytes, int]]
 LIMITS = EncodingLimits()
+DOCUMENTS = (b"j:0", b"j:1", b"j:2")
 # Commands for a key that concern more than its value.
 WHOLE_KEYS = (
     "PEXPIRE {} 100000",
@@ -88,9 +89,11 @@ def filled_node(rng: random.Random) -> TestNode:
         node.call("SELECT", number)
         for _ in range(20):
             change_values(node, rng)
+        for key in DOCUMENTS:
+            node.call(*document(rng, key)[0])
         for key in rng.sample(names, 30):
             if not node.call("EXISTS", key):
-                for request in requests_for(rng, key):
+                for request in requests_for(rng, key, ALL_MAKERS):
                     node.call(*request)
             if rng.random() < 0.3:
                 node.call("PEXPIRE", key, rng.choice((1, 50, 100000)))
@@ -98,7 +101,7 @@ def filled_node(rng: random.Random) -> TestNode:
 
 
 def change_values(node: TestNode, rng: random.Random) -> None:
-    for request in random_changes(rng):
+    for request in (*random_changes(rng), document_change(rng, rng.choice(DOCUMENTS))):
         node.call(*request)
 
 
@@ -109,7 +112,7 @@ def change_anything(node: TestNode, rng: random.Random) -> None:
         node.keyspace.now_ms += rng.choice((1, 10, 60))
         node.engine.tick(int(node.keyspace.now_ms))
     elif kind < 4:
-        key = "{}:{}".format(rng.choice("lszhx"), rng.randrange(20))
+        key = "{}:{}".format(rng.choice("lszhxj"), rng.randrange(20))
         node.run(rng.choice(WHOLE_KEYS).format(key))
     else:
         change_values(node, rng)

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from tests.support.node import TestNode
-from tests.support.value_samples import MAKERS, without_negative_zero
+from tests.support.value_samples import ALL_MAKERS, without_negative_zero
 from trivet_node.config.settings import Config
 from trivet_node.persistence.aof_writer import AofWriter
 from trivet_node.server.persistence.aof_loading import AofLoader
@@ -26,7 +26,7 @@ def reloaded(node: TestNode) -> TestNode:
     return other
 
 
-@pytest.mark.parametrize("maker", MAKERS)
+@pytest.mark.parametrize("maker", ALL_MAKERS)
 def test_values_of_each_type(maker: object) -> None:
     assert callable(maker)
     node = TestNode(Config(enable_debug_command="yes"))

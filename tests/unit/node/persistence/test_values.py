@@ -11,13 +11,14 @@ import pytest
 from tests.support.amount import scaled
 from tests.support.node import TestNode
 from tests.support.old_packs import ziplist, zipmap
-from tests.support.value_samples import requests_for
+from tests.support.value_samples import ALL_MAKERS, requests_for
 from trivet_node.persistence.crc64 import crc64
 from trivet_node.persistence.dump import dump_value, is_intact, restore_value
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.hashes import Hash
+from trivet_node.values.json.documents import JsonDocument
 from trivet_node.values.lists import List
 from trivet_node.values.sets import Set
 from trivet_node.values.stream_groups import Consumer, PendingCursor
@@ -58,6 +59,8 @@ def contents(value: object) -> object:
     if isinstance(value, Hash):
         pairs = value.pairs()
         return dict(zip(pairs[::2], pairs[1::2], strict=True))
+    if isinstance(value, JsonDocument):
+        return value.text()
     if isinstance(value, Stream):
         return stream_contents(value)
     return value.items() if isinstance(value, SortedSet) else value
@@ -200,7 +203,7 @@ def sample_payloads(rng: random.Random) -> list[bytes]:
         footed(b"\x03\x02" + string(b"a") + b"\x032.5" + string(b"b") + b"\xfe"),
     ]
     while len(payloads) < 60:
-        for request in requests_for(rng, b"key"):
+        for request in requests_for(rng, b"key", ALL_MAKERS):
             node.call(*request)
         payload = node.call("DUMP", "key")
         node.call("DEL", "key")

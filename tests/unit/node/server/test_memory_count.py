@@ -13,7 +13,7 @@ from trivet_node.server.memory.eviction import limited_bytes
 from trivet_node.server.state import CHECK_MEMORY
 
 _LIMIT = 150_000
-# K is a key, V a text of any size, M many of them, F a field, N a small number.
+# K is a key, V a text of any size, M many of them, J a JSON string, F a field, N a small number.
 _TEMPLATES = {
     "string": "SET K V|SET K V PX 500|SET K N EX 100|APPEND K V|SETRANGE K N V|INCR K|SETBIT K 90000 1",
     "list": "RPUSH K M F|LPUSH K M F|LPUSH K V|LPOP K N|RPOP K N|LSET K N V|LSET K -1 V|LINSERT K AFTER F V|LREM K 0 F|"
@@ -27,6 +27,8 @@ _TEMPLATES = {
     "XREADGROUP GROUP g F STREAMS K >|XACK K g 1-0 1-2|XAUTOCLAIM K g F 0 0|XGROUP DELCONSUMER K g F|"
     "XACKDEL K g ACKED IDS 1 1-0|XDELEX K DELREF IDS 1 1-2|XTRIM K MAXLEN 1 DELREF|"
     "XREADGROUP GROUP g F CLAIM 0 STREAMS K >|XGROUP DESTROY K g",
+    "json": "JSON.SET K $ []|JSON.SET K $ [] NX|JSON.ARRAPPEND K $ J J|JSON.ARRAPPEND K $ {}|"
+    "JSON.SET K $[*].f J|JSON.SET K $[0] J|JSON.STRAPPEND K $[*] J|JSON.ARRPOP K|JSON.DEL K $[1]|JSON.GET K $..f",
 }
 _FOR_ANY_TYPE = "PEXPIRE K N|EXPIRE K 100|PERSIST K|RENAME K K|COPY K K REPLACE|UNLINK K|DUMP K|MOVE K 1"
 
@@ -42,6 +44,7 @@ def uneven_request(rng):
         "K": lambda: [rng.choice(["", "{tag}", "{tag}other"]) + kind],
         "V": lambda: [uneven_text(rng)],
         "M": lambda: [uneven_text(rng) for _ in range(80)],
+        "J": lambda: [f'"{uneven_text(rng).hex()}"'],
         "F": lambda: [f"f{rng.randrange(3)}"],
         "N": lambda: [rng.randrange(100)],
     }

@@ -19,6 +19,7 @@ def link():
     made.primary.record_stream()
     made.primary.call("MSET", "k", VALUE, "other", VALUE[::-1])
     made.primary.call("HSET", "h", "a", VALUE, "b", "short", "c", VALUE[::-1])
+    made.primary.call("JSON.SET", "j", "$", b'{"n":1,"a":["%s"]}' % VALUE)
     made.pump()
     return made
 
@@ -46,6 +47,9 @@ def after_failover(link, session):
         "HGET h a\r\nEXPIRE h 100",
         "HGETALL h\r\nEXPIRE h 100",
         "HGETEX h EX 100 FIELDS 2 c a",
+        "JSON.GET j\r\nEXPIRE j 100",
+        "JSON.NUMINCRBY j $.n 1\r\nJSON.GET j $\r\nINCR n",
+        "JSON.MGET j missing j $\r\nINCR n",
         "APPEND k more\r\nGETEX k EX 100",
         "MOVE k 3\r\nSELECT 3\r\nGET k\r\nSELECT 4\r\nINCR n",
         "EVAL \"redis.call('EXPIRE', KEYS[1], 100) return {redis.call('GET', KEYS[1])}\" 1 k",
@@ -64,6 +68,13 @@ def test_a_large_read_adds_little_to_the_stream_and_each_copy_has_its_receipt(li
 def test_a_value_that_has_changed_travels_in_the_record(link, write):
     session, _, _ = streamed(link, f"GET k\r\n{write}")
     assert after_failover(link, session)[1][0] == BULK
+
+
+@pytest.mark.parametrize("lines", ["JSON.GET j $.a\r\nINCR n", "JSON.GET j\r\nJSON.NUMINCRBY j $.n 1"])
+def test_a_part_or_an_earlier_state_of_a_document_travels_in_the_record(link, lines):
+    session, replies, stream = streamed(link, lines)
+    assert VALUE in stream
+    assert b"".join(after_failover(link, session)[1]) == replies
 
 
 def test_a_copy_with_other_data_has_no_receipt(link):

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from tests.support.node import Connection
 from tests.support.scripted_node import ScriptedWorld
 from tests.support.slot_migration import Bus, BusNode, Replica, Transfer
-from tests.support.value_samples import requests_for
+from tests.support.value_samples import ALL_MAKERS, requests_for
 from trivet_deploy.cli import files as commands
 from trivet_node.cluster.claims.ownership import become_replica
 from trivet_node.cluster.slot_export import GRANTED, PAUSED, WAITS_TO_PAUSE
@@ -71,7 +71,7 @@ def test_values_of_all_types_arrive_with_the_writes_since(bus: Bus, seed: int) -
 
     def write() -> None:
         for number in range(20):
-            for request in requests_for(rng, b"{a}%d" % number):
+            for request in requests_for(rng, b"{a}%d" % number, ALL_MAKERS):
                 source.call(*request)
             source.call(b"PEXPIRE", b"{a}%d" % rng.randrange(20), 100_000 + number)
         source.call(b"DEL", b"{a}%d" % rng.randrange(20))
