@@ -69,9 +69,8 @@ def contents_of(snapshot: KeyspaceSnapshot, change: Callable[[], None] = nothing
         while database.next_segment():
             for position, key in enumerate(database.keys):
                 change()
-                value = copy_value(database.value(position))
-                if isinstance(value, PreservedString):
-                    value = value.contents()
+                value = database.value(position)
+                value = value.contents() if isinstance(value, PreservedString) else copy_value(value)
                 if isinstance(value, SortedSet):
                     # SORT changes the encoding.
                     value.unpack()
