@@ -28,7 +28,7 @@ from trivet_node.commands.json.replies import (
     reply_formatted,
 )
 from trivet_node.server.state import Server
-from trivet_node.values.json.edits import Edit, greatest_depth, inner_first, require_depth
+from trivet_node.values.json.edits import Edit, change_rank, greatest_depth, inner_first, require_depth
 from trivet_node.values.json.paths import locate, parse_path, select
 from trivet_node.values.json.sizes import tree_bytes
 from trivet_node.values.json.steps import Place
@@ -58,6 +58,7 @@ class _Arrays:
     def __init__(self, client: Client, key: bytes, path_text: bytes, only_appends: bool = False) -> None:
         self._client: Client = client
         self._key: bytes = key
+        self._only_appends: bool = only_appends
         self.edit: Edit = begin_edit(client, key)
         path = parse_path(path_text)
         places = locate(path, self.edit.root)
@@ -72,6 +73,12 @@ class _Arrays:
         if self.is_legacy and not self.targets:
             raise no_path_or(b"not an array")
         self._lengths: list[int | None] = [None] * len(places)
+
+    def last(self) -> _Target:
+        """Return the array whose result is the reply to a legacy path: the one that RedisJSON changes last."""
+        if self._only_appends or len(self.targets) == 1:
+            return self.targets[-1]
+        return max(reversed(self.targets), key=lambda target: change_rank(target.place))
 
     def require_fit(self, values: list[object]) -> None:
         """Raise an error unless each array can take `values`."""
@@ -96,7 +103,7 @@ class _Arrays:
         if self.targets:
             self.finish(server, event)
         if self.is_legacy:
-            self._client.reply.integer(len(self.targets[-1].elements))
+            self._client.reply.integer(len(self.last().elements))
         else:
             reply_counts(self._client.reply, self._lengths)
 
@@ -163,7 +170,7 @@ def json_arrpop(server: Server, client: Client, arguments: list[bytes]) -> None:
         arrays.finish(server, b"json.arrpop")
     if not arrays.is_legacy:
         client.reply.array(arrays.match_count)
-    for number in [arrays.targets[-1].number] if arrays.is_legacy else list(range(arrays.match_count)):
+    for number in [arrays.last().number] if arrays.is_legacy else list(range(arrays.match_count)):
         PROGRESS.step()
         if number not in popped:
             client.reply.null()

@@ -68,12 +68,12 @@ def _require_text_format(name: bytes) -> None:
 
 @final
 class _Assignment:
-    """A checked plan to store `value` at each of `locations`, or with a `name` as that member of the objects there."""
+    """A checked plan to store `value` at each of `places`, or with a `name` as that member of the objects there."""
 
     def __init__(self, places: list[Place], name: str | None, value: object) -> None:
         if places:
             require_depth(value, greatest_depth(places) + (0 if name is None else 1))
-        self.locations: list[list[object]] = [place.location() for place in with_progress(places)]
+        self._places: list[Place] = places
         self._name: str | None = name
         self._value: object = value
         # The most by which the document grows, in bytes.
@@ -84,8 +84,9 @@ class _Assignment:
     def apply(self, edit: Edit) -> bool:
         """Store the value wherever the plan still fits the document. Return whether it did anywhere."""
         is_changed = False
-        for location in self.locations:
-            place = edit.find(location)
+        for planned in self._places:
+            # An earlier part of JSON.MSET may have replaced the containers of the place.
+            place = edit.find(planned.location())
             if place is None:
                 continue
             if self._name is None:

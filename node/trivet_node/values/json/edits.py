@@ -187,17 +187,16 @@ def _lies_in(place: Place, containers: set[int]) -> bool:
 
 
 def inner_first(places: list[Place]) -> list[int]:
-    """Return the indices of the places in an order in which each comes before those around it.
-
-    It is RedisJSON's order, which decides the reply to a legacy path: names ascending, indices descending.
-    """
+    """Return the indices of the places in an order in which each comes before those around it."""
     if len(places) <= 1:
         return list(range(len(places)))
-    ranks = [_rank(place) for place in with_progress(places)]
-    return sort_in_runs(list(range(len(places))), ranks.__getitem__)
+    heights = [-int(place.depth()) for place in with_progress(places)]
+    return sort_in_runs(list(range(len(places))), heights.__getitem__)
 
 
-def _rank(place: Place) -> list[tuple[int, object]]:
+def change_rank(place: Place) -> list[tuple[int, object]]:
+    """Return a key for the order in which RedisJSON changes arrays: names ascending, indices descending."""
+    PROGRESS.step()
     # The keys within one container are all names or all indices. The last pair puts a container after its contents.
     rank: list[tuple[int, object]] = [(0, -key if isinstance(key, int) else key) for key in place.location()]
     rank.append((1, 0))

@@ -129,6 +129,8 @@ def test_requests_that_change_nothing(line: str, reply: object) -> None:
         ("ARRAPPEND k $..l {} 0", [5, 4], "o.l", b"[[3],4,{},0]"),
         ("ARRINSERT k $.o..* -1 0", [None, None, 3, 2, None, None], "o.l", b"[[0,3],0,4]"),
         ("ARRPOP k $.o..* 0", [None, None, b"[]", b"3", None, None], "o.l", b"[4]"),
+        ("ARRPOP k ..l", b"4", "$..l", b"[[1,2.5],[[3]]]"),
+        ("ARRINSERT k ..* 0 0", 3, "$..l", b'[[0,1,2.5,"x"],[0,[0,3],4]]'),
         ("ARRPOP k l 99", b'"x"', "l", b"[1,2.5]"),
         ("ARRTRIM k $..l 1 -2", [1, 0], "$..l", b"[[2.5],[]]"),
         ("ARRTRIM k l 9223372036854775807 -9223372036854775808", 0, "l", b"[]"),
