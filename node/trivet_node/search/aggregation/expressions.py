@@ -11,7 +11,17 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from trivet_node.search.aggregation.values import Fields, Plain, Value, are_equal, compare, is_true, plain, to_number
+from trivet_node.search.aggregation.values import (
+    Fields,
+    Plain,
+    Value,
+    are_equal,
+    compare,
+    is_true,
+    plain,
+    to_number,
+    value_bytes,
+)
 from trivet_wire.errors import CommandError
 
 _NO_VALUE: Final = b"Could not find the value for a parameter name, consider using EXISTS if applicable for "
@@ -187,12 +197,24 @@ class FalseIfMissing(Expression):
 
 @dataclass(frozen=True)
 class Formula:
-    """A whole expression. `names` are the properties that it uses, in the order of the text."""
+    """A whole expression, with measures of the work for one row."""
 
     root: Expression
-    names: list[bytes]
-    # The number of tokens, as a measure of the work for one row.
-    cost: int
+    token_count: int
+    # For each property: how often its value may be read, by an operator or by one of the functions around it.
+    passes: dict[bytes, int]
+
+    @property
+    def names(self) -> list[bytes]:
+        """The properties that the expression uses, in the order of the text."""
+        return list(self.passes)
+
+    def read_bytes(self, fields: Fields) -> int:
+        """Return at most how many bytes of a row an evaluation reads and copies."""
+        size_bytes = 0
+        for name, count in self.passes.items():
+            size_bytes += count * value_bytes(fields.get(name))
+        return size_bytes
 
     def accepts(self, fields: Fields) -> bool:
         """Return whether the expression is true. If it fails, it is not."""

@@ -79,14 +79,15 @@ class _Parser:
         self._tokens = _tokens(text)
         self._at = 0
         self._depth = 0
-        self._names: dict[bytes, None] = {}
+        self._open_calls = 0
+        self._passes: dict[bytes, int] = {}
         self._missing_is_false = missing_is_false
 
     def formula(self) -> Formula:
         root = self._expression(_OR)
         if self._next().kind != "end":
             raise self._syntax_error()
-        return Formula(root, list(self._names), len(self._tokens))
+        return Formula(root, len(self._tokens), self._passes)
 
     def _expression(self, weakest: int) -> Expression:
         """Parse up to the first operator that is weaker than `weakest`."""
@@ -131,7 +132,7 @@ class _Parser:
             return nodes.Literal(_ESCAPE.sub(rb"\1", self._take().text[1:-1]))
         if kind == "property":
             name = _ESCAPE.sub(rb"\1", self._take().text[1:])
-            self._names[name] = None
+            self._passes[name] = self._passes.get(name, 0) + 1 + self._open_calls
             return nodes.Property(name)
         return self._symbol() if kind == "symbol" else self._number()
 
@@ -152,9 +153,11 @@ class _Parser:
     def _arguments(self) -> list[Expression]:
         if self._accept(b")"):
             return []
+        self._open_calls += 1
         arguments = [self._expression(_OR)]
         while self._accept(b","):
             arguments.append(self._expression(_OR))
+        self._open_calls -= 1
         self._expect(b")")
         return arguments
 

@@ -24,6 +24,7 @@ Row: TypeAlias = tuple[bytes, Fields]
 
 MAX_GROUPS: Final = 1_000_000
 MAX_MEMORY_BYTES: Final = 512 << 20
+_MAX_READ_BYTES: Final = 64 << 20
 # A row without its values: the tuple and the dictionary.
 ROW_BYTES: Final = 280
 # SORTBY without MAX or LIMIT keeps so many rows.
@@ -54,6 +55,13 @@ class Budget:
             PROGRESS.report()
             self._check_time()
 
+    def spend_on(self, formula: Formula, fields: Fields) -> None:
+        """Pay for an evaluation before it begins, because nothing interrupts it."""
+        read_bytes = formula.read_bytes(fields)
+        if read_bytes > _MAX_READ_BYTES:
+            raise CommandError(b"ERR An expression would read more than %d bytes of one row" % _MAX_READ_BYTES)
+        self.spend(formula.token_count + read_bytes // _BYTES_IN_A_UNIT)
+
 
 @dataclass
 class Table:
@@ -82,8 +90,9 @@ class Apply(Step):
 
     def run(self, table: Table, budget: Budget, random: Random) -> None:
         for _, fields in table.rows:
+            budget.spend_on(self.formula, fields)
             value = fields[self.alias] = self.formula.root.result(fields)
-            budget.spend(self.formula.cost, value_bytes(value))
+            budget.spend(0, value_bytes(value))
 
 
 @dataclass
@@ -96,7 +105,7 @@ class Filter(Step):
     def run(self, table: Table, budget: Budget, random: Random) -> None:
         kept = []
         for row in table.rows:
-            budget.spend(self.formula.cost)
+            budget.spend_on(self.formula, row[1])
             if is_true(self.formula.root.evaluate(row[1])):
                 kept.append(row)
         table.total -= len(table.rows) - len(kept)

@@ -102,7 +102,7 @@ class Statement:
     def _read_expression(self, word: bytes) -> None:
         text = self._reader.text(b"APPLY/FILTER")
         formula = parse_expression(text)
-        self._tokens += formula.cost
+        self._tokens += formula.token_count
         if self._tokens > MAX_TOKENS:
             raise CommandError(b"ERR The expressions exceed the limit of %d tokens" % MAX_TOKENS)
         if word == b"FILTER":

@@ -218,8 +218,10 @@ def test_errors(node, line, expected):
 
 
 def test_limits_stop_results_that_multiply(node):
-    doubling = """apple APPLY '"xx"' AS a""" + """ APPLY 'format("%s%s",@a,@a)' AS a""" * 40
-    assert call(node, doubling) == "The result of format exceeds the limit of 1048576 bytes"
+    start, doubling = """apple APPLY '"xx"' AS a""", """ APPLY 'format("%s%s",@a,@a)' AS a"""
+    assert call(node, start + doubling * 40) == "The result of format exceeds the limit of 1048576 bytes"
+    copies = start + doubling * 19 + f""" FILTER 'format(""{",upper(@a)" * 1000})'"""
+    assert call(node, copies) == "ERR An expression would read more than 67108864 bytes of one row"
     numbers = ",".join(map(str, range(101)))
     product = f"""apple APPLY 'split("{numbers}")' AS a APPLY @a AS b APPLY @a AS c GROUPBY 3 @a @b @c"""
     assert call(node, product) == "Aggregate GROUPBY exceeded MAX_AGGREGATE_GROUPS limit of 1000000 groups"
