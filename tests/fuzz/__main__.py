@@ -1,6 +1,6 @@
 """Look for crashes, endless loops and growth with invented bytes.
 
-    python -m tests.fuzz [--seconds 600] [requests restore snapshots append-only json queries indexes]
+    python -m tests.fuzz [--seconds 600] [requests restore snapshots append-only json queries indexes aggregations]
 
 The seconds are shared by all targets. atheris chooses the bytes: those that reach new lines of code are kept and
 changed again. Bytes that fail stay in build/fuzz; `python -m tests.fuzz TARGET --repeat FILE` runs them again.
@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 FOLDER: Final = Path("build/fuzz")
-TARGETS: Final = ("requests", "restore", "snapshots", "append-only", "json", "queries", "indexes")
+TARGETS: Final = ("requests", "restore", "snapshots", "append-only", "json", "queries", "indexes", "aggregations")
 _IN_CI: Final = os.environ.get("CI") == "true"
 # This is elapsed time, and tests/run.py gives the fuzzer a low priority.
 _INPUT_SECONDS: Final = 120

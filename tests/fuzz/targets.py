@@ -7,7 +7,7 @@ import io
 from collections.abc import Callable
 from typing import Final
 
-from tests.fuzz import json_documents, search
+from tests.fuzz import aggregations, json_documents, search
 from tests.support.node import TestNode
 from tests.support.snapshots import snapshot_of
 from trivet_node.config.settings import Config
@@ -94,13 +94,14 @@ FUNCTIONS: Final[dict[str, Target]] = {
     "json": json_documents.parse_and_use,
     "queries": search.run_search,
     "indexes": search.create_index,
+    "aggregations": aggregations.parse_and_run,
 }
 
 
 def examples(target: str) -> list[bytes]:
     """Return valid inputs of a target, from which the fuzzer starts."""
-    if target == "json":
-        return json_documents.EXAMPLES
+    if target in ("json", "aggregations"):
+        return json_documents.EXAMPLES if target == "json" else aggregations.EXAMPLES
     if target in ("queries", "indexes"):
         return search.search_examples() if target == "queries" else search.create_examples()
     lines = [line for row in _COMMANDS.strip().splitlines() for line in row.split("|")]
