@@ -18,8 +18,9 @@ from trivet_wire import decimals
 from trivet_wire.build import IS_COMPILED
 from trivet_wire.replies import format_double
 
-_DECIMAL: Final = re.compile(rb"[+-]?(\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?")
-_HEXADECIMAL: Final = re.compile(rb"[+-]?0[xX]([0-9a-fA-F]+\.?[0-9a-fA-F]*|\.[0-9a-fA-F]+)(?:[pP][+-]?\d+)?")
+# The runs of digits are possessive. Otherwise a long one before a wrong byte would take quadratic time.
+_DECIMAL: Final = re.compile(rb"[+-]?(\d++\.?\d*+|\.\d+)(?:[eE][+-]?\d+)?")
+_HEXADECIMAL: Final = re.compile(rb"[+-]?0[xX]([0-9a-fA-F]++\.?[0-9a-fA-F]*+|\.[0-9a-fA-F]+)(?:[pP][+-]?\d+)?")
 _INFINITY: Final = re.compile(rb"[+-]?inf(?:inity)?", re.IGNORECASE)
 _SPACES: Final = b" \t\n\v\f\r"
 _DIGITS_WITHOUT_ZERO: Final = re.compile(rb"[1-9a-fA-F]")

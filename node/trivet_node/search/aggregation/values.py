@@ -30,7 +30,6 @@ Fields: TypeAlias = "dict[bytes, Value]"
 SortKey: TypeAlias = tuple[int, float, bytes]
 
 _INTEGER_END: Final = 2.0**63
-_MAX_NUMBER_BYTES: Final = 400
 _NAN_TEXTS: Final = (b"nan", b"-nan")
 # Stands for NaN in sets, where NaN itself would differ from every other NaN.
 _NAN_IDENTITY: Final = "nan"
@@ -45,8 +44,6 @@ def to_number(value: Value) -> float | None:
     if isinstance(value, float):
         return value
     if isinstance(value, bytes):
-        if len(value) > _MAX_NUMBER_BYTES:
-            return None
         return math.nan if value in _NAN_TEXTS else parse_bound(value)
     return to_number(value.first) if isinstance(value, Selection) else None
 

@@ -54,3 +54,9 @@ def test_scores_stand_in_listpacks_as_redis_writes_them(score: float, text: byte
     if b"e+18" not in text:
         assert listpack.texts(pack) == [text]
     assert listpack.is_integer(pack, listpack.FIRST) == text.lstrip(b"-").isdigit()
+
+
+@pytest.mark.timeout(60)
+@pytest.mark.parametrize("start", [b"", b"0x"])
+def test_a_long_run_of_digits_before_a_wrong_byte_does_not_take_hours(start):
+    assert parse_double(start + b"1" * 1_000_000 + b"z") is None
