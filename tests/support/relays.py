@@ -158,3 +158,10 @@ class Client:
             errors.get(each[0]) or errors.get(b" ".join(each[:2])) or self.link.send_request(*each)
             for each in iter(parser.next, None)
         )
+
+
+def lose_reply(client, request):
+    """Let the primary run a request, and break the link before the reply."""
+    client.write(request)
+    client.link.send(b"".join(client.relay.to_primary))
+    client.scene.break_links()

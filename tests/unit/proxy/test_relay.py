@@ -5,7 +5,7 @@ import itertools
 
 import pytest
 
-from tests.support.relays import NO_BOOKMARKS, NO_RECEIPTS, UNKNOWN, Scene
+from tests.support.relays import NO_BOOKMARKS, NO_RECEIPTS, UNKNOWN, Scene, lose_reply
 from trivet_proxy.machine.breaks import BREAKS_MAX
 from trivet_proxy.machine.scripts import SCRIPTS_MAX
 
@@ -73,13 +73,6 @@ def test_a_transaction_with_a_write_stays_in_doubt_wherever_its_replies_end(answ
     scene.wait(scene.proxy.hold_timeout_ms)
     assert received + client.read() == replies + [UNKNOWN] * (4 - answered)
     assert (scene.proxy.unknown_outcomes, scene.node.run("GET n")) == (1, b"1")
-
-
-def lose_reply(client, request):
-    """Let the primary run a request, and break the link before the reply."""
-    client.write(request)
-    client.link.send(b"".join(client.relay.to_primary))
-    client.scene.break_links()
 
 
 @pytest.mark.parametrize(
