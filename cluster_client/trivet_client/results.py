@@ -162,8 +162,7 @@ class User(Generic[V]):
     selectors: list[dict[V, V]]
 
 
-@frozen
-class Document(Generic[V]):
+class Document(NamedTuple, Generic[V]):
     """A match of FT.SEARCH. `score` is None unless it was asked for. All values in `fields` are text."""
 
     key: V
