@@ -13,12 +13,13 @@ import attrs
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.growth.case import Case
 from trivet_deploy.bench.growth.samples import cases_by_place
-from trivet_deploy.bench.growth.scenes import CROWD, NAMED_SCENES, PIPELINE_MAX, VALUE_SCENES, Scene, Values
+from trivet_deploy.bench.growth.scenes import CROWD, NAMED_SCENES, PIPELINE_MAX, SEARCH, VALUE_SCENES, Scene, Values
 from trivet_deploy.bench.growth.stage import Player
 from trivet_deploy.bench.growth.timing import Script
 from trivet_deploy.bench.growth.verdict import FACTOR, Costs, Row
 from trivet_deploy.bench.servers import running
 from trivet_deploy.bench.subscribers import allow_files
+from trivet_node.server.modules import search_is_installed
 from trivet_wire.reply_reader import ErrorReply
 
 _FACTORS: Final = (1, FACTOR)
@@ -53,10 +54,12 @@ class Part:
 
 
 def all_parts(only: str = "") -> list[Part]:
-    """Return the cases that have `only` in their name or in that of their scene."""
+    """Return the cases that have `only` in their name or in that of their scene. Search needs its extra."""
     cases = cases_by_place()
     parts = [Part(scene, cases[scene.kind]) for scene in VALUE_SCENES]
-    parts += [Part(scene, cases[name]) for name, scene in NAMED_SCENES.items()]
+    parts += [
+        Part(scene, cases[name]) for name, scene in NAMED_SCENES.items() if scene is not SEARCH or search_is_installed()
+    ]
     small = {scene.kind: scene for scene in reversed(VALUE_SCENES) if scene.is_compact}
     parts += [Part(CROWD, cases[kind], Values(kind, each.size, each.style, True)) for kind, each in small.items()]
     chosen = [

@@ -216,6 +216,8 @@ VALUE_SCENES: Final = (
     _small("stream", "stream"),
     _large("stream", "stream of fractions", _FRACTIONS),
     _large("stream", "stream, long members", _LONG),
+    _small("json", "document"),
+    _large("json", "document"),
 )
 
 

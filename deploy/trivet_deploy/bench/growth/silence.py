@@ -82,6 +82,8 @@ _ALL_KEYS: Final = [
 # The scenes that grow by keys or fields, with the number of these for each unit of their size.
 _KEYS_PER_UNIT: Final = {
     scenes.CROWD: 100,
+    # Each document has five indexed fields.
+    scenes.SEARCH: 5,
     **dict.fromkeys((scenes.CLUSTER, scenes.EVICTION, scenes.EXPIRING_KEYS, scenes.EXPIRING_FIELDS), 1),
 }
 
