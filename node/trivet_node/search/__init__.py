@@ -20,6 +20,7 @@ a cluster merges its own single part. No result depends on the order in which ke
     scorers        the formulas of scores
     ranking        the first rows of a result
     searching      FT.SEARCH
+    statement      its options
     info           FT.INFO
     tag_values     FT.TAGVALS
     parts          encodes what a shard contributes

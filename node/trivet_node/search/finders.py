@@ -101,6 +101,10 @@ class Finder:
         """Return a new dict for some of the found documents. One that it lacks has the score 0."""
         return self._same_term(documents, scorer, self.weight) if scorer.counts_filters else {}
 
+    def is_uniform(self) -> bool:
+        """Return whether all found documents have the same terms, each once."""
+        return True
+
     def positions(self, document: int, words: Positions) -> list[int]:
         """Return in ascending order where the words of this node are in a found document."""
         return []
@@ -233,6 +237,9 @@ class MaybeFinder(Finder):
     def scores(self, documents: BitMap, scorer: Scorer) -> dict[int, float]:
         return self._weighted(self._child.scores(documents & self._child.found, scorer))
 
+    def is_uniform(self) -> bool:
+        return False
+
     def positions(self, document: int, words: Positions) -> list[int]:
         return self._child.positions(document, words) if document in self._child.found else []
 
@@ -255,6 +262,9 @@ class OrFinder(Finder):
             else:
                 total = summed(total, scores)
         return self._weighted(total)
+
+    def is_uniform(self) -> bool:
+        return False
 
     def positions(self, document: int, words: Positions) -> list[int]:
         self.search.step(len(self._children))
@@ -288,7 +298,7 @@ class AndFinder(Finder):
         if self._phrase:
             record = self.search.index.texts[0].records[document]
             self.search.step(1 + (len(record) >> 10))
-            return self._phrase in record
+            return record.find(self._phrase) >= 0
         words = self.search.positions(document)
         lists = [child.positions(document, words) for child in self._children]
         lists = [positions for positions in lists if positions]
@@ -301,6 +311,9 @@ class AndFinder(Finder):
             for child in self._children:
                 total = summed(total, child.scores(documents, scorer))
         return self._weighted(total)
+
+    def is_uniform(self) -> bool:
+        return all(child.is_uniform() for child in self._children)
 
     def positions(self, document: int, words: Positions) -> list[int]:
         return _merged([child.positions(document, words) for child in self._children])

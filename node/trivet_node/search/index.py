@@ -196,6 +196,10 @@ class Index:
                 shown.append(document)
         return BitMap(shown)
 
+    def has_neutral_scores(self) -> bool:
+        """Return whether the score of every document is 1."""
+        return self.definition.score == 1.0 and not self.own_scores
+
     def count(self, view: View) -> int:
         return len(self.visible(self.documents, view))
 

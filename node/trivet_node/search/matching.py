@@ -14,6 +14,7 @@ from trivet_node.search.indexes.places import PlaceIndex
 from trivet_node.search.indexes.tags import TagIndex
 from trivet_node.search.indexes.text import record_of
 from trivet_node.search.query import tree
+from trivet_node.search.query.options import BM25STD
 from trivet_node.search.query.tree import Nearest, Node, Query
 from trivet_node.search.scorers import Scorer
 from trivet_node.search.text_finders import TagFinder, pattern_finder, word_finder
@@ -45,6 +46,11 @@ class Matches:
         """A document has None if it matches without the range of vectors that has this name."""
         distances = self.search.distances.get(name, {})
         return [distances.get(document) for document in self.documents]
+
+    def is_ranked_by_length(self) -> bool:
+        """Return whether either all scores are 0, or shorter documents have higher ones. Most filters are like this."""
+        is_plain = self._query.scorer == BM25STD and self.search.index.has_neutral_scores()
+        return is_plain and self._query.nearest is None and self._root.is_uniform()
 
     def scores_of(self, documents: BitMap) -> dict[int, float]:
         """Return the scores of some of the matches. One that the result lacks has the score 0."""

@@ -12,6 +12,7 @@ from pyroaring import BitMap
 
 from trivet_node.search.definitions import NUMERIC, IndexDefinition
 from trivet_node.search.fields import FieldReader, content
+from trivet_node.search.finders import Search
 from trivet_node.search.indexes.numbers import NumberIndex
 from trivet_node.search.matching import Matches, distance_order
 from trivet_node.values.progress import PROGRESS, sort_in_runs
@@ -77,23 +78,49 @@ class Order:
         return numbers if isinstance(numbers, NumberIndex) else None
 
 
+@final
+class _Best:
+    """Keeps the `count` documents with the highest ranks. Most others cost one comparison."""
+
+    def __init__(self, search: Search, count: int) -> None:
+        self._search: Search = search
+        self._key_of: list[bytes] = search.index.key_of
+        self._count: int = count
+        self._kept: list[tuple[float, bytes, int]] = []
+        # The last of the best so far, once there are enough.
+        self._worst_rank: float = -math.inf
+        self._worst_key: bytes = b""
+
+    def offer(self, document: int, rank: float) -> None:
+        self._search.step()
+        if rank < self._worst_rank or (rank == self._worst_rank and self._key_of[document] > self._worst_key):
+            return
+        self._kept.append((-rank, self._key_of[document], document))
+        if len(self._kept) >= 2 * self._count + 16:
+            self._kept = sort_in_runs(self._kept)[: self._count]
+            self._worst_rank, self._worst_key = -self._kept[-1][0], self._kept[-1][1]
+
+    def in_order(self) -> list[int]:
+        return [each[2] for each in sort_in_runs(self._kept)[: self._count]]
+
+
 def best_by_score(matches: Matches, scores: dict[int, float], count: int) -> list[int]:
     """Return the first `count` documents of a query without KNN, in order."""
-    key_of = matches.search.index.key_of
-    kept: list[tuple[float, bytes, int]] = []
-    # Nothing after this can be among the first.
-    worst_score, worst_key = -math.inf, b""
-    is_full = False
+    best = _Best(matches.search, count)
     for document in matches.documents:
-        score = scores.get(document, 0.0)
-        if is_full and (score < worst_score or (score == worst_score and key_of[document] > worst_key)):
-            continue
-        kept.append((-score, key_of[document], document))
-        if len(kept) >= 2 * count + 16:
-            matches.search.step(len(kept))
-            kept = sort_in_runs(kept)[:count]
-            worst_score, worst_key, is_full = -kept[-1][0], kept[-1][1], True
-    return [each[2] for each in sort_in_runs(kept)[:count]]
+        best.offer(document, scores.get(document, 0.0))
+    return best.in_order()
+
+
+def best_by_length(matches: Matches, count: int) -> list[int]:
+    """Do the same as best_by_score() with a single score, if Matches.is_ranked_by_length()."""
+    first = matches.documents.min()
+    is_scored = matches.scores_of(BitMap([first])).get(first, 0.0) > 0.0
+    lengths = matches.search.index.lengths
+    best = _Best(matches.search, count)
+    for document in matches.documents:
+        best.offer(document, -float(lengths[document]) if is_scored else 0.0)
+    return best.in_order()
 
 
 def best_by_score_and_distance(

@@ -71,8 +71,7 @@ class Scorer:
 
     def is_plain_sum(self) -> bool:
         """Return whether finish() changes nothing."""
-        is_neutral = self._index.definition.score == 1.0 and not self._index.own_scores
-        return is_neutral and self._name in (options.BM25STD, options.BM25STD_NORM)
+        return self._index.has_neutral_scores() and self._name in (options.BM25STD, options.BM25STD_NORM)
 
     def finish(self, total: float, document: int) -> float:
         """Return the score of a document whose terms sum up to `total`."""

@@ -6,30 +6,26 @@ nearest, unless they are sorted by their distance, because only the merge knows 
 
 from collections.abc import Callable
 from random import Random
-from typing import Final, final
+from typing import final
 
 from pyroaring import BitMap
 
 from trivet_node.search import parts, ranking
-from trivet_node.search.arguments import UNKNOWN, Arguments, parse_integer, shown, unsupported
+from trivet_node.search.arguments import shown
 from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.fields import FieldReader, all_fields, number_text
 from trivet_node.search.index import Index
 from trivet_node.search.matching import Matches, find_matches
-from trivet_node.search.query.filters import read_filter, read_geo_filter
-from trivet_node.search.query.options import BM25STD_NORM, QueryOptions
+from trivet_node.search.query.options import BM25STD_NORM
 from trivet_node.search.query.parser import parse_query
 from trivet_node.search.query.tree import Query
-from trivet_node.search.ranking import Hit, Order, SortValue
+from trivet_node.search.ranking import Hit, SortValue
 from trivet_node.search.requests import Request
+from trivet_node.search.statement import Statement
 from trivet_node.search.views import View
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 from trivet_wire.replies import RESP2, ReplyBuffer
-
-RESULTS_MAX: Final = 1_000_000
-
-_REFUSED: Final[list[bytes]] = [b"SUMMARIZE", b"HIGHLIGHT", b"WITHCURSOR", b"WITHRAWIDS"]
 
 
 @final
@@ -40,97 +36,6 @@ class Page:
         self.total: int = total
         self.hits: list[Hit] = hits
         self.best_score: float = best_score
-
-
-@final
-class _Statement:
-    """The arguments after the query."""
-
-    def __init__(self, definition: IndexDefinition, arguments: list[bytes], dialect: int) -> None:
-        self.options: QueryOptions = QueryOptions(dialect)
-        self.offset: int = 0
-        self.limit: int = 10
-        self.has_content: bool = True
-        self.with_scores: bool = False
-        self.with_sort_keys: bool = False
-        # No document has a payload, so each is null.
-        self.with_payloads: bool = False
-        self.order: Order | None = None
-        # With RETURN: what each name in the reply shows.
-        self.returned: dict[bytes, bytes] | None = None
-        reader = Arguments(arguments, 3)
-        while reader.remaining() > 0:
-            given = reader.text(b"")
-            option = given.upper()
-            if not (self._read_flag(option) or self._read(definition, option, reader)):
-                raise CommandError(b"%s `%s` at position %d for <main>" % (UNKNOWN, shown(given), reader.position - 3))
-
-    def _read_flag(self, option: bytes) -> bool:
-        if option == b"NOCONTENT":
-            self.has_content = False
-        elif option == b"WITHSCORES":
-            self.with_scores = True
-        elif option == b"WITHSORTKEYS":
-            self.with_sort_keys = True
-        elif option == b"WITHPAYLOADS":
-            self.with_payloads = True
-        else:
-            return False
-        return True
-
-    def _read(self, definition: IndexDefinition, option: bytes, reader: Arguments) -> bool:
-        if option == b"LIMIT":
-            self._read_limit(reader)
-        elif option == b"RETURN":
-            self._read_return(Arguments(reader.counted(option), 0))
-        elif option == b"SORTBY":
-            self._read_order(definition, reader)
-        elif option == b"FILTER":
-            self.options.filters.append(read_filter(definition, reader))
-        elif option == b"GEOFILTER":
-            self.options.filters.append(read_geo_filter(definition, reader))
-        elif option in _REFUSED:
-            raise unsupported(option)
-        else:
-            return self.options.read(option, reader)
-        return True
-
-    def _read_limit(self, reader: Arguments) -> None:
-        if reader.remaining() < 2:
-            raise CommandError(b"LIMIT requires two arguments")
-        offset, limit = parse_integer(reader.text(b"LIMIT")), parse_integer(reader.text(b"LIMIT"))
-        if offset is None or limit is None or offset < 0 or limit < 0:
-            raise CommandError(b"LIMIT needs two numeric arguments")
-        if limit == 0 and offset != 0:
-            raise CommandError(b"The `offset` of the LIMIT must be 0 when `num` is 0")
-        if limit > RESULTS_MAX or offset > RESULTS_MAX:
-            raise CommandError(
-                b"%s exceeds maximum of %d" % (b"LIMIT" if limit > RESULTS_MAX else b"OFFSET", RESULTS_MAX)
-            )
-        self.offset, self.limit = offset, limit
-
-    def _read_return(self, reader: Arguments) -> None:
-        returned: dict[bytes, bytes] = {}
-        while reader.remaining() > 0:
-            source = name = reader.text(b"RETURN")
-            if reader.accept(b"AS"):
-                if reader.remaining() == 0:
-                    raise CommandError(b"RETURN path AS name - must be accompanied with NAME")
-                if reader.peek() == b"AS":
-                    raise CommandError(b"Alias for RETURN cannot be `AS`")
-                name = reader.text(b"RETURN")
-            returned.setdefault(name, source)
-        self.returned = returned
-        if not returned:
-            self.has_content = False
-
-    def _read_order(self, definition: IndexDefinition, reader: Arguments) -> None:
-        if self.order is not None:
-            raise CommandError(b"Multiple SORTBY steps are not allowed")
-        if reader.remaining() == 0:
-            raise CommandError(b"Bad SORTBY arguments")
-        name = reader.text(b"SORTBY")
-        self.order = Order(definition, name, not reader.accept(b"ASC") and reader.accept(b"DESC"))
 
 
 @final
@@ -145,10 +50,10 @@ class _Output:
 
 @final
 class SearchRequest(Request[Page, Page]):
-    def __init__(self, definition: IndexDefinition, text: bytes, statement: _Statement) -> None:
+    def __init__(self, definition: IndexDefinition, text: bytes, statement: Statement) -> None:
         super().__init__(statement.options.timeout_ms)
         self.query: Query = parse_query(definition, text, statement.options)
-        self._statement: _Statement = statement
+        self._statement: Statement = statement
         order = statement.order
         if order is not None and order.reader is None and order.name not in self.query.distance_names:
             raise CommandError(b"Property `%s` not loaded nor in schema" % shown(order.name))
@@ -172,10 +77,10 @@ class SearchRequest(Request[Page, Page]):
         matches = find_matches(index, self.query, view)
         if statement.limit == 0 or len(matches) == 0:
             return Page(len(matches), [], 0.0)
-        needs_all_scores = statement.order is None or self._is_normalized
+        needs_all_scores = self._is_normalized or (statement.order is None and not matches.is_ranked_by_length())
         scores = matches.scores_of(matches.documents) if needs_all_scores else None
         documents, hits = self._first_hits(matches, scores, view.is_only_part)
-        if scores is None and statement.with_scores:
+        if scores is None and (statement.with_scores or (statement.order is None and not view.is_only_part)):
             scores = matches.scores_of(BitMap(documents))
             for at, hit in enumerate(hits):
                 hit.score = scores.get(documents[at], 0.0)
@@ -201,6 +106,8 @@ class SearchRequest(Request[Page, Page]):
             values = order.values(matches, documents)
             places = ranking.best_by_value([key_of[each] for each in documents], values, count, order.is_descending)
             documents, values = [documents[at] for at in places], [values[at] for at in places]
+        elif scores is None:
+            documents = ranking.best_by_length(matches, count)
         elif nearest is None:
             documents = ranking.best_by_score(matches, known, count)
         else:
@@ -304,7 +211,7 @@ def parse_search(definition: IndexDefinition, arguments: list[bytes], default_di
     """Parse a whole FT.SEARCH. Raises CommandError."""
     if len(arguments) < 3:
         raise CommandError(b"ERR wrong number of arguments for 'ft.search' command")
-    return SearchRequest(definition, arguments[2], _Statement(definition, arguments, default_dialect))
+    return SearchRequest(definition, arguments[2], Statement(definition, arguments, default_dialect))
 
 
 def _append_others(fields: list[bytes | None], pairs: list[bytes]) -> None:

@@ -31,6 +31,18 @@ class _Entry:
         # Whether the query looks in this field.
         self.is_wanted: bool = is_wanted
 
+    def repeated_frequencies(self, search: Search, documents: BitMap) -> dict[int, int]:
+        """Return the frequency in those of `documents` that have the word more than once."""
+        frequencies: dict[int, int] = {}
+        repeated = self.text.repeated.documents(self.word)
+        if repeated is not None:
+            needle = record_of([self.word])
+            for document in repeated & documents:
+                record = self.text.records[document]
+                search.step(1 + (len(record) >> 10))
+                frequencies[document] = self.frequency * record.count(needle)
+        return frequencies
+
 
 @final
 class _Term:
@@ -44,24 +56,23 @@ class _Term:
         scores: dict[int, float] = {}
         if len(self.entries) == 1:
             entry = self.entries[0]
-            records, needle = entry.text.records, record_of([entry.word])
             for document in documents:
-                record = records[document]
-                search.step(1 + (len(record) >> 10))
-                scores[document] = scorer.term(factor, entry.frequency * record.count(needle), document)
-            return scores
-        for document, frequency in self._frequencies(search, documents).items():
+                search.step()
+                scores[document] = scorer.term(factor, entry.frequency, document)
+            frequencies = entry.repeated_frequencies(search, documents)
+        else:
+            frequencies = self._frequencies(search, documents)
+        for document, frequency in frequencies.items():
             scores[document] = scorer.term(factor, frequency, document)
         return scores
 
     def _frequencies(self, search: Search, documents: BitMap) -> dict[int, int]:
         frequencies: dict[int, int] = {}
         for entry in self.entries:
-            records, needle = entry.text.records, record_of([entry.word])
+            repeated = entry.repeated_frequencies(search, documents)
             for document in documents & entry.documents:
-                record = records[document]
-                search.step(1 + (len(record) >> 10))
-                frequencies[document] = frequencies.get(document, 0) + entry.frequency * record.count(needle)
+                search.step()
+                frequencies[document] = frequencies.get(document, 0) + repeated.get(document, entry.frequency)
         return frequencies
 
 
@@ -121,6 +132,9 @@ class _TextFinder(Finder):
     def _find(self, within: BitMap | None) -> BitMap:
         return _united_within(self._sets, within)
 
+    def is_uniform(self) -> bool:
+        return False
+
     def scores(self, documents: BitMap, scorer: Scorer) -> dict[int, float]:
         if len(self._terms) == 1:
             return self._weighted(self._terms[0].scores(self.search, documents, scorer))
@@ -169,6 +183,9 @@ class TagFinder(Finder):
 
     def _find(self, within: BitMap | None) -> BitMap:
         return _united_within(self._sets, within)
+
+    def is_uniform(self) -> bool:
+        return len(self._sets) == 1
 
     def scores(self, documents: BitMap, scorer: Scorer) -> dict[int, float]:
         if len(self._sets) == 1:

@@ -14,6 +14,7 @@ from trivet_node.search.definitions import FieldDefinition, lower_case
 # A shorter word of a document is not stemmed.
 STEMMED_BYTES_MIN: Final = 4
 
+_BACKSLASH: Final = 92
 _SEPARATORS: Final = b" \t,./(){}[]:;~!@#$%^&*-=+|'`\"<>?"
 _CONTROLS: Final = bytes([*range(9), *range(10, 32), 127])
 _TO_SPACES: Final = bytes.maketrans(_SEPARATORS, b" " * len(_SEPARATORS)).lower()
@@ -28,7 +29,7 @@ def split_words(text: bytes) -> list[bytes]:
     text = _before_nul(text)
     if not text.isascii():
         text = lower_case(text)
-    if b"\\" in text:
+    if _BACKSLASH in text:
         return _without_escapes(_WORD.findall(text.lower()))
     return text.translate(_TO_SPACES, _CONTROLS).split()
 

@@ -2,7 +2,8 @@
 
 Terms says which documents have a word, and nothing more. All else comes from the record of a document: its words in
 order and without stop words, each between STX and ETX. A search in that one string counts a word or finds a phrase,
-and the record says what to remove when the document changes.
+and the record says what to remove when the document changes. Most words occur once in a document. A second Terms has
+the exceptions, so that a score seldom needs the record.
 
 Stems have no documents of their own. A stem names the words of this field that have it.
 """
@@ -43,6 +44,7 @@ class TextIndex(FieldIndex):
         self._stop_words: frozenset[bytes] = definition.stop_words
         self._language: bytes = definition.language
         self.terms: Terms = Terms()
+        self.repeated: Terms = Terms()
         self.records: list[bytes] = []
         self._words_by_stem: Table = Table()
         self.record_bytes: int = 0
@@ -80,12 +82,13 @@ class TextIndex(FieldIndex):
             return
         self.records[document] = new
         self.record_bytes += _record_bytes(new) - _record_bytes(old)
-        added = set(words)
+        added, repeated = _distinct_and_repeated(words)
         if old:
-            before = set(words_of(old))
-            self._remove_words(before - added, document)
+            before, repeated_before = _distinct_and_repeated(words_of(old))
+            self._remove_words(before - added, repeated_before - repeated, document)
             added -= before
-        self._add_words(added, document)
+            repeated -= repeated_before
+        self._add_words(added, repeated, document)
 
     def words_with_stem(self, wanted: bytes) -> tuple[bytes, ...]:
         """Return the words of a stem, other than the stem itself."""
@@ -100,21 +103,26 @@ class TextIndex(FieldIndex):
         return None if found == word else found
 
     def used_bytes(self) -> int:
-        return self.terms.used_bytes + self.record_bytes + self._words_by_stem.size * _STEM_BYTES
+        terms_bytes = self.terms.used_bytes + self.repeated.used_bytes
+        return terms_bytes + self.record_bytes + self._words_by_stem.size * _STEM_BYTES
 
     def free_some(self, count: int) -> bool:
-        return free_last(self.records, count) or self._words_by_stem.free_some(count) or self.terms.free_some(count)
+        if free_last(self.records, count) or self._words_by_stem.free_some(count):
+            return True
+        return self.terms.free_some(count) or self.repeated.free_some(count)
 
-    def _add_words(self, words: set[bytes], document: object) -> None:
-        words.discard(GAP)
+    def _add_words(self, words: set[bytes], repeated: set[bytes], document: object) -> None:
+        for word in repeated:
+            self.repeated.add(word, document)
         terms = self.terms
         for word in words:
             if terms.add(word, document):
                 PROGRESS.step()
                 self._add_to_stem(word)
 
-    def _remove_words(self, words: set[bytes], document: object) -> None:
-        words.discard(GAP)
+    def _remove_words(self, words: set[bytes], repeated: set[bytes], document: object) -> None:
+        for word in repeated:
+            self.repeated.remove(word, document)
         terms = self.terms
         for word in words:
             if terms.remove(word, document):
@@ -140,6 +148,20 @@ class TextIndex(FieldIndex):
             self._words_by_stem.replace(found, others)
         else:
             self._words_by_stem.remove(found)
+
+
+def _distinct_and_repeated(words: list[bytes]) -> tuple[set[bytes], set[bytes]]:
+    distinct: set[bytes] = set()
+    repeated: set[bytes] = set()
+    for word in words:
+        PROGRESS.step()
+        size = len(distinct)
+        distinct.add(word)
+        if len(distinct) == size:
+            repeated.add(word)
+    distinct.discard(GAP)
+    repeated.discard(GAP)
+    return distinct, repeated
 
 
 def _record_bytes(record: bytes) -> int:

@@ -45,6 +45,7 @@ _DOLLAR: Final = 36
 _APOSTROPHE: Final = 39
 _EQUALS: Final = 61
 _AT: Final = 64
+_BACKSLASH: Final = 92
 _SMALL_W: Final = 119
 _SINGLE: Final = b'|(){}[]:;-~*%"'
 _NUMBER_STARTS: Final = b"0123456789+-.iI"
@@ -71,7 +72,7 @@ class Token:
 
 
 def unescaped(text: bytes) -> bytes:
-    return _ESCAPE.sub(rb"\1", text) if b"\\" in text else text
+    return _ESCAPE.sub(rb"\1", text) if _BACKSLASH in text else text
 
 
 def split_query(text: bytes, dialect: int) -> list[Token]:

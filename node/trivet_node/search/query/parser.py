@@ -14,7 +14,6 @@ an operand has a power too. The powers are those that RediSearch's two grammars 
 A stop word is None, and vanishes from the operator around it.
 """
 
-import math
 from typing import Final, final
 
 from trivet_node.search.arguments import parse_integer, shown, unsupported
@@ -30,6 +29,7 @@ from trivet_node.values.doubles import parse_double
 from trivet_wire.errors import CommandError
 
 DEPTH_MAX: Final = 100
+WEIGHT_MAX: Final = 1e9
 _EDITS_MAX: Final = 3
 _TRUE: Final[list[bytes]] = [b"true", b"1"]
 _BOOLEANS: Final[list[bytes]] = [b"true", b"1", b"false", b"0"]
@@ -344,7 +344,7 @@ def _apply_attribute(node: Node, given: bytes, value: bytes) -> None:
     node.is_closed = True
     if name == b"weight":
         weight = parse_double(value)
-        if weight is None or not 0.0 <= weight < math.inf:
+        if weight is None or not 0.0 <= weight <= WEIGHT_MAX:
             raise invalid
         node.weight = weight
     elif name == b"slop":

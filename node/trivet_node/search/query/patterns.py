@@ -43,7 +43,7 @@ class Matcher:
         if self._expression is not None:
             return self._expression.fullmatch(_letters(word)) is not None
         if self._kind == INFIX:
-            return self._text in word
+            return word.find(self._text) >= 0
         return word.startswith(self._text) if self._kind == PREFIX else word.endswith(self._text)
 
 

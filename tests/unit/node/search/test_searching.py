@@ -58,7 +58,8 @@ def decoded(reply: Any) -> Any:
 @pytest.fixture
 def shop() -> Store:
     return Store(
-        "SCHEMA name TEXT SORTABLE colors AS color TAG price NUMERIC v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2",
+        "SCHEMA name TEXT SORTABLE colors AS color TAG price NUMERIC "
+        "v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2",
         a={"name": "Running shoes", "colors": "Red, blue", "price": "1.50", "v": "a"},
         b={"name": "a runner runs", "colors": "red", "price": "1718000000.123456", "v": "c"},
         c={"name": "Shoe", "v": "f"},
