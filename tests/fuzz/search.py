@@ -50,7 +50,10 @@ def create_index(data: bytes) -> None:
     assert parse_create(definition.arguments()).fields_by_name.keys() == definition.fields_by_name.keys()
     index = Index(definition)
     empty_bytes = index.used_bytes()
-    values = _filled(definition.on_json)[1]
+    values = dict(_filled(definition.on_json)[1])
+    for field in [] if definition.on_json else definition.fields[:8]:
+        values[b"doc:" + field.path] = value_of(definition, {field.path: field.name})
+        values[b"doc:all" + field.path] = value_of(definition, {field.path: data})
     for key, value in values.items():
         index.put(key, value)
     assert answer([index], View(values.get), [b"FT.SEARCH", b"index", b"*", b"WITHSCORES"])[0] == len(index)

@@ -246,7 +246,8 @@ def _edits(a: str, b: str) -> int:
 
 @cache
 def _stem(language: str, word: str) -> str:
-    return _letters(Stemmer.Stemmer(language).stemWord(_bytes(word)))
+    is_text = _bytes(word).decode(errors="replace") == word
+    return str(Stemmer.Stemmer(language).stemWord(word)) if is_text else word
 
 
 def _words(text: str) -> list[str]:

@@ -32,7 +32,7 @@ DEFAULT_STOP_WORDS: Final = frozenset(
     b"a an and are as at be but by for if in into is it no not of on or such that the their then there these they this "
     b"to was will with".split()
 )
-_LANGUAGES: Final = frozenset(
+LANGUAGES: Final = frozenset(
     b"arabic armenian basque catalan danish dutch english finnish french german greek hindi hungarian indonesian irish "
     b"italian lithuanian nepali norwegian portuguese romanian russian serbian spanish swedish tamil turkish "
     b"yiddish".split()
@@ -161,7 +161,7 @@ def parse_language(text: bytes, error: bytes) -> bytes:
     language = text.lower()
     if language in _REFUSED_LANGUAGES:
         raise unsupported(b"LANGUAGE " + language)
-    if language not in _LANGUAGES:
+    if language not in LANGUAGES:
         raise CommandError(error)
     return language
 

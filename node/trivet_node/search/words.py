@@ -46,11 +46,15 @@ def split_tags(field: FieldDefinition, text: bytes) -> list[bytes]:
 
 
 def stem(language: bytes, word: bytes) -> bytes:
+    """A word that is not UTF-8 is its own stem."""
     stemmer = _STEMMERS.get(language)
     if stemmer is None:
         # Without a cache: an index asks only once for each of its words.
         stemmer = _STEMMERS[language] = Stemmer.Stemmer(language.decode(), 0)
-    found: bytes = stemmer.stemWord(word)
+    try:
+        found: bytes = stemmer.stemWord(word)
+    except UnicodeDecodeError:
+        return word
     return found
 
 

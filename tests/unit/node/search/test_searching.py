@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.search_indexes import answer, value_of
 from trivet_node.search import finders
-from trivet_node.search.definitions import parse_create
+from trivet_node.search.definitions import LANGUAGES, parse_create
 from trivet_node.search.index import Index
 from trivet_node.search.requests import parse_request
 from trivet_node.search.views import View
@@ -106,6 +106,17 @@ def test_stems_and_stop_words(shop: Store) -> None:
     assert shop.keys("'a runner'") == ["b"]
     german = Store("LANGUAGE german STOPWORDS 1 die SCHEMA t TEXT", a={"t": "die Kinder"}, b={"t": "the kind"})
     assert (sorted(german.keys("'die Kindern'")), german.keys("the")) == (["a", "b"], ["b"])
+
+
+@pytest.mark.parametrize("language", sorted(LANGUAGES))
+def test_every_language_has_a_stemmer_and_takes_any_bytes(language: bytes) -> None:
+    index = Store(f"LANGUAGE {language.decode()} SCHEMA t TEXT").index
+    index.put(b"k", value_of(index.definition, {b"t": b"caf\xe9s \xff\xfeING line\nbreak\0unseen"}))
+    totals = [
+        answer([index], View({}.get), [b"FT.SEARCH", b"index", word])[0]
+        for word in (b"caf\xe9s", b"\xff\xfeing", b"linebreak", b"line", b"unseen")
+    ]
+    assert totals == [1, 1, 1, 0, 0]
 
 
 @pytest.mark.parametrize(
