@@ -5,10 +5,10 @@ nodes must give the same answer. A directive that is not in these tables is refu
 """
 
 import calendar
+import datetime
 import re
-import time
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from trivet_node.search.arguments import unsupported
 from trivet_wire.errors import CommandError
@@ -18,6 +18,9 @@ DAY_S: Final = 86400
 MAX_SECONDS: Final = 6e16
 # As in RediSearch, a longer result of timefmt() is null.
 _MAX_TEXT_BYTES: Final = 1023
+
+_EPOCH: Final = datetime.date(1970, 1, 1)
+_DAYS_OF_400_YEARS: Final = 146097
 
 _DAYS: Final = b"Sunday Monday Tuesday Wednesday Thursday Friday Saturday".split()
 _MONTHS: Final = b"January February March April May June July August September October November December".split()
@@ -38,48 +41,72 @@ _SHORTHANDS: Final[dict[bytes, bytes]] = {
 }
 
 
-def weekday(date: time.struct_time) -> int:
+class Date(NamedTuple):
+    """Months and days count from 1."""
+
+    year: int
+    month: int
+    day: int
+    day_of_year: int
+    days_since_monday: int
+    hour: int
+    minute: int
+    second: int
+
+
+def date_of(seconds: int) -> Date:
+    """Python's dates end with the year 9999, but the calendar repeats itself after 400 years."""
+    days, of_day = divmod(seconds, DAY_S)
+    cycles, days = divmod(days, _DAYS_OF_400_YEARS)
+    date = (_EPOCH + datetime.timedelta(days)).timetuple()
+    hour, minute, second = of_day // 3600, of_day // 60 % 60, of_day % 60
+    return Date(
+        date.tm_year + 400 * cycles, date.tm_mon, date.tm_mday, date.tm_yday, date.tm_wday, hour, minute, second
+    )
+
+
+def weekday(date: Date) -> int:
     """Return 0 for Sunday, up to 6 for Saturday."""
-    return (date.tm_wday + 1) % 7
+    return (date.days_since_monday + 1) % 7
 
 
-def _iso_week(date: time.struct_time) -> tuple[int, int]:
+def _iso_week(date: Date) -> tuple[int, int]:
     """Return the year and the number of the week. A week belongs to the year of its Thursday."""
-    year, thursday = date.tm_year, date.tm_yday - 1 - date.tm_wday + 3
+    year, thursday = date.year, date.day_of_year - 1 - date.days_since_monday + 3
     if thursday < 0:
         return year - 1, (thursday + 365 + calendar.isleap(year - 1)) // 7 + 1
     return (year + 1, 1) if thursday >= 365 + calendar.isleap(year) else (year, thursday // 7 + 1)
 
 
-_WRITTEN_NUMBERS: Final[dict[bytes, tuple[bytes, Callable[[time.struct_time], int]]]] = {
-    b"C": (b"%02d", lambda date: date.tm_year // 100),
-    b"d": (b"%02d", lambda date: date.tm_mday),
-    b"e": (b"%2d", lambda date: date.tm_mday),
+_WRITTEN_NUMBERS: Final[dict[bytes, tuple[bytes, Callable[[Date], int]]]] = {
+    b"C": (b"%02d", lambda date: date.year // 100),
+    b"d": (b"%02d", lambda date: date.day),
+    b"e": (b"%2d", lambda date: date.day),
     b"g": (b"%02d", lambda date: _iso_week(date)[0] % 100),
     b"G": (b"%d", lambda date: _iso_week(date)[0]),
-    b"H": (b"%02d", lambda date: date.tm_hour),
-    b"I": (b"%02d", lambda date: date.tm_hour % 12 or 12),
-    b"j": (b"%03d", lambda date: date.tm_yday),
-    b"k": (b"%2d", lambda date: date.tm_hour),
-    b"l": (b"%2d", lambda date: date.tm_hour % 12 or 12),
-    b"m": (b"%02d", lambda date: date.tm_mon),
-    b"M": (b"%02d", lambda date: date.tm_min),
-    b"S": (b"%02d", lambda date: date.tm_sec),
-    b"u": (b"%d", lambda date: date.tm_wday + 1),
-    b"U": (b"%02d", lambda date: (date.tm_yday + 6 - weekday(date)) // 7),
+    b"H": (b"%02d", lambda date: date.hour),
+    b"I": (b"%02d", lambda date: date.hour % 12 or 12),
+    b"j": (b"%03d", lambda date: date.day_of_year),
+    b"k": (b"%2d", lambda date: date.hour),
+    b"l": (b"%2d", lambda date: date.hour % 12 or 12),
+    b"m": (b"%02d", lambda date: date.month),
+    b"M": (b"%02d", lambda date: date.minute),
+    b"S": (b"%02d", lambda date: date.second),
+    b"u": (b"%d", lambda date: date.days_since_monday + 1),
+    b"U": (b"%02d", lambda date: (date.day_of_year + 6 - weekday(date)) // 7),
     b"V": (b"%02d", lambda date: _iso_week(date)[1]),
     b"w": (b"%d", weekday),
-    b"W": (b"%02d", lambda date: (date.tm_yday + 6 - date.tm_wday) // 7),
-    b"y": (b"%02d", lambda date: date.tm_year % 100),
-    b"Y": (b"%d", lambda date: date.tm_year),
+    b"W": (b"%02d", lambda date: (date.day_of_year + 6 - date.days_since_monday) // 7),
+    b"y": (b"%02d", lambda date: date.year % 100),
+    b"Y": (b"%d", lambda date: date.year),
 }
-_WRITTEN_WORDS: Final[dict[bytes, Callable[[time.struct_time], bytes]]] = {
+_WRITTEN_WORDS: Final[dict[bytes, Callable[[Date], bytes]]] = {
     b"a": lambda date: _DAYS[weekday(date)][:3],
     b"A": lambda date: _DAYS[weekday(date)],
-    b"b": lambda date: _MONTHS[date.tm_mon - 1][:3],
-    b"B": lambda date: _MONTHS[date.tm_mon - 1],
-    b"p": lambda date: b"AM" if date.tm_hour < 12 else b"PM",
-    b"P": lambda date: b"am" if date.tm_hour < 12 else b"pm",
+    b"b": lambda date: _MONTHS[date.month - 1][:3],
+    b"B": lambda date: _MONTHS[date.month - 1],
+    b"p": lambda date: b"AM" if date.hour < 12 else b"PM",
+    b"P": lambda date: b"am" if date.hour < 12 else b"pm",
     b"z": lambda _: b"+0000",
     b"Z": lambda _: b"GMT",
     b"%": lambda _: b"%",
@@ -129,12 +156,12 @@ def _expanded(layout: bytes) -> bytes:
 
 def format_time(seconds: int, layout: bytes) -> bytes:
     """Return a time as a text, or an empty text if that would be too long."""
-    date = time.gmtime(seconds)
+    date = date_of(seconds)
     text = _DIRECTIVE.sub(lambda found: _written(found[1], seconds, date), _expanded(layout))
     return text if len(text) <= _MAX_TEXT_BYTES else b""
 
 
-def _written(directive: bytes, seconds: int, date: time.struct_time) -> bytes:
+def _written(directive: bytes, seconds: int, date: Date) -> bytes:
     letter = directive[-1:]
     if letter in _WRITTEN_NUMBERS:
         padded, number = _WRITTEN_NUMBERS[letter]

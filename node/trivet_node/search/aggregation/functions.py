@@ -7,7 +7,6 @@ in UTC. exists() and case() do not evaluate all their arguments, so they are nod
 
 import math
 import re
-import time
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
@@ -165,12 +164,12 @@ def _parsetime(arguments: list[Plain]) -> Plain:
     return None if seconds is None else float(seconds)
 
 
-def _calendar(part: Callable[[int, time.struct_time], int]) -> Function:
+def _calendar(part: Callable[[int, dates.Date], int]) -> Function:
     def function(arguments: list[Plain]) -> Plain:
         seconds = to_number(arguments[0])
         if seconds is None or not 0 <= seconds < dates.MAX_SECONDS:
             return None
-        return float(part(int(seconds), time.gmtime(int(seconds))))
+        return float(part(int(seconds), dates.date_of(int(seconds))))
 
     return function
 
@@ -221,11 +220,11 @@ FUNCTIONS: Final[dict[bytes, tuple[int, int, Function]]] = {
     b"minute": (1, 1, _calendar(lambda seconds, _: seconds - seconds % 60)),
     b"hour": (1, 1, _calendar(lambda seconds, _: seconds - seconds % 3600)),
     b"day": (1, 1, _calendar(lambda seconds, _: seconds - seconds % dates.DAY_S)),
-    b"month": (1, 1, _calendar(lambda seconds, date: (seconds // dates.DAY_S - date.tm_mday + 1) * dates.DAY_S)),
-    b"year": (1, 1, _calendar(lambda _, date: date.tm_year)),
+    b"month": (1, 1, _calendar(lambda seconds, date: (seconds // dates.DAY_S - date.day + 1) * dates.DAY_S)),
+    b"year": (1, 1, _calendar(lambda _, date: date.year)),
     b"dayofweek": (1, 1, _calendar(lambda _, date: dates.weekday(date))),
-    b"dayofmonth": (1, 1, _calendar(lambda _, date: date.tm_mday)),
-    b"dayofyear": (1, 1, _calendar(lambda _, date: date.tm_yday - 1)),
-    b"monthofyear": (1, 1, _calendar(lambda _, date: date.tm_mon - 1)),
+    b"dayofmonth": (1, 1, _calendar(lambda _, date: date.day)),
+    b"dayofyear": (1, 1, _calendar(lambda _, date: date.day_of_year - 1)),
+    b"monthofyear": (1, 1, _calendar(lambda _, date: date.month - 1)),
     b"geodistance": (2, 4, _geodistance),
 }

@@ -110,6 +110,7 @@ def test_functions_of_the_calendar():
     check({"dayofmonth(@time)": "6", "dayofyear(@time)": "36", "day(-1)": None, "year(inf)": None, "day('x')": None})
     check({"timefmt(@time)": "2018-02-06T18:56:30Z", "timefmt(-1,'%F')": "1969-12-31", "timefmt(0,'')": None})
     check({"timefmt(@time,'%-d %s%%')": "6 1517943390%", "timefmt(0/0)": None})
+    check({"timefmt(1e12)": "33658-09-27T01:46:40Z", "timefmt(-2^33,'%F %a')": "1697-10-17 Thu"})
     check({"parsetime('2018-02-06T18:56:30Z','%FT%TZ')": "1517943390", "parsetime('2018-13','%Y-%m')": None})
     check({"parsetime('6 feb 18  6:56 pm!','%d %b %y %I:%M %p')": "1517943360", "parsetime('x','')": "-2209075200"})
 
