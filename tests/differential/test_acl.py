@@ -9,7 +9,7 @@ from tests.support.processes import ServerProcess
 # All requests of one line go through one connection. The user `u` is new in each line. These words stand for others.
 _WORDS = {"USER": "ACL SETUSER u on nopass", "LOGIN": "AUTH u x"}
 _CONVERSATIONS = """
-ACL WHOAMI | ACL USERS | ACL LIST | ACL GETUSER default | ACL GETUSER u | ACL CAT | ACL CAT x | ACL LOG x | ACL LOAD
+ACL WHOAMI | ACL USERS | ACL LIST | ACL GETUSER default | ACL GETUSER u | ACL CAT x | ACL LOG x | ACL LOAD
 ACL SAVE | ACL DELUSER default | ACL DELUSER u | ACL GENPASS 0 | ACL SETUSER 'a b' | ACL SETUSER u | ACL LIST
 ACL SETUSER u on >p ~a* +@read | ACL LIST | ACL GETUSER u | LOGIN | AUTH u p | GET a | GET b | SET a 1 | MGET a b
 USER %R~r* %W~w* +@all -@admin | ACL LIST | LOGIN | COPY r1 w1 | COPY w1 r1 | GET w1 | SET w1 1
@@ -53,7 +53,7 @@ def test_every_category_has_the_same_commands(pair: tuple[ServerProcess, ServerP
     known = _commands(ours).keys() & _commands(real)
     assert len(known) > 350
     categories = real.call("ACL", "CAT")
-    assert sorted(ours.call("ACL", "CAT")) == sorted([*categories, b"json", b"search"])
+    assert ours.call("ACL", "CAT") == [*categories, b"json", b"search"]
     for category in categories:
         members = [{name for name in server.call("ACL", "CAT", category) if name in known} for server in pair]
         assert members[0] == members[1], category
