@@ -54,10 +54,10 @@ class Library:
         for node in nodes:
             assert self.world.run_until(lambda node=node: self.call(node, "FT._LIST") == names, 3000, 50), node.name
 
-    def fail_over(self, number):
+    def fail_over(self, primary):
         """Kill the primary of a shard, and run until its replica serves."""
-        self.primaries[number].kill()
-        self.system.expect(lambda: primary_of(self.system.shards[number]), "the failover")
+        primary.kill()
+        self.system.expect(lambda: primary_of(self.system.shard_of(primary)), "the failover")
         self.world.run(100)
 
     def add_primary(self):

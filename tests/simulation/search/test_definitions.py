@@ -4,7 +4,8 @@ import pytest
 
 from tests.simulation.failover_rules import voting_cluster
 from tests.simulation.operating import configure, demand, pipeline
-from tests.simulation.search.library import ALL, BY_YEAR, CREATE, EVERYTHING, Library
+from tests.simulation.search.library import ALL, BY_YEAR, CREATE, EVERYTHING, SLOT, Library
+from trivet_deploy.selftest.operator import Operator
 from trivet_deploy.selftest.system import Deployment
 from trivet_deploy.simulation.servers import NODE_PORT
 from trivet_node.cluster import messages, sending
@@ -100,6 +101,24 @@ def test_a_new_shard_learns_the_definitions_and_forgets_them_when_it_leaves(libr
     library.wait_for_indexes(library.system.nodes, [b"books"])
     demand(library.system, node, "CLUSTER", "REPLICATE", library.primaries[0].state.myself.id)
     library.system.expect(lambda: library.call(node, "DBSIZE") == 4, "the keys")
+
+
+@pytest.mark.long
+def test_an_operator_adds_a_shard_with_synchronous_replication(simulate):
+    library = Library(simulate(Deployment(shards=2, mode="sync"))).filled()
+    system, operator, primary = library.system, Operator(library.system), library.add_primary()
+    replica = system.add_node(system.shards[-1])
+    replica.start()
+    system.expect(lambda: replica.is_ready, "the new node")
+    demand(system, replica, "CLUSTER", "MEET", primary.address, NODE_PORT)
+    library.wait_for_indexes([replica], [b"books"])
+    system.operator.complete(operator.add_replica(replica, system.shards[-1]))
+    system.operator.complete(operator.move_slot(SLOT, system.shards[-1], is_atomic=True))
+    system.wait_until_whole()
+    # The definitions that it had as a primary are no data to be set aside.
+    assert not any("replaced-" in line for line in replica.log())
+    library.fail_over(primary)
+    assert library.call(replica, ALL) == EVERYTHING
 
 
 def test_flushall_on_one_shard_drops_the_indexes_everywhere(library):

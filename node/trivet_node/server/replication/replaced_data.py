@@ -32,7 +32,8 @@ _SEARCHED_BYTES: Final = 1024 * 1024
 
 def is_guarded(server: Server) -> bool:
     has_data = server.keyspace.size() != 0 or len(server.scripts.libraries.libraries) != 0
-    has_data = has_data or server.search.catalog.has_indexes()
+    # In a cluster, all primaries have the definitions, and a new node learns them before it becomes a replica.
+    has_data = has_data or (server.cluster is None and server.search.catalog.has_indexes())
     return has_data and keeps_files(server) and server.config.replica_replaced_files > 0
 
 
