@@ -33,7 +33,7 @@ from trivet_node.cluster.secret import NONCE_BYTES
 from trivet_node.config.settings import Config
 from trivet_node.server import cluster
 from trivet_node.server.drivers import ClusterBusControl
-from trivet_node.server.search.cluster import driver as search
+from trivet_node.server.search.cluster.usage import is_in_use
 from trivet_node.server.state import Server
 from trivet_node.shell import older_nodes
 from trivet_node.shell.bus_link import BusLink
@@ -253,8 +253,10 @@ class ClusterBus(ClusterBusControl):
             self._timer.relative_deadline = 0
             return
         due_ms = self._machine.next_deadline()
-        if search.is_in_use(self._server, self._machine.state):
-            due_ms = earliest(due_ms, search.next_deadline(self._server, self._machine.state))
+        if is_in_use(self._server, self._machine.state):
+            from trivet_node.server.search.cluster import driver  # noqa: PLC0415 (loaded at first use)
+
+            due_ms = earliest(due_ms, driver.next_deadline(self._server, self._machine.state))
         self._timer.relative_deadline = max(0, due_ms - self._host.monotonic_ms()) / MS_PER_S
 
     def _handle_event(self, event: Event) -> None:
@@ -273,19 +275,21 @@ class ClusterBus(ClusterBusControl):
     def _finish_events(self) -> None:
         """Carry out the effects that had to wait, reset the timer, and write to clients."""
         cluster.carry_out_deferred(self._server)
-        if search.is_in_use(self._server, self._machine.state):
+        if is_in_use(self._server, self._machine.state):
             self._serve_searches()
         self._reset_timer()
         self._flush_clients()
 
     def _serve_searches(self) -> None:
         """An answer leaves only after the writes that it shows have gone to the file and to the replicas."""
+        from trivet_node.server.search.cluster import driver  # noqa: PLC0415 (loaded at first use)
+
         server, state = self._server, self._machine.state
         try:
-            search.work(server, state, self._host.monotonic_ms())
+            driver.work(server, state, self._host.monotonic_ms())
             cluster.carry_out_deferred(server)
             self._flush_clients()
-            search.send(server, state)
+            driver.send(server, state)
         except Exception:
             self._host.log_exception("The work for searches has failed")
 

@@ -8,7 +8,7 @@ from trivet_node.search.catalog import INDEX
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.search import deletion, upkeep, waiting
 from trivet_node.server.search.changes import deletes_documents, plan_change
-from trivet_node.server.search.cluster.commands import needs_shards, start_change, wake
+from trivet_node.server.search.cluster.usage import needs_shards, wake
 from trivet_node.server.search.rights import rights_of
 from trivet_node.server.search.sharing import store_entries
 from trivet_node.server.state import Server
@@ -70,6 +70,8 @@ def dump(server: Server, client: Client, arguments: list[bytes]) -> None:
 def run_change(server: Server, client: Client, arguments: list[bytes]) -> None:
     """Run a command that changes the catalog. `arguments[0]` is its original name, whatever `rename-command` says."""
     if needs_shards(server, client, True):
+        from trivet_node.server.search.cluster.commands import start_change  # noqa: PLC0415 (loaded at first use)
+
         start_change(server, client, arguments)
         return
     entries = plan_change(server, arguments)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from trivet_node.clients.client import Client
 from trivet_node.server.search import upkeep, waiting
-from trivet_node.server.search.cluster.commands import needs_shards, start_query
+from trivet_node.server.search.cluster.usage import needs_shards
 from trivet_node.server.search.rights import key_filter, rights_of
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
@@ -45,6 +45,8 @@ def run_query(
     If other shards have a part, also block the client. `finish` is then called later.
     """
     if needs_shards(server, client, False):
+        from trivet_node.server.search.cluster.commands import start_query  # noqa: PLC0415 (loaded at first use)
+
         start_query(server, client, arguments, lambda request, parts: _merge(server, request, parts), finish)
         return
     command = arguments[0].upper()

@@ -5,8 +5,8 @@ apply()                             a change from the primary or from the append
 flush()                             FLUSHALL or FLUSHDB
 """
 
-from trivet_node.cluster.effects import ResetTimer
 from trivet_node.search.catalog import FORGET, STORE, Entry, encode_entries
+from trivet_node.server.search.cluster.usage import wake
 from trivet_node.server.search.state import read_entries
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.replies import encode_command
@@ -47,7 +47,7 @@ def flush(server: Server) -> None:
     elif _serves_slots(server):
         living = [entry for entry in catalog.entries() if entry.words]
         store_entries(server, [Entry(each.kind, each.name, each.counter, each.origin + b"-", []) for each in living])
-        server.drivers.cluster_bus.perform(ResetTimer())
+        wake(server)
 
 
 def _serves_slots(server: Server) -> bool:

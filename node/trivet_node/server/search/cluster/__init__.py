@@ -2,6 +2,7 @@
 
 Each primary keeps all definitions, and indexes its own keys. docs/specification.md has the rules, F1 to F9.
 
+    usage.py       whether a command or the bus needs the other modules
     messages.py    questions and answers <-> bytes
     plans.py       what a coordinator asks, and in which order: for a query, a change, and catalogs that differ
     jobs.py        runs the plans: sends their questions, collects the answers, and enforces the time limits

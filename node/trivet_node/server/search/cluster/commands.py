@@ -1,6 +1,5 @@
 """The commands of clients in a cluster: each starts a job, and its client waits. `arguments[0]` is the original name.
 
-    needs_shards()      whether a command must go this way, or runs as on a lone node
     start_query()       FT.SEARCH, FT.AGGREGATE, FT.INFO, FT.TAGVALS
     start_change()      FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP and the commands for aliases
 
@@ -10,9 +9,7 @@ The catalog of this node decides nothing: it may be a replica that lags.
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from trivet_node.clients.client import CLUSTER_READONLY, PRIMARY, Client
-from trivet_node.cluster.effects import ResetTimer
-from trivet_node.cluster.slots import ALL_SLOTS
+from trivet_node.clients.client import Client
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
 from trivet_node.search.catalog import INDEX, Entry
@@ -24,8 +21,9 @@ from trivet_node.server.search.cluster import plans
 from trivet_node.server.search.cluster.jobs import Job, Limits, OutOfTime
 from trivet_node.server.search.cluster.messages import Visit, Visited, version_of
 from trivet_node.server.search.cluster.state import ShardsWait, coordinator_of
+from trivet_node.server.search.cluster.usage import wake
 from trivet_node.server.search.rights import rights_of
-from trivet_node.server.state import CHECK_LOADING, Server
+from trivet_node.server.state import Server
 
 if TYPE_CHECKING:
     from trivet_node.search.requests import Request
@@ -42,22 +40,6 @@ _UNLIMITED: Final = Limits(_RETRY_MAX_MS, 60_000, 2**62)
 _CHANGE_LIMITS: Final = Limits(_RETRY_MAX_MS, _RETRY_MAX_MS, 0)
 _CHANGE_ID_BYTES: Final = 16
 _PERCENT: Final = 100
-
-
-def needs_shards(server: Server, client: Client, is_change: bool) -> bool:
-    """Return False outside a cluster, and if this node would run the client's commands on all slots now."""
-    if server.cluster is None or client.flags & PRIMARY != 0 or server.checks & CHECK_LOADING != 0:
-        return False
-    state = server.cluster.state
-    may_serve = server.role.is_primary or (client.flags & CLUSTER_READONLY != 0 and not is_change)
-    has_all = state.shard_slots() == ALL_SLOTS and not state.table.migrating and not server.pauses.held_slots
-    return not (may_serve and has_all and state.healthy)
-
-
-def wake(server: Server) -> None:
-    """Have driver.py work soon."""
-    if server.cluster is not None:
-        server.drivers.cluster_bus.perform(ResetTimer())
 
 
 def start_query(server: Server, client: Client, arguments: list[bytes], merge: Merge, finish: Finish) -> None:

@@ -37,12 +37,6 @@ _PULL_LIMITS: Final = Limits(0, 5000, 0)
 _INTERNAL_ERROR: Final = b"ERR internal error, see the log of the server"
 
 
-def is_in_use(server: Server, state: ClusterState) -> bool:
-    """Return whether the other functions may have something to do."""
-    search, mail = server.search, state.mail
-    return search.coordinator is not None or search.catalog.size_bytes != 0 or bool(mail.inbox or mail.differing)
-
-
 def work(server: Server, state: ClusterState, now_ms: int) -> None:
     """Call this when no command runs."""
     coordinator = coordinator_of(server)

@@ -48,11 +48,12 @@ class Limits(NamedTuple):
     build_ms: int
 
 
-class OutOfTime(CommandError):
-    """A plan has not ended in time. The text names the last obstacle."""
+class OutOfTime(Exception):
+    """A plan has not ended in time. `text` names the last obstacle."""
 
     def __init__(self, pause: Pause) -> None:
         super().__init__(pause.obstacle)
+        self.text = pause.obstacle
         self.is_building = pause.is_building
 
 
@@ -63,7 +64,7 @@ class Job:
         self.plan = plan
         self.limits = limits
         self.result: Any = None
-        self.error: CommandError | None = None
+        self.error: CommandError | OutOfTime | None = None
         # When the plan has first met a build, and another obstacle.
         self.building_since_ms = NEVER
         self.hindered_since_ms = NEVER
@@ -145,7 +146,7 @@ class Jobs:
                 self._ask(state, job, step, now_ms)
         except StopIteration as end:
             job.result = end.value
-        except CommandError as error:
+        except (CommandError, OutOfTime) as error:
             job.error = error
         else:
             return True
