@@ -2,8 +2,6 @@
 
 import struct
 
-import pytest
-
 from tests.simulation.operating import configure, demand, pipeline, send
 from tests.simulation.search.library import ALL, BY_YEAR, EVERYTHING, SLOT, YEARS, Library
 from trivet_deploy.selftest.system import Deployment
@@ -81,6 +79,8 @@ def test_a_slot_that_moves_key_by_key_counts_each_document_once(library):
     library.migrate(source, target, "book:{b}1")
     for node in (source, target, library.replicas[2]):
         assert library.call(node, ALL) == EVERYTHING
+    info = library.call(source, "FT.INFO books")
+    assert int(info[info.index(b"num_docs") + 1]) == 12
     # Clients see the source's value, although it is no document any more.
     demand(library.system, source, "SET", "book:{b}0", "text")
     assert library.call(target, ALL) == [11, *BY_YEAR[1:]]
@@ -88,27 +88,30 @@ def test_a_slot_that_moves_key_by_key_counts_each_document_once(library):
     assert [library.call(node, "KEYS *") for node in (*library.primaries[1:], target)] == [[], [], []]
 
 
-@pytest.mark.parametrize("slow", ["source", "target"])
-def test_keys_move_between_the_answers(library, slow):
-    source, target, coordinator = library.primaries
+def search_until_the_source_has_answered(library):
+    """Begin a slow search. Return it when the source has named its keys, and the target is not asked yet."""
+    source, _, coordinator = library.primaries
+    library.world.network.delays_us[coordinator.address] = 20_000
+    counts = source.state.message_counts.sent
+    before, search = counts[messages.SEARCH], library.ask(coordinator, ALL)
+    assert library.world.run_until(lambda: counts[messages.SEARCH] == before + 2, 1000, 1)
+    return search
+
+
+def test_a_key_moves_between_the_answers(library):
+    source, target, _ = library.primaries
     library.open_slot(source, target)
-    library.world.network.delays_us[coordinator.address] = 10_000
-    for number, delay_ms in enumerate((5, 25, 45, 65) if slow == "source" else (15, 35, 55, 75)):
-        search = library.ask(coordinator, ALL)
-        library.world.run(delay_ms)
-        library.migrate(source, target, f"book:{{b}}{number}")
-        library.system.expect(lambda search=search: search.is_done, "the reply")
-        assert search.value == EVERYTHING
+    search = search_until_the_source_has_answered(library)
+    library.migrate(source, target, "book:{b}0")
+    library.system.expect(lambda: search.is_done, "the reply")
+    assert search.value == EVERYTHING
 
 
-def test_keys_return_between_the_answers(library):
-    source, target, coordinator = library.primaries
+def test_a_key_returns_between_the_answers(library):
+    source, target, _ = library.primaries
     library.open_slot(source, target)
     library.migrate(source, target, "book:{b}0")
-    library.world.network.delays_us[coordinator.address] = 20_000
-    search = library.ask(coordinator, ALL)
-    # The source has answered twice, and the target is not asked yet.
-    library.world.run(110)
+    search = search_until_the_source_has_answered(library)
     demand(library.system, source, "CLUSTER", "SETSLOT", SLOT, "STABLE")
     library.migrate(target, source, "book:{b}0")
     library.system.expect(lambda: search.is_done, "the reply")

@@ -1,0 +1,24 @@
+"""Search in a cluster that is upgraded node by node."""
+
+import pytest
+
+from tests.releases.servers import TIMEOUT_S, cluster_of, upgrade
+from tests.support.cluster_processes import is_ok
+from tests.support.processes import HOST, wait_until
+
+CREATE = ("FT.CREATE", "books", "SCHEMA", "year", "NUMERIC")
+
+
+@pytest.mark.release
+def test_search_needs_all_primaries_to_be_upgraded(release, tmp_path):
+    with cluster_of(release, tmp_path, 2, 0) as (first, second):
+        upgrade(first)
+        wait_until(lambda: is_ok(first), TIMEOUT_S, "the upgraded node to serve")
+        error = f"ERR Search needs all primaries, but the node at {HOST}:{second.port} runs an older release"
+        assert str(first.call(*CREATE)) == error
+        assert first.call("FT._LIST") == []
+        assert "'search'" not in second.log()
+        upgrade(second)
+        wait_until(lambda: is_ok(first) and is_ok(second), TIMEOUT_S, "both nodes to serve")
+        assert first.call(*CREATE) == b"OK"
+        assert second.call("FT._LIST") == [b"books"]

@@ -1,0 +1,40 @@
+"""After any commands, restarts, failovers and slot moves, a search equals a plain scan of the keys (seeded.py)."""
+
+import pytest
+
+from tests.simulation.search.seeded import SHAPES, run_seed
+from trivet_node.server.search.cluster import answers, plans
+
+_GATE = 2
+_RELEASE = 40
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(seed, marks=pytest.mark.long if seed < _GATE else pytest.mark.release) for seed in range(_RELEASE)],
+)
+def test_a_search_equals_a_plain_scan(seed):
+    counts = run_seed(seed)
+    assert counts["answered"] > 10
+
+
+@pytest.mark.long
+def test_a_target_that_hides_no_keys_is_found(monkeypatch):
+    monkeypatch.setattr(answers, "_keys_of_source", lambda *_: [])
+    with pytest.raises(AssertionError, match="counts a document twice"):
+        run_seed(len(SHAPES), faults=["none"], moves=["by_keys"])
+
+
+@pytest.mark.release
+def test_a_coordinator_that_skips_a_missing_shard_is_found(monkeypatch):
+    visit_owners = plans._visit_owners
+
+    def give_up_on_the_rest(state, visit, tour):
+        obstacle = yield from visit_owners(state, visit, tour)
+        if tour.answers:
+            tour.wanted = 0
+        return obstacle
+
+    monkeypatch.setattr(plans, "_visit_owners", give_up_on_the_rest)
+    with pytest.raises(AssertionError, match="is wrong about"):
+        run_seed(1, faults=["failover"], moves=["none"])
