@@ -22,7 +22,10 @@ from trivet_node.search.indexes.base import DistanceIndex, UnfitValue
 
 Numbers: TypeAlias = NDArray[Any]
 
-_BLOCK_BYTES: Final = 4 * 1024 * 1024
+# Large enough that numpy asks the system for huge pages.
+_BLOCK_BYTES: Final = 8 * 1024 * 1024
+# So many rows are copied one by one, which needs fewer calls of numpy than a copy from each block.
+_FEW_ROWS: Final = 32
 _FIRST_ROWS: Final = 8
 _NO_ROW: Final = -1
 # To copy a row costs about as much as to multiply so many.
@@ -182,6 +185,9 @@ class VectorIndex(DistanceIndex):
 
     def _copies(self, rows: Numbers) -> Iterator[Numbers]:
         """Yield the vectors of rows that are in ascending order, at most a block at a time."""
+        if 0 < len(rows) <= _FEW_ROWS:
+            yield np.array([self._blocks[row // self._block_rows][row % self._block_rows] for row in rows.tolist()])
+            return
         ends = np.searchsorted(rows, np.arange(1, len(self._blocks) + 1) * self._block_rows).tolist()
         for at, (start, end) in enumerate(zip([0, *ends], ends, strict=False)):
             if start < end:
@@ -198,7 +204,7 @@ class VectorIndex(DistanceIndex):
         done = 0
         for vectors in whole if rows is None else self._copies(rows):
             check_time()
-            np.dot(vectors, target, out=products[done : done + len(vectors)])
+            np.matmul(vectors, target, out=products[done : done + len(vectors)])
             done += len(vectors)
         return products
 
@@ -210,12 +216,12 @@ class VectorIndex(DistanceIndex):
         metric = self._vector.metric
         factor = -2.0 if metric == L2 else -1.0 / length if metric == COSINE else -1.0
         estimates = self._products(target * factor, rows, check_time)
-        lengths = np.array(self._lengths) if rows is None else _picked(self._lengths, rows)
+        lengths = np.frombuffer(self._lengths.tobytes(), self._type) if rows is None else _picked(self._lengths, rows)
         if metric == COSINE:
             estimates /= lengths
             return estimates, 2 * self._error
         longest = float(np.fmax.reduce(lengths, initial=0.0))
-        estimates += np.multiply(lengths, lengths if metric == L2 else 0.0, out=lengths)
+        estimates += lengths * (lengths if metric == L2 else 0.0)
         return estimates, self._error * ((longest + length) ** 2 if metric == L2 else longest * length + 1.0)
 
     def _kth(self, estimates: Numbers, rows: Numbers | None, count: int) -> float:
@@ -251,7 +257,7 @@ class VectorIndex(DistanceIndex):
             return distances
         products = (vectors * target).sum(axis=1)
         if self._vector.metric == COSINE:
-            products /= np.sqrt(np.square(vectors).sum(axis=1) * np.square(target).sum())
+            products /= np.sqrt((vectors * vectors).sum(axis=1) * (target * target).sum())
         distances = 1 - products.astype(self._type)
         return distances
 
@@ -264,5 +270,5 @@ def _picked(items: "array[Any]", places: Numbers) -> Numbers:
 
 def _not_above(estimates: Numbers, limit: float, rows: Numbers | None) -> Numbers:
     """Return the rows whose estimate is not known to exceed `limit`."""
-    places = np.flatnonzero(~(estimates > limit))
+    places = (~(estimates > limit)).nonzero()[0]
     return places if rows is None else rows[places]

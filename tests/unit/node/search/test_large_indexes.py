@@ -67,7 +67,7 @@ def test_numbers_in_many_blocks(spread: int) -> None:
 
 @pytest.mark.parametrize(("metric", "offset"), [("L2", 0), ("L2", 1000), ("IP", 0), ("COSINE", 0), ("COSINE", 1000)])
 def test_vectors_in_many_blocks_are_exact_even_if_the_estimates_are_not(metric: str, offset: int) -> None:
-    """A block has 128 of these vectors. With an offset, they differ by less than the rounding of a product."""
+    """A block has 256 of these vectors. With an offset, they differ by less than the rounding of a product."""
     vectors = (np.random.default_rng(1).normal(size=(301, 8192)) + offset).astype(np.float32)
     index = new_index(f"n NUMERIC v VECTOR HNSW 6 TYPE FLOAT32 DIM 8192 DISTANCE_METRIC {metric}")
     for at in range(300):
