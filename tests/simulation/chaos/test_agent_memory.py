@@ -64,3 +64,14 @@ def read_or_fail(cursor, everything):
         return False
     assert rows == everything
     return True
+
+
+@pytest.mark.long
+def test_a_session_recovers_the_replies_to_writes():
+    with SERVERS["sentinels"](1) as servers, our_client(servers) as client:
+        client.json_set("note", "$", {"uses": 0})
+        with servers.reply_lost("JSON.NUMINCRBY"):
+            assert client.json_numincrby("note", "$.uses", 1) == [1]
+        with servers.reply_lost("FT.CREATE"):
+            assert client.ft_create("notes", NumericField("$.uses", "uses"), on="JSON")
+        assert [each.value for each in client.ft_search("notes").documents] == [{"uses": 1}]
