@@ -93,6 +93,7 @@ def test_commands_that_lack_arguments_do_no_harm(line: str, table: CommandTable)
         ("XREAD BLOCK 0 STREAMS k 0", True, True),
         ("XINFO STREAM k", True, False),
         ("XGROUP CREATE k g 0", False, False),
+        ("FT.CURSOR READ index 1", False, False),
         ("NOSUCH k", False, False),
     ],
 )
@@ -135,6 +136,8 @@ def test_a_negative_start_searches_the_keyword_from_the_end() -> None:
 def test_the_known_commands_are_as_the_server_describes_them(server):
     reply = server.call("COMMAND")
     names = [entry[0].split(b"|") for command in reply for entry in (command, *command[9])]
+    # The client does not count it as a read, so that it never repeats it.
+    names = [name for name in names if name[0] != b"ft.cursor"]
     assert len(names) > 300
 
     def facts(table, name):

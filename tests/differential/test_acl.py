@@ -91,6 +91,11 @@ def test_every_command_needs_the_same_permissions(pair: tuple[ServerProcess, Ser
     assert differing == []
 
 
+def test_the_categories_are_those_of_redis_and_its_modules(pair: tuple[ServerProcess, ServerProcess]) -> None:
+    ours, real = (server.call("ACL", "CAT") for server in pair)
+    assert ours == [*real, b"json", b"search"]
+
+
 def _commands(server: ServerProcess) -> dict[bytes, int]:
     """Return the arity of each command and subcommand. The names of subcommands contain a `|`."""
     rows = server.call("COMMAND")

@@ -28,7 +28,8 @@ _ARGUMENTS: Final = (
 )
 # With valid arguments, these depend on the process, block, or close other connections.
 _SPEAKS_OF_ITSELF: Final = {
-    "acl|genpass",
+    # The last two also name JSON and search.
+    *("acl|genpass", "acl|cat", "module|list"),
     *("client|id", "client|info", "client|list", "client|kill", "client|reply", "client|pause", "memory|stats"),
     *(
         "memory|malloc-stats",
