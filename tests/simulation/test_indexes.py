@@ -6,6 +6,8 @@ from tests.simulation.operating import demand, run_until_info
 from tests.support.indexed_node import COUNT, CREATE, MANY
 from trivet_deploy.selftest.system import Deployment
 
+pytestmark = pytest.mark.sweep(4)
+
 FILL = "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 'tag', 'red') end"
 BY_ALIAS = COUNT.replace("docs", "other").split()
 

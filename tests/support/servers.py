@@ -47,6 +47,7 @@ OWN_SETTINGS: Final = {
     "replica-replaced-files",
     *("receipts-max-age", "receipts-max-memory", "receipts-max-sessions"),
     "replication-mode",
+    *("search-default-dialect", "search-timeout"),
 }
 
 

@@ -7,7 +7,8 @@ A node needs neither a parser nor the extra `search` to keep entries. In the rep
 file, a change is the argument of a PING, which other servers ignore:
 
     mark      `trivet-search`
-    action    one byte. S: store these entries. F: forget all entries
+    action    one byte. S: store these entries. F: forget all entries. R: these are all entries, for a replica that
+              may have missed changes
     entries   for each: the number of its strings, and each string after its size. Numbers have 4 bytes, little-endian.
               The strings are kind, name, counter in decimal digits, origin, and then the words
 
@@ -20,6 +21,7 @@ from typing import Final, final
 SEARCH_MARK: Final = b"trivet-search"
 STORE: Final = SEARCH_MARK + b"S"
 FORGET: Final = SEARCH_MARK + b"F"
+REPEAT: Final = SEARCH_MARK + b"R"
 
 # The kinds of entries.
 INDEX: Final = b"index"

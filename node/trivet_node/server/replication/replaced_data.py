@@ -18,7 +18,7 @@ from trivet_node.keyspace.slot_migration import count_keys
 from trivet_node.persistence.dump import dump_value
 from trivet_node.replication.history import History
 from trivet_node.replication.state import Replication
-from trivet_node.search.catalog import SEARCH_MARK
+from trivet_node.search.catalog import FORGET, STORE
 from trivet_node.server.failover.promotion import keeps_files
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.lineage import PING_BYTES, Position, contains
@@ -135,7 +135,7 @@ def _is_dataless(stream: bytes) -> bool:
     parser.feed(stream)
     try:
         while (arguments := parser.next()) is not None:
-            if arguments[0].upper() not in _DATALESS or arguments[-1].startswith(SEARCH_MARK):
+            if arguments[0].upper() not in _DATALESS or arguments[-1].startswith((STORE, FORGET)):
                 return False
     except ProtocolError:
         return False

@@ -215,6 +215,7 @@ def _send_backlog(server: Server, replica: Replica, next_offset: int) -> None:
     # The backlog can have writes of this burst. Like the stream, it must leave before their replies.
     server.mark_pending(client)
     server.stats.partial_syncs_accepted += 1
+    server.search.must_repeat = server.search.catalog.size_bytes != 0
     server.log.notice(
         f"Partial resynchronization request from {replica.name()} accepted. Sending {len(missing)} bytes of backlog "
         f"starting from offset {next_offset}.",

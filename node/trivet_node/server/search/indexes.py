@@ -82,20 +82,25 @@ class Indexes(KeyFollower):
         return True
 
     def advance_any(self) -> bool:
-        """Do a small piece of any work. Return False if none is left."""
-        if self._changed.keys:
-            self._take(1)
-        elif self._changed.moved:
+        """Do a small piece of any work. Return False if none is left.
+
+        Single keys come last, because steady writes would otherwise keep a build from advancing.
+        """
+        if self._changed.moved:
             self._queue_moved()
         elif self._dropped:
             self._free_some()
+        elif (unbuilt := self._first_unbuilt()) is not None:
+            unbuilt.build_one()
+        elif self._changed.keys:
+            self._take(1)
         else:
-            for live in self.live.values():
-                if not live.is_built():
-                    live.build_one()
-                    return True
             return False
         return True
+
+    def prefer(self, live: LiveIndex) -> None:
+        """Build this index before the others."""
+        self.live = {live.entry.name: live, **self.live}
 
     def count_memory(self) -> None:
         """Update the memory of the indexes, and leave the data as much less of maxmemory as they have grown."""
@@ -106,6 +111,12 @@ class Indexes(KeyFollower):
         memory.limit_bytes -= size - self._state.index_bytes
         self._state.index_bytes = size
         memory.add(0)
+
+    def _first_unbuilt(self) -> LiveIndex | None:
+        for live in self.live.values():
+            if not live.is_built():
+                return live
+        return None
 
     def _take(self, count: int) -> None:
         keys = self._changed.keys

@@ -3,12 +3,13 @@
 store_entries() forget_entries()    a change on this node. Outside a command, the caller must call Server.propagate()
 apply()                             a change from the primary or from the append-only file
 flush()                             FLUSHALL or FLUSHDB
+repeat_if_due()                     after a partial synchronization
 """
 
-from trivet_node.search.catalog import FORGET, STORE, Entry, encode_entries
+from trivet_node.search.catalog import FORGET, REPEAT, STORE, Entry, encode_entries
 from trivet_node.server.search.cluster.usage import wake
 from trivet_node.server.search.state import read_entries
-from trivet_node.server.state import CHECK_LOADING, Server
+from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire.replies import encode_command
 
 
@@ -26,11 +27,29 @@ def forget_entries(server: Server) -> None:
 
 
 def apply(server: Server, change: bytes) -> None:
-    if change.startswith(STORE):
-        server.search.catalog.store(read_entries(change[len(STORE) :], server.log))
-    elif change == FORGET:
-        server.search.catalog.replace([])
+    catalog = server.search.catalog
+    action, encoded = change[: len(STORE)], change[len(STORE) :]
+    if action == STORE:
+        catalog.store(read_entries(encoded, server.log))
+    elif action == FORGET or (action == REPEAT and encoded != catalog.encode()):
+        catalog.replace(read_entries(encoded, server.log))
+    else:
+        return
     server.keyspace.dirty += 1
+
+
+def repeat_if_due(server: Server) -> None:
+    """Send all entries again, as soon as the stream may grow.
+
+    A replica may have run release 0.5 or Redis until now. It has then ignored all changes, and still continues the
+    stream after its upgrade. A replica that has the same entries keeps its indexes.
+    """
+    state = server.search
+    if state.must_repeat and server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) == 0:
+        state.must_repeat = False
+        if server.role.is_primary and state.catalog.size_bytes != 0:
+            _add_change(server, REPEAT + state.catalog.encode())
+            server.propagate()
 
 
 def flush(server: Server) -> None:

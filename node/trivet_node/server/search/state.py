@@ -24,6 +24,8 @@ class SearchState:
         # The memory of the indexes, which Indexes keeps current, and that of dropped ones, which wait to be freed.
         self.index_bytes: i64 = 0
         self.unfreed_bytes: i64 = 0
+        # A replica has continued the stream, and may lack entries.
+        self.must_repeat: bool = False
         # False if surely no client waits for an index.
         self.has_waits: bool = False
         # None until search is used in a cluster.

@@ -14,6 +14,7 @@ from mypy_extensions import i64
 
 from trivet_node.search.catalog import INDEX, Entry
 from trivet_node.server.state import CHECK_LOADING, Server
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
@@ -84,6 +85,7 @@ def follow_catalog(server: Server) -> None:
             except CommandError as error:
                 reason = error.text.decode(errors="replace")
                 server.log.warning(f"Keeping the definition of the index {entry.name!r} without building it: {reason}")
+            PROGRESS.report()
 
 
 def catch_up(server: Server, live: "LiveIndex") -> bool:
@@ -99,6 +101,8 @@ def catch_up(server: Server, live: "LiveIndex") -> bool:
     while is_behind and steps < _QUERY_STEPS:
         is_behind = _step(server, indexes, live)
         steps += 1
+    if is_behind:
+        indexes.prefer(live)
     if live.has_failed:
         raise CommandError(_HAS_FAILED)
     return not is_behind

@@ -19,7 +19,7 @@ from trivet_node.server.execution import receipts, tracking
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.execution.execute import finish_command
 from trivet_node.server.monitoring.latency import record_unblocked
-from trivet_node.server.search import upkeep
+from trivet_node.server.search import sharing, upkeep
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.values.progress import PROGRESS
 
@@ -81,6 +81,7 @@ def block(
 
 def tick(server: Server) -> bool:
     """Work on the indexes, and serve the clients that wait for them. Return whether more work is left."""
+    sharing.repeat_if_due(server)
     has_more = upkeep.work(server)
     server.search.expire_cursors(server.keyspace.now_ms)
     if server.search.has_waits and server.checks & CHECK_LOADING == 0:

@@ -138,6 +138,25 @@ def test_a_full_synchronization_replaces_definitions_and_documents():
     assert (replica.run("FT._LIST"), found(replica)) == ([b"docs"], ["doc:new"])
 
 
+@pytest.mark.parametrize("has_missed_changes", [False, True])
+def test_a_replica_that_continues_the_stream_gets_all_definitions_again(has_missed_changes):
+    primary, replica = ReplicationNode("a"), ReplicationNode("b")
+    primary.first.run_all(f"FT.CREATE early SCHEMA a TAG\r\n{CREATE}")
+    link = synchronized(replica, primary)
+    old_entries = replica.server.search.catalog.entries()
+    primary.run("FT.DROPINDEX early")
+    link.pump()
+    link.cut()
+    if has_missed_changes:
+        replica.server.search.catalog.replace(old_entries)
+    generation = replica.server.search.catalog.generation
+    link = synchronized(replica, primary)
+    primary.tick()
+    link.pump()
+    assert (replica.run("FT._LIST"), primary.server.stats.partial_syncs_accepted) == ([b"docs"], 1)
+    assert replica.server.search.catalog.generation == generation + has_missed_changes
+
+
 def test_debug_reload_takes_the_definitions_of_the_snapshot(node):
     node.first.run_all("SAVE\r\nFT.DROPINDEX docs DD\r\nFT.CREATE later SCHEMA a TAG")
     assert node.run("DEBUG RELOAD NOSAVE NOFLUSH") == b"OK"

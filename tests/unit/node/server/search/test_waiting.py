@@ -54,6 +54,15 @@ def test_a_build_survives_a_table_that_grows_and_shrinks(node):
     assert found(node) == sorted(f"doc:{number}" for number in range(100))
 
 
+def test_neither_steady_writes_nor_other_builds_hold_a_query_up(node):
+    node.run("FT.CREATE last PREFIX 1 doc: SCHEMA tag TAG")
+    client = waiting(node, COUNT.replace("docs", "last"))
+    for _ in range(4):
+        fill(node, 150)
+        node.tick()
+    assert client.read() == [[MANY]]
+
+
 def test_a_transaction_finishes_the_build(node):
     assert node.first.run_all(f"MULTI\r\n{COUNT}\r\nEXEC")[-1] == [[MANY]]
 
