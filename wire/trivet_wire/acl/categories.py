@@ -14,7 +14,12 @@ MODULE_CATEGORIES: Final = ("json", "search")
 
 
 def all_categories(flags: Iterable[str], given: Sequence[str]) -> list[str]:
-    """Return the `given` categories and those that a command's flags imply. (Redis: setImplicitACLCategories.)"""
+    """Return the `given` categories and those that a command's flags imply. (Redis: setImplicitACLCategories.)
+
+    As in Redis 8, the flags of a search command imply nothing. So `+@read +@write` does not allow FT.CREATE.
+    """
+    if "search" in given:
+        return [category for category in (*CATEGORIES, *MODULE_CATEGORIES) if category in given]
     words = set(flags)
     categories = set(given)
     for flag in ("write", "pubsub", "blocking"):

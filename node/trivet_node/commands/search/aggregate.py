@@ -81,11 +81,11 @@ def _cursors(server: Server) -> "Cursors":
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command("ft.aggregate", -3, aggregate, READONLY, "search"),
+    Command("ft.aggregate", -3, aggregate, READONLY, "read search"),
     container(
         "ft.cursor",
-        Command("ft.cursor|del", 4, cursor_del, READONLY, "search"),
+        Command("ft.cursor|del", 4, cursor_del, READONLY, "read search"),
         Command("ft.cursor|help", 2, help_, LOADING | STALE, "search"),
-        Command("ft.cursor|read", -4, cursor_read, READONLY, "search"),
+        Command("ft.cursor|read", -4, cursor_read, READONLY, "read search"),
     ),
 )

@@ -40,8 +40,8 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
 COMMANDS: Final[tuple[Command, ...]] = (
     container(
         "ft.config",
-        Command("ft.config|get", 3, get, ADMIN | NOSCRIPT | LOADING | STALE, "search"),
-        Command("ft.config|set", 4, set_, ADMIN | NOSCRIPT | LOADING | STALE, "search"),
+        Command("ft.config|get", 3, get, ADMIN | NOSCRIPT | LOADING | STALE, "admin search"),
+        Command("ft.config|set", 4, set_, ADMIN | NOSCRIPT | LOADING | STALE, "admin search"),
         Command("ft.config|help", 2, help_, LOADING | STALE, "search"),
     ),
 )

@@ -103,11 +103,11 @@ def _delete_documents(server: Server, client: Client, arguments: list[bytes]) ->
 COMMANDS: Final[tuple[Command, ...]] = (
     Command("ft.create", -5, create, WRITE | DENYOOM, "search"),
     Command("ft.alter", -5, alter, WRITE | DENYOOM, "search"),
-    Command("ft.dropindex", -2, dropindex, WRITE, "dangerous search"),
-    Command("ft.drop", -2, drop, WRITE, "dangerous search"),
+    Command("ft.dropindex", -2, dropindex, WRITE, "write slow dangerous search"),
+    Command("ft.drop", -2, drop, WRITE, "write slow dangerous search"),
     Command("ft.aliasadd", 3, aliasadd, WRITE | DENYOOM, "search"),
     Command("ft.aliasupdate", 3, aliasupdate, WRITE | DENYOOM, "search"),
     Command("ft.aliasdel", 2, aliasdel, WRITE, "search"),
-    Command("ft._list", 1, list_, READONLY, "search"),
-    Command("ft._dump", 1, dump, READONLY, "search"),
+    Command("ft._list", 1, list_, READONLY, "admin slow search"),
+    Command("ft._dump", 1, dump, READONLY, "admin slow search"),
 )

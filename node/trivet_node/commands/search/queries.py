@@ -28,7 +28,7 @@ def _answer(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command("ft.search", -3, search, READONLY, "search"),
+    Command("ft.search", -3, search, READONLY, "read search"),
     Command("ft.info", 2, info, READONLY, "search"),
-    Command("ft.tagvals", 3, tagvals, READONLY, "dangerous search"),
+    Command("ft.tagvals", 3, tagvals, READONLY, "read slow dangerous search"),
 )

@@ -39,6 +39,22 @@ def test_a_search_has_the_keys_of_the_selectors_that_allow_it(node, rules, keys)
     assert found(user(node, rules)) == keys
 
 
+@pytest.mark.parametrize(
+    ("rules", "allowed"),
+    [
+        ("+@read +@write", "SEARCH AGGREGATE TAGVALS DROPINDEX"),
+        ("+@read +@write -@dangerous", "SEARCH AGGREGATE"),
+        ("+@all -@admin", "SEARCH AGGREGATE TAGVALS INFO CREATE ALIASADD DROPINDEX"),
+        ("+@search", "SEARCH AGGREGATE TAGVALS INFO _LIST _DUMP CONFIG CREATE ALIASADD DROPINDEX"),
+    ],
+)
+def test_the_categories_are_those_of_redis_8(node, rules, allowed):
+    lines = ["SEARCH docs *", "AGGREGATE docs *", "TAGVALS docs tag", "INFO docs", "_LIST", "_DUMP", "CONFIG GET *"]
+    lines += ["CREATE new SCHEMA a TAG", "ALIASADD a docs", "DROPINDEX docs"]
+    client = user(node, f"~* {rules}")
+    assert [line.split()[0] for line in lines if "NOPERM" not in str(client.run(f"FT.{line}"))] == allowed.split()
+
+
 def test_no_other_reply_reveals_a_hidden_key(node):
     client = user(node, "+@all ~doc:a")
     assert client.run("FT.SEARCH docs * LIMIT 0 0") == [1]
