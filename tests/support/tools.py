@@ -83,18 +83,23 @@ def create_conda_prefix(prefix: Path, package: str, version: str) -> None:
 
 def install_extra_apart(extra: str) -> Path:
     """Return a directory in the cache with the packages of an extra that conflicts with the tests' environment."""
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    return install_apart(*extras[extra])
+
+
+def install_apart(*packages: str) -> Path:
+    """Return a directory in the cache with these packages and all that they need, for PYTHONPATH."""
     check_download()
-    packages = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"][extra]
     target = CACHE / re.sub(r"[^\w.]+", "-", " ".join([sys.implementation.cache_tag, *packages]))
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / f"{target.name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (target / "complete").exists():
             shutil.rmtree(target, ignore_errors=True)
-            command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-warn-conflicts", "--target", target]
-            done = subprocess.run([*command, *packages], env=machine_environment(), check=False)
+            command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-warn-conflicts"]
+            done = subprocess.run([*command, "--target", target, *packages], env=machine_environment(), check=False)
             if done.returncode != 0:
-                give_up(f"needs the extra {extra}, which pip could not install")
+                give_up(f"needs {', '.join(packages)}, which pip could not install")
             (target / "complete").touch()
     return target
 
