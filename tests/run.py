@@ -279,6 +279,7 @@ def benchmarks(run: Run) -> None:
     run.step("the same, interpreted", *bench, "--leading", *interpreted, *peers)
     run.step("libraries", *bench, "--libraries", "--rounds=9", *peers)
     run.step("the functions of scripts", *bench, "--sandbox", "--rounds=9", *peers)
+    run.step("JSON and search", *bench, "--documents")
     run.step("single commands", *bench, "--quick", "--rounds=3", "--only=50 -P 16")
     run.step("memory", *bench, "--memory", *peers)
     run.step("hit rates", *bench, "--hit-rates")

@@ -252,6 +252,19 @@ def embedded(results: Results) -> str:
     return _grid("CPU time in ms", results.figures("embedded"), lambda costs: costs["cpu_ms"])
 
 
+def documents(results: Results) -> str:
+    rows = (
+        (
+            row["case"],
+            f"{_number(row['node'])} {row['unit']}",
+            f"{row['reference_name']}: {_number(row['reference'])}",
+            f"{row['node'] / row['reference']:.2f}",
+        )
+        for row in results.newest(lambda result: "documents" in result)["documents"]
+    )
+    return table(("case", "cost on the node", "reference", "node / reference"), rows)
+
+
 def chart(results: Results) -> str:
     """Return an SVG image with two bars for each leading case."""
     rows = _leading_rows(results)
@@ -280,7 +293,8 @@ def chart(results: Results) -> str:
 
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
-    for make in (leading, libraries, others, memory, growth, delays, synchronous, large, clients, recipes, embedded):
+    of_a_node = (leading, libraries, others, documents, memory, growth, delays)
+    for make in (*of_a_node, synchronous, large, clients, recipes, embedded):
         try:
             rows = make(results)
         except NoResult:

@@ -17,4 +17,5 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     hit_rates     compares eviction                  errors        the error of a measurement
     libraries     the work of real libraries         sandbox       the functions of scripts
     proxy_crowd   a failover of a proxy with TLS and many blocked clients
+    documents     JSON and search
 """

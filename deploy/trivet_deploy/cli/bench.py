@@ -21,6 +21,7 @@ from trivet_deploy.bench import proxy_crowd
 from trivet_deploy.bench.cases import FULL_CACHE, Case, leading_cases, standard_cases
 from trivet_deploy.bench.clients import bench_clients
 from trivet_deploy.bench.delays import WORKS, Work, measure_delays
+from trivet_deploy.bench.documents import QUICK_SIZES, SIZES, bench_documents
 from trivet_deploy.bench.embedded import bench_embedded
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.growth.peaks import FULL, QUICK, bench_peaks
@@ -90,6 +91,7 @@ class _Program:
     help="Compare trivet proxy with HAProxy, and let it hold many connections. --only failover times failovers.",
 )
 @click.option("--sandbox", is_flag=True, help="Compare the CPU time of every function that scripts can call.")
+@click.option("--documents", is_flag=True, help="Measure JSON, and compare search with RediSearch and with numpy.")
 @click.option("--large", is_flag=True, help="Measure the start, the idle cost and failovers of large clusters.")
 @click.option("--nodes", default=REAL_SIZES, show_default=True, metavar="N,...", help="With --large: the real sizes.")
 @click.option(
@@ -147,6 +149,7 @@ def bench(
     embedded: bool,
     proxy: bool = False,
     sandbox: bool = False,
+    documents: bool = False,
     sync: bool,
     peers: Sequence[str],
     leading: bool,
@@ -183,6 +186,7 @@ def bench(
                 _bench_memory: memory,
                 _bench_proxy: proxy,
                 _bench_sandbox: sandbox,
+                _bench_documents: documents,
             }
             measurement = next((each for each, is_wanted in wanted.items() if is_wanted), _bench_speed)
             figures = measurement(options, programs, console)
@@ -287,6 +291,11 @@ def _bench_proxy(options: Options, programs: list[_Program], console: Console) -
 
 def _bench_sandbox(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
     return bench_sandbox({program.name: program.command for program in programs}, options.rounds, options.only, console)
+
+
+def _bench_documents(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    commands = [program.command for program in programs]
+    return bench_documents(commands, QUICK_SIZES if options.quick else SIZES, options.rounds, options.only, console)
 
 
 def _bench_delays(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
