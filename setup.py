@@ -51,6 +51,15 @@ GROUPS = {
         "node/trivet_node/scripting/*.py",
     ],
     "trivet_values": ["node/trivet_node/values/*.py", "node/trivet_node/values/json/documents.py"],
+    "trivet_documents": [
+        *(f"node/trivet_node/values/json/{name}.py" for name in ("budget", "edits", "paths", "sizes", "steps")),
+        *(f"node/trivet_node/values/json/{name}.py" for name in ("text", "trees")),
+        *(f"node/trivet_node/search/{name}.py" for name in ("arguments", "fields", "*finders", "index", "matching")),
+        *(f"node/trivet_node/search/{name}.py" for name in ("proximity", "ranking", "requests", "scorers")),
+        *(f"node/trivet_node/search/{name}.py" for name in ("searching", "views", "words")),
+        *(f"node/trivet_node/search/indexes/{name}.py" for name in ("base", "numbers", "places", "t*", "vectors")),
+        *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "parser", "t*")),
+    ],
     "trivet_relay": [
         "sentinel/trivet_proxy/machine/[!_]*.py",
         "sentinel/trivet_proxy/shell/peer.py",
@@ -103,7 +112,7 @@ INTERPRETED = [
     "wire/trivet_wire/config_text.py",
 ]
 # These groups mostly call other functions. With -O3 they would take twice as long to compile, and not be faster.
-MOSTLY_CALLS = {"trivet_commands", "trivet_around"}
+MOSTLY_CALLS = {"trivet_commands", "trivet_around", "trivet_documents"}
 
 
 def extensions() -> list[Extension]:
