@@ -6,6 +6,7 @@ import sys
 import pytest
 
 from tests.support.manual import examples
+from trivet_deploy import LocalCluster
 
 pytestmark = pytest.mark.long
 
@@ -22,3 +23,8 @@ def test_the_client(own_cluster):
 
 def test_the_recipes(own_cluster):
     run(examples("docs/recipes.md", "python"), own_cluster)
+
+
+def test_json_and_search():
+    with LocalCluster(replicas=0, down_after_ms=10_000) as cluster:
+        run(examples("docs/search.md", "python"), cluster)
