@@ -11,20 +11,20 @@ from trivet_deploy import LocalCluster
 pytestmark = pytest.mark.long
 
 
-def run(blocks, cluster):
-    program = "\n".join(blocks).replace(":7000", f":{cluster.ports[0]}")
+def run(blocks, port):
+    program = "\n".join(blocks).replace(":7000", f":{port}")
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120, check=False)
     assert (result.returncode, result.stderr) == (0, "")
 
 
 def test_the_client(own_cluster):
-    run(examples("docs/client.md", "python"), own_cluster)
+    run(examples("docs/client.md", "python"), own_cluster.ports[0])
 
 
 def test_the_recipes(own_cluster):
-    run(examples("docs/recipes.md", "python"), own_cluster)
+    run(examples("docs/recipes.md", "python"), own_cluster.ports[0])
 
 
 def test_json_and_search():
     with LocalCluster(replicas=0, down_after_ms=10_000) as cluster:
-        run(examples("docs/search.md", "python"), cluster)
+        run(examples("docs/search.md", "python"), cluster.nodes[0].port)
