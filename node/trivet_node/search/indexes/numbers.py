@@ -52,7 +52,8 @@ class NumberIndex(FieldIndex):
         self.records: int = 0
 
     def parse(self, values: list[object]) -> object:
-        numbers = [self._number(value) for value in flattened(values)]
+        # Adding 0 turns -0 into 0, so that equal numbers are the same.
+        numbers = [self._number(value) + 0.0 for value in flattened(values)]
         return numbers if len(numbers) < 2 else list(dict.fromkeys(numbers))
 
     def add_document(self) -> None:

@@ -140,6 +140,20 @@ def test_bm25_and_its_normalized_forms() -> None:
     assert store.score("x SCORER BM25STD.NORM") == 1
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"'run shoe' SLOP {2**63 - 1} LIMIT 0 1000000",
+        f"'*=>[KNN {2**63 - 1} @v $v]' PARAMS 2 v a DIALECT 2 FILTER price -inf 2",
+        "'@v:[VECTOR_RANGE 1e999 $v] @price:[-1e999 2]' PARAMS 2 v a DIALECT 2",
+        "'" + "(" * 50 + "running" + ")=>{$weight: 1e9}" * 50 + " @color:{blue}' SCORER BM25STD.NORM",
+    ],
+    ids=["slop", "nearest", "ranges", "weights"],
+)
+def test_extreme_numbers(shop: Store, text: str) -> None:
+    assert shop.search(f"{text} WITHSCORES")[:2] == [1, "a"]
+
+
 def test_json() -> None:
     store = Store(
         "ON JSON SCHEMA $.tags[*] AS tag TAG $.on AS on TAG $.lines AS line TEXT",
