@@ -14,21 +14,25 @@ Work = Callable[[int], None]
 
 @attrs.frozen
 class Load:
-    """`function` is `module:name` in this package. A round has `count` jobs or requests. `needs` are modules."""
+    """`function` is `module:name` in this package. A round has `count` jobs or requests. `needs` are modules.
+
+    The training of a tuned build does not run a load that `is_held_out`. Its figures show what other programs gain.
+    """
 
     name: str
     function: str
     count: int
     needs: tuple[str, ...] = ()
+    is_held_out: bool = False
 
 
 LIBRARIES: Final = (
     Load("BullMQ", "queues:bullmq_jobs", 300, ("bullmq",)),
     Load("Celery", "queues:celery_tasks", 100, ("celery", "redis")),
-    Load("rq", "queues:rq_jobs", 24, ("rq",)),
-    Load("dramatiq", "queues:dramatiq_messages", 400, ("dramatiq", "redis")),
+    Load("rq", "queues:rq_jobs", 24, ("rq",), is_held_out=True),
+    Load("dramatiq", "queues:dramatiq_messages", 400, ("dramatiq", "redis"), is_held_out=True),
     Load("limits", "web:rate_limits", 1200, ("limits", "redis")),
-    Load("django-cacheops", "web:cached_queries", 300, ("cacheops",)),
+    Load("django-cacheops", "web:cached_queries", 300, ("cacheops",), is_held_out=True),
     Load("Django sessions", "web:sessions", 300, ("django", "redis")),
     Load("Django sessions, new connections", "web:sessions_on_new_connections", 200, ("django", "redis")),
     Load("Trivet's recipes", "web:recipes", 120),

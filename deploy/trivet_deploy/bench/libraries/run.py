@@ -76,16 +76,26 @@ def bench_libraries(commands: Commands, rounds: int, scale: float, only: str, co
     for load in loads:
         with console.status(load.name):
             (libraries if load in LIBRARIES else handshakes).append(measure_load(load, commands, rounds, scale))
-    mean = geometric_mean(row.ratio.median for row in libraries) if libraries else None
-    console.print(_table(libraries, mean, handshakes, list(commands)))
+    console.print(_table(libraries, handshakes, list(commands)))
     return {
         "libraries": [attrs.asdict(row) for row in libraries],
-        "libraries_mean": mean,
+        "libraries_mean": _mean(libraries),
+        "held_out": [row.load for row in _held_out(libraries)],
+        "held_out_mean": _mean(_held_out(libraries)),
         "handshakes": [attrs.asdict(row) for row in handshakes],
     }
 
 
-def _table(libraries: Sequence[Row], mean: float | None, handshakes: Sequence[Row], servers: list[str]) -> Table:
+def _mean(rows: Sequence[Row]) -> float | None:
+    return geometric_mean(row.ratio.median for row in rows) if rows else None
+
+
+def _held_out(rows: Sequence[Row]) -> list[Row]:
+    names = {load.name for load in LIBRARIES if load.is_held_out}
+    return [row for row in rows if row.load in names]
+
+
+def _table(libraries: Sequence[Row], handshakes: Sequence[Row], servers: list[str]) -> Table:
     table = Table(
         "load",
         title="CPU us of the server for one job or request, medians",
@@ -95,10 +105,17 @@ def _table(libraries: Sequence[Row], mean: float | None, handshakes: Sequence[Ro
     )
     for heading in ("node", "peers", "ratio"):
         table.add_column(heading, justify="right", no_wrap=True)
+    held_out = _held_out(libraries)
     for row in libraries:
-        table.add_row(*_cells(row))
-    if mean is not None:
-        table.add_row("geometric mean", "", "", f"{mean:.2f}")
+        if row not in held_out:
+            table.add_row(*_cells(row))
+    if held_out:
+        table.add_row("not in the training of a tuned build:")
+        for row in held_out:
+            table.add_row(*_cells(row))
+        table.add_row("geometric mean of these", "", "", f"{_mean(held_out):.2f}")
+    if libraries:
+        table.add_row("geometric mean of all", "", "", f"{_mean(libraries):.2f}")
     for row in handshakes:
         table.add_row(*_cells(row))
     return table

@@ -1,16 +1,19 @@
 """`trivet bench --libraries`: every load works on the node, and a load whose work is not done fails."""
 
+import io
 import json
+import re
 import sys
 
 import attrs
 import pytest
+from rich.console import Console
 
 from tests.support.commands import run_trivet
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.libraries.loads import HANDSHAKES, LIBRARIES, require_libraries
 from trivet_deploy.bench.libraries.process import started
-from trivet_deploy.bench.libraries.run import compare
+from trivet_deploy.bench.libraries.run import bench_libraries, compare
 from trivet_deploy.bench.servers import node_command, running
 from trivet_deploy.bench.summary import Spread
 
@@ -64,3 +67,15 @@ def test_the_command_writes_the_figures(tmp_path):
     assert {server: len(samples) for server, samples in row["cpu_us"].items()} == {"node": 2, "redis-server": 2}
     assert figures["libraries_mean"] == pytest.approx(row["ratio"]["median"])
     assert "geometric mean" in result.stdout
+
+
+def test_the_libraries_outside_the_training_are_reported_apart(monkeypatch):
+    def measure_load(load, *_):
+        return compare(load.name, {"node": [10], "peer": [5 if load.is_held_out else 10]})
+
+    monkeypatch.setattr("trivet_deploy.bench.libraries.run.measure_load", measure_load)
+    console = Console(file=io.StringIO(), width=120)
+    figures = bench_libraries({"node": [], "peer": []}, 1, 1, "", console)
+    assert figures["held_out"] == ["rq", "dramatiq", "django-cacheops"]
+    assert (figures["held_out_mean"], figures["libraries_mean"]) == pytest.approx((0.5, 0.5 ** (3 / 9)))
+    assert re.search(r"training of a tuned build: *\nrq .*\ndramatiq .*\n.*\n.* these +0\.50", console.file.getvalue())
