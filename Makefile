@@ -4,12 +4,13 @@
 PYTHON ?= $(shell command -v python3.11 || command -v python3)
 VENV := .venv
 
-.PHONY: demo up compiled drills test test-all test-release soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
+.PHONY: demo up compiled tuned drills test test-all test-release soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
 
 help:
 	@echo "make demo      start a cluster, kill a primary, watch the failover"
 	@echo "make up        compile Trivet and start a cluster; OPTIONS=... go to \`trivet up\`"
 	@echo "make compiled  only compile Trivet, and install it into .venv-compiled"
+	@echo "make tuned     the same with a profile from a training: faster, and takes about twenty minutes"
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drills.md"
 	@echo "make test      run lint, type checks and the quick tests, in three to six minutes"
 	@echo "make test-all  also run the long, compiled and container tests, as CI does"
@@ -34,6 +35,9 @@ up: compiled
 
 compiled:
 	@deploy/compiled.sh $(PYTHON)
+
+tuned:
+	@TRIVET_TUNED=1 deploy/compiled.sh $(PYTHON)
 
 SCENARIOS ?= all
 

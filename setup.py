@@ -1,17 +1,21 @@
 """What pyproject.toml cannot say: the compiled modules, their dependencies, and the description of the package.
 
 mypyc compiles the hot modules if TRIVET_COMPILED=1. Without it the same modules run interpreted, and the installation
-needs neither mypy nor a C compiler.
+needs neither mypy nor a C compiler. With TRIVET_TUNED=1 they are compiled twice: first with counters on all branches,
+and after a training with the profile that the counters have given.
 """
 
 import os
 import re
+import shutil
+import subprocess
 import sys
 import tomllib
 from glob import glob
 from pathlib import Path
 
 from setuptools import Extension, setup
+from setuptools.command.build_ext import build_ext
 
 # Each group becomes one shared library. Groups compile in parallel. Calls inside a group are plain C calls.
 GROUPS = {
@@ -114,6 +118,71 @@ INTERPRETED = [
 # These groups mostly call other functions. With -O3 they would take twice as long to compile, and not be faster.
 MOSTLY_CALLS = {"trivet_commands", "trivet_around", "trivet_documents"}
 
+WRITTEN_IN_C = {"trivet_node.scripting.bridge", "trivet_wire.process.quick_io"}
+# A tuned build has a folder of its own, so that no other build takes its libraries for up to date.
+TUNING = Path("build/tuning")
+TRAINING = ["-m", "trivet_deploy.bench.training"]
+# The counters are placed before these passes of gcc run. Leaving them out only saves time.
+COUNTING = [
+    "-fprofile-generate",
+    *(f"-fno-{name}" for name in ("gcse", "schedule-insns2", "tree-pre", "code-hoisting", "tree-dominator-opts")),
+    *(f"-fno-{name}" for name in ("tree-loop-optimize", "crossjumping", "rerun-cse-after-loop")),
+]
+USING_PROFILE = [
+    "-fprofile-use",
+    # Threads and forks make counters slightly inconsistent. But a library without a profile is a fault of the training.
+    "-fprofile-correction",
+    "-Werror=missing-profile",
+    # By default, gcc makes code small instead of fast if the training has not run it, or has run it less than a
+    # ten-thousandth as often as the busiest loop. Somebody's application consists of such commands.
+    "-fprofile-partial-training",
+    "--param=hot-bb-count-fraction=1000000",
+]
+
+
+class TunedBuild(build_ext):
+    """Builds the extensions with counters, trains them, and builds them again. Both builds compile the same C files."""
+
+    def build_extensions(self) -> None:
+        macros = subprocess.check_output([*self.compiler.compiler_so, "-dM", "-E", "-x", "c", os.devnull], text=True)
+        major = re.search(r"#define __GNUC__ (\d+)", macros)
+        if "__clang__" in macros or major is None or int(major[1]) < 10:
+            print("Tuning needs gcc 10 or later. This build is compiled, but not tuned.", file=sys.stderr)
+            super().build_extensions()
+            return
+        # The other extensions only import a module from the library of its group.
+        libraries = [each for each in self.extensions if each.name.endswith("__mypyc") or each.name in WRITTEN_IN_C]
+        with_options = [(each, [word.replace("-O1", "-O2") for word in each.extra_compile_args]) for each in libraries]
+        self._announce("compiling C with counters")
+        self._build_with(with_options, COUNTING, ["-fprofile-generate"])
+        self._announce("training")
+        self._train()
+        self._announce("compiling C with the profile")
+        self._build_with(with_options, USING_PROFILE, [])
+        Path(self.build_lib, "trivet_wire/tuned.txt").write_text(f"Compiled by gcc {major[1]} with a profile.\n")
+
+    def _announce(self, step: str) -> None:
+        """pip hides what a build prints, so deploy/wheels.sh shows this file."""
+        (TUNING / "step").write_text(step)
+
+    def _build_with(self, libraries: list[tuple[Extension, list[str]]], options: list[str], linking: list[str]) -> None:
+        for library, usual in libraries:
+            library.extra_compile_args, library.extra_link_args = usual + options, linking
+            Path(self.get_ext_fullpath(library.name)).unlink(missing_ok=True)
+        super().build_extensions()
+
+    def _train(self) -> None:
+        """Each process adds its counters to files beside the object files, where gcc looks for them."""
+        self.run_command("build_py")
+        # Servers read their version from the metadata of the installation.
+        metadata = TUNING / "trivet.dist-info/METADATA"
+        metadata.parent.mkdir()
+        metadata.write_text(f"Metadata-Version: 2.1\nName: trivet\nVersion: {self.distribution.get_version()}\n")
+        # pip provides the requirements of a build through PYTHONPATH.
+        path = [os.path.abspath(self.build_lib), str(TUNING.resolve()), *filter(None, [os.environ.get("PYTHONPATH")])]
+        variables = {"PYTHONPATH": os.pathsep.join(path), "PYTHONPYCACHEPREFIX": str(TUNING.resolve() / "bytecode")}
+        subprocess.run([sys.executable, *TRAINING], cwd=TUNING, env=os.environ | variables, check=True)
+
 
 def extensions() -> list[Extension]:
     """Return mypyc's extensions for the hot modules."""
@@ -153,14 +222,21 @@ def description() -> str:
 
 settings = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))
 extras = settings["project"]["optional-dependencies"]
-compiled = os.environ.get("TRIVET_COMPILED") == "1"
+tuned = os.environ.get("TRIVET_TUNED") == "1"
+compiled = tuned or os.environ.get("TRIVET_COMPILED") == "1"
 # pip also runs this file to get the requirements and the metadata. Only a build needs the extensions.
 building = not {"bdist_wheel", "build_ext"}.isdisjoint(sys.argv)
+dependencies = settings["tool"]["trivet"]["dependencies"] + (extras["bounds"] if compiled else [])
+for_training = dependencies + extras["search"] + extras["training"] if tuned else []
+if tuned and building:
+    shutil.rmtree(TUNING, ignore_errors=True)
+    TUNING.mkdir(parents=True)
 setup(
     long_description=description(),
     long_description_content_type="text/markdown",
-    install_requires=settings["tool"]["trivet"]["dependencies"] + (extras["bounds"] if compiled else []),
-    setup_requires=extras["compile"] if compiled else [],
+    install_requires=dependencies,
+    setup_requires=extras["compile"] + for_training if compiled else [],
     ext_modules=extensions() if compiled and building else [],
-    options={"build_ext": {"parallel": os.cpu_count() or 1}},
+    cmdclass={"build_ext": TunedBuild} if tuned else {},
+    options={"build_ext": {"parallel": os.cpu_count() or 1}, "build": {"build_base": str(TUNING)} if tuned else {}},
 )

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Compile Trivet if a source has changed, and install it into .venv-compiled.
 #
-#     compiled.sh PYTHON
+#     compiled.sh PYTHON        with TRIVET_TUNED=1, the build is tuned
 set -eu
 cd "$(dirname "$0")/.."
 venv=.venv-compiled

@@ -3,14 +3,16 @@
 #
 #     wheels.sh PYTHON        PYTHON needs pip; the wheels are for its version
 #
-# Does nothing if the wheels are newer than the sources.
+# With TRIVET_TUNED=1 the build is tuned (see setup.py). Does nothing if the wheels are newer than the sources. A tuned
+# wheel also serves those who ask for the quick build.
 set -eu
 cd "$(dirname "$0")/.."
 python=$1
 wheels=build/wheels
 sources="wire node sentinel cluster_client deploy/trivet_deploy pyproject.toml setup.py"
+tuned=${TRIVET_TUNED:-0}
 
-if [ -e $wheels/complete ]; then
+if [ -e $wheels/complete ] && { [ "$tuned" != 1 ] || [ -e $wheels/tuned ]; }; then
     # shellcheck disable=SC2086 # a list of paths
     changed=$(find $sources -type f -newer $wheels/complete -not -path '*/__pycache__/*')
     [ -n "$changed" ] || exit 0
@@ -33,7 +35,10 @@ show_progress() {
         seconds=$(($(date +%s) - started))
         groups=$(count build -maxdepth 1 -name '__native_*.c')
         step="translating Python to C"
-        [ "$groups" = 0 ] || step="compiling C: $(count build/lib* -name '*__mypyc*.so') of $groups libraries done"
+        [ "$groups" = 0 ] || step=$(cat build/tuning/step 2>/dev/null || echo "compiling C")
+        case $step in
+        compiling*) step="$step: $(count build/lib* build/tuning/lib* -name '*__mypyc*.so') of $groups libraries done" ;;
+        esac
         if [ "$step" != "$shown" ] || [ $((seconds - shown_at)) -ge 20 ]; then
             printf '%4d s  %s\n' "$seconds" "$step"
             shown=$step shown_at=$seconds
@@ -41,9 +46,13 @@ show_progress() {
     done
 }
 
-echo "Compiling Trivet with mypyc: this takes about four minutes on two processors."
+if [ "$tuned" = 1 ]; then
+    echo "Compiling Trivet, training it, and compiling it again: this takes about twenty minutes on two processors."
+else
+    echo "Compiling Trivet with mypyc: this takes about four minutes on two processors."
+fi
 # Files of an earlier build would get into the wheel.
-rm -rf build/lib* build/bdist* $wheels
+rm -rf build/lib* build/bdist* build/tuning $wheels
 started=$(date +%s)
 show_progress &
 progress=$!
@@ -52,6 +61,11 @@ TRIVET_COMPILED=1 "$python" -m pip wheel --quiet --no-deps --wheel-dir $wheels .
 kill $progress
 [ $status = 0 ] || exit $status
 echo "Compiled in $(($(date +%s) - started)) seconds: $(ls $wheels/trivet-*.whl)"
+if "$python" -m zipfile --list $wheels/trivet-*.whl | grep -F trivet_wire/tuned.txt >/dev/null; then
+    touch $wheels/tuned
+elif [ "$tuned" = 1 ]; then
+    echo "Tuning needs gcc 10 or later. This build is compiled, but not tuned." >&2
+fi
 # The image has no pip: it installs the other wheels with pip's wheel.
 "$python" -m pip wheel --quiet --wheel-dir $wheels "$(ls $wheels/trivet-*.whl)[search]" pip
 touch $wheels/complete

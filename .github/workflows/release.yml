@@ -87,11 +87,11 @@ jobs:
       - run: tests/installation/first-steps.sh
       - run: pytest -q -m 'not long' --numprocesses auto --dist loadfile tests/unit tests/client tests/processes
 
-  # pyproject.toml says for which versions of Python, and how the wheels are tested.
+  # pyproject.toml says for which versions of Python, and how the wheels are tested. Those for Linux are tuned.
   compiled:
     needs: package
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
@@ -113,7 +113,7 @@ jobs:
   image:
     needs: package
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 75
     env:
       VERSION: ${{ needs.package.outputs.version }}
     steps:
@@ -122,12 +122,12 @@ jobs:
           persist-credentials: false
       - name: Build the image
         run: |
-          docker build --file deploy/image/Dockerfile --tag trivet \
+          docker build --file deploy/image/Dockerfile --tag trivet --build-arg TRIVET_TUNED=1 \
             --label "org.opencontainers.image.version=$VERSION" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
       - name: Try the image
         run: |
-          docker run --rm trivet --version | grep -F "trivet $VERSION (compiled)"
+          docker run --rm trivet --version | grep -F "trivet $VERSION (compiled), tuned"
           docker run --rm trivet demo --seed 1
       - run: docker save --output image.tar trivet
       - uses: actions/upload-artifact@v6

@@ -3,10 +3,12 @@
 #     docker build -f deploy/image/Dockerfile -t trivet .
 #
 # If `make wheel` has compiled the present sources for the base image's Python, the build uses those wheels, and needs no
-# network. Otherwise it compiles, which takes some minutes.
+# network. Otherwise it compiles, which takes some minutes. With `--build-arg TRIVET_TUNED=1` it makes a tuned build,
+# as for a release, which takes several times as long.
 ARG BASE=python:3.11-slim
 
 FROM ${BASE} AS installed
+ARG TRIVET_TUNED=0
 COPY . /source
 RUN sh /source/deploy/image/install.sh
 

@@ -1,10 +1,14 @@
 #!/bin/sh
 # Install Trivet into /opt/trivet, for the Dockerfile. It uses the wheels in build/wheels, or compiles them.
+# With TRIVET_TUNED=1 it accepts only tuned wheels.
 set -eu
 cd "$(dirname "$0")/../.."
 version=$(python3 -c 'import sys; print("cp%d%d" % sys.version_info[:2])')
 
 if ! ls build/wheels/hiredis-*-"$version"-*.whl >/dev/null 2>&1; then
+    rm -rf build/wheels
+fi
+if [ "${TRIVET_TUNED:-0}" = 1 ] && ! [ -e build/wheels/tuned ]; then
     rm -rf build/wheels
 fi
 if ! [ -e build/wheels/complete ]; then

@@ -16,7 +16,8 @@ from trivet_node.system.c_modules import record_fallbacks
 from trivet_node.system.config_files import read_config_files
 from trivet_node.system.installation import interpreted_notice
 from trivet_node.system.process import Invocation, SystemProcess, allow_open_files, start_line
-from trivet_node.version import BUILD, TRIVET_VERSION
+from trivet_node.version import TRIVET_VERSION
+from trivet_wire.build import build_text
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
@@ -35,7 +36,7 @@ Options are those of redis.conf, spelled as there:
        trivet node --port 7777 --replicaof 127.0.0.1 8888
        trivet node /etc/redis/6379.conf --loglevel verbose
 """
-_VERSION: Final = f"Trivet node v={TRIVET_VERSION} ({BUILD}), compatible with Redis v={REDIS_VERSION}\n"
+_VERSION: Final = f"Trivet node v={TRIVET_VERSION} {build_text()}, compatible with Redis v={REDIS_VERSION}\n"
 _INFORMATION: Final = {"-h": _USAGE, "--help": _USAGE, "-v": _VERSION, "--version": _VERSION}
 
 

@@ -16,6 +16,7 @@ from trove_classifiers import classifiers
 
 from tests.support.manual import examples
 from tests.support.tools import OTHER_PYTHON, ROOT, conda_program
+from trivet_deploy.bench.servers import node_command, running
 
 pytestmark = pytest.mark.needs("git")
 
@@ -148,7 +149,7 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
     optional = PROJECT["optional-dependencies"]
     # The README's test needs a newer redis-py than the benchmarks do, and Celery needs a newer click than Trivet does.
-    omitted = {"test", "docs", "bounds", "compile", "bench", "libraries", "frameworks", "arq"}
+    omitted = {"test", "docs", "bounds", "compile", "bench", "libraries", "training", "frameworks", "arq"}
     extras = [each for name in optional.keys() - omitted for each in optional[name]]
     lowest = [each.replace(">=", "==") for each in (*SETTINGS["tool"]["trivet"]["dependencies"], *extras)]
     install(folder, built["wheel"], *lowest, "redis", "django==5.2", *TEST_PACKAGES, python=python)
@@ -200,6 +201,41 @@ def test_the_shown_command_and_that_of_the_manual_compile(folder, quickly_compil
     [documented] = re.findall(rf"^TRIVET_COMPILED=1 {tool} install .*SOURCE$", commands, re.MULTILINE)
     run(folder, "sh", "-c", documented.replace("SOURCE", quickly_compiled))
     assert is_compiled()
+
+
+@pytest.mark.release
+@pytest.mark.needs("gcc", "make", "objdump")
+def test_make_tuned_compiles_with_the_profiles_of_the_node_and_the_proxy(folder, source):
+    """One small library is only in the node, one only in the proxy. The training is short."""
+    run(folder, "git", "clone", source, "trivet")
+    clone = folder / "trivet"
+    groups = {
+        "trivet_small": ["wire/trivet_wire/build.py"],
+        "trivet_node_only": ["node/trivet_node/keyspace/segments.py"],
+        "trivet_proxy_only": ["sentinel/trivet_proxy/shell/wanted.py"],
+    }
+    # gcc puts a function into the section .text.hot only if a profile says so. The linker would merge the sections.
+    small = f"GROUPS = {groups}\nTRAINING += ['--scale', '0.02', 'scripts', 'proxy']\ntuned = "
+    (clone / "setup.py").write_text((clone / "setup.py").read_text().replace("\ntuned = ", f"\n{small}"))
+    assert "not tuned" not in run(clone, "make", "tuned", f"PYTHON={sys.executable}")
+
+    def hot_functions(library):
+        [path] = (clone / "build/tuning").rglob(f"__native_{library}.o")
+        return {line.split()[-1] for line in run(clone, "objdump", "--syms", path).splitlines() if " .text.hot" in line}
+
+    assert any(name.endswith("Segment___find") for name in hot_functions("trivet_node_only"))
+    assert not any(name.endswith("check_invariants") for name in hot_functions("trivet_node_only"))
+    assert any(name.startswith("CPyDef_") for name in hot_functions("trivet_proxy_only"))
+    with zipfile.ZipFile(next(clone.glob("build/wheels/trivet-*.whl"))) as wheel:
+        assert not [name for name in wheel.namelist() if name.endswith((".gcda", ".pyc"))]
+        assert not [name for name in wheel.namelist() if name.endswith(".so") and b"__gcov" in wheel.read(name)]
+    python = clone / ".venv-compiled/bin/python"
+    assert run(folder, python.with_name("trivet"), "--version").startswith(
+        f"trivet {PROJECT['version']} (compiled), tuned\n"
+    )
+    with running("node", node_command(str(python)), folder) as node:
+        assert node.info("server").items() >= {"trivet_build": "compiled", "trivet_tuned": "yes"}.items()
+    assert run(clone, "make", "--silent", "compiled") == ""
 
 
 @pytest.mark.parametrize(

@@ -18,4 +18,5 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     libraries     the work of real libraries         sandbox       the functions of scripts
     proxy_crowd   a failover of a proxy with TLS and many blocked clients
     documents     JSON and search
+    training      the work from which a tuned build gets its profile
 """

@@ -89,6 +89,7 @@ def _migration(server: Server, count: int, command: Sequence[str], folder: Path)
             wait_for(lambda: target.key_count() > 0, "the slots to move")
 
         yield move
+        target.shut_down()
 
 
 WORKS: Final = (

@@ -56,7 +56,7 @@ def bench_proxy(python: str, rounds: int, scale: float, only: str, console: Cons
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as path, ExitStack() as stack:
         folder = Path(path)
         node = stack.enter_context(running("node", node_command(python), folder))
-        fronts = [stack.enter_context(_proxy(python, node, folder)), stack.enter_context(_haproxy(node, folder))]
+        fronts = [stack.enter_context(running_proxy(python, node, folder)), stack.enter_context(_haproxy(node, folder))]
         samples, of_node = _measure_rounds(cases, fronts, node, rounds)
         summaries = summarize(samples, PROXY, HAPROXY)
         console.print(speed_table(summaries, f"{PROXY} against {HAPROXY}, {rounds} rounds"))
@@ -110,7 +110,8 @@ def _hold_connections(proxy: Server, node: Server) -> dict[str, float]:
 
 
 @contextmanager
-def _proxy(python: str, node: Server, folder: Path) -> Iterator[Server]:
+def running_proxy(python: str, node: Server, folder: Path) -> Iterator[Server]:
+    """Run a proxy for `node`, and the sentinel that it asks. Raises BenchError."""
     sentinel_port, port = free_port(), free_port()
     path = folder / "sentinel.conf"
     path.write_text(f"port {sentinel_port}\nbind {LOOPBACK}\nsentinel monitor mymaster {LOOPBACK} {node.port} 1\n")

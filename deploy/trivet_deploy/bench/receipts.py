@@ -74,11 +74,11 @@ def measure_speed(python: str, rounds: int, requests: int) -> tuple[list[Sample]
     with tempfile.TemporaryDirectory(prefix="trivet-bench-") as path, synchronous_primary(python, Path(path)) as server:
         assert server.replica is not None
         # This creates the keys.
-        _increment(server, WITHOUT, requests, 0)
+        increment(server, WITHOUT, requests, 0)
         for round_number in range(rounds):
             for kind in (WITH, WITHOUT) if round_number % 2 else (WITHOUT, WITH):
                 before_s = server.replica.cpu_s()
-                samples.append(_increment(server, kind, requests, round_number))
+                samples.append(increment(server, kind, requests, round_number))
                 replica_us[kind].append((server.replica.cpu_s() - before_s) * 1e6 / requests)
     return samples, {kind: median(each) for kind, each in replica_us.items()}
 
@@ -103,7 +103,7 @@ def measure_abandoned(python: str, count: int) -> Abandoned:
     return Abandoned(count, int(info["receipt_sessions"]), int(info["receipt_memory"]), growth)
 
 
-def _increment(server: Server, kind: str, requests: int, round_number: int) -> Sample:
+def increment(server: Server, kind: str, requests: int, round_number: int) -> Sample:
     """Let each client send a pipeline as soon as it has the replies to the last one, which it acknowledges."""
     turns = max(2, requests // (_CLIENTS * _PIPELINE))
     blocks = [_pipeline() for _ in range(min(turns * _CLIENTS, KEY_COUNT // _PIPELINE))]

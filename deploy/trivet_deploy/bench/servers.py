@@ -2,6 +2,7 @@
 
 import shutil
 import socket
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -37,6 +38,7 @@ class Server:
     pid: int
     benchmark_options: tuple[str, ...] = ()
     replica: "Server | None" = None
+    process: Child | None = None
 
     def cpu_s(self) -> float:
         """Return the CPU time of all threads, user and system, in seconds."""
@@ -59,6 +61,19 @@ class Server:
     def key_count(self) -> int:
         """Return the number of keys in all databases."""
         return sum(int(line.split(",")[0].removeprefix("keys=")) for line in self.info("keyspace").values())
+
+    def shut_down(self) -> None:
+        """Let the server and its replica exit normally, instead of being killed. Raises BenchError if one does not."""
+        assert self.process is not None
+        self.process.terminate()
+        try:
+            status = self.process.wait(_WAIT_TIMEOUT_S)
+        except subprocess.TimeoutExpired as error:
+            raise BenchError(f"{self.name} has not ended within {_WAIT_TIMEOUT_S:.0f} s") from error
+        if status != 0:
+            raise BenchError(f"{self.name} has ended with status {status}")
+        if self.replica is not None:
+            self.replica.shut_down()
 
     def wait_until_idle(self) -> None:
         """Wait for work in the background, which would slow the next measurement. Raises BenchError."""
@@ -101,7 +116,7 @@ def running(
             raise BenchError(str(error)) from error
         stack.callback(process.wait)
         stack.callback(process.kill)
-        server = Server(name, port, process.pid, setup.client)
+        server = Server(name, port, process.pid, setup.client, process=process)
         wait_for(lambda: _answers(process, server, log_path), f"{name} to start on port {port}")
         replica = None
         if setup_name == "cluster":
@@ -119,7 +134,7 @@ def running(
 def running_command(name: str, command: list[str], port: int, folder: Path) -> Iterator[Server]:
     """Run a program that answers PING on `port`, until the `with` block ends. Raises BenchError."""
     process = supervisor().spawn(Program(name, COMMAND, tuple(command), folder / f"{name}.log", Path.cwd()))
-    server = Server(name, port, process.pid, ("-p", str(port)))
+    server = Server(name, port, process.pid, ("-p", str(port)), process=process)
 
     def answers() -> bool:
         try:

@@ -202,7 +202,9 @@ def _programs(python: str, peers: Sequence[str], interpreted: bool) -> list[_Pro
         with running(_NODE, node_command(python), Path(folder)) as node:
             if not interpreted:
                 require_compiled(node)
-            programs = [_Program(_NODE, node.info("server").get("trivet_build", "unknown"), node_command(python))]
+            info = node.info("server")
+            build = "tuned" if info.get("trivet_tuned") == "yes" else info.get("trivet_build", "unknown")
+            programs = [_Program(_NODE, build, node_command(python))]
         for peer, command in commands.items():
             with running(Path(peer).name, command, Path(folder)) as server:
                 info = server.info("server")

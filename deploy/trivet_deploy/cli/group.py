@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from trivet_wire.build import IS_COMPILED
+from trivet_wire.build import build_text
 
 # Name: module and function, and the line in `trivet --help`.
 _COMMANDS = {
@@ -81,15 +81,10 @@ def _print_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool
     if wanted:
         from trivet_node.persistence.crc64 import slow_checksums_notice  # noqa: PLC0415 (most commands need no node)
 
-        click.echo(f"trivet {version('trivet')} ({build()})")
+        click.echo(f"trivet {version('trivet')} {build_text()}")
         if notice := slow_checksums_notice():
             click.echo(notice)
         ctx.exit()
-
-
-def build() -> str:
-    """Return `compiled` or `interpreted`, the installed form of the hot modules."""
-    return "compiled" if IS_COMPILED else "interpreted"
 
 
 _version_option: Callable[[click.Command], click.Command] = click.option(
