@@ -30,7 +30,9 @@ _OWN_CONNECTION_CLIENT_SUBCOMMANDS: Final = frozenset(
     {b"REPLY", b"TRACKING", b"CACHING", b"SETNAME", b"NO-EVICT", b"NO-TOUCH"}
 )
 # Without a key, these can change any key.
-_WRITES_TO_ANY_KEY: Final = frozenset({"FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL", "FT.DROPINDEX"})
+_WRITES_TO_ANY_KEY: Final = frozenset(
+    {"FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL", "FT.DROPINDEX", "FT.DROP"}
+)
 
 
 class Decision(enum.Enum):

@@ -56,6 +56,8 @@ def test_lost_calls_on_a_key_are_repeated_together(text, safe, always):
         ("refused GET a, lost INCR a", "not-run unknown"),
         ("lost-then-refused SET a 0, ran INCR a", "unknown done"),
         ("refused SET a 0, ran FLUSHALL", "not-run done"),
+        ("refused SET a 0, ran FT.DROPINDEX i DD", "not-run done"),
+        ("refused SET a 0, ran FT.DROP i", "not-run done"),
         ("refused SET a 0, ran MGET a {a}b, ran INCR {a}b", "not-run done done"),
         ("refused SET a 0, ran MGET a {a}b, ran GET {a}b", "again again again"),
     ],
