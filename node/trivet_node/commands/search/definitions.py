@@ -5,7 +5,6 @@ from typing import Final
 from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, READONLY, WRITE, Command, CommandError
 from trivet_node.search.catalog import INDEX
-from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.search import deletion, upkeep, waiting
 from trivet_node.server.search.changes import deletes_documents, plan_change
 from trivet_node.server.search.cluster.usage import needs_shards, wake
@@ -85,15 +84,10 @@ def run_change(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _delete_documents(server: Server, client: Client, arguments: list[bytes]) -> bool:
-    """Return False if the client waits instead: for the whole index, or until a move releases its slots."""
+    """Return False if the client waits for the whole index instead."""
     live = upkeep.open_index(server, upkeep.resolve(server, arguments[0], arguments[1]))
     rights = rights_of(client, arguments, writes=True)
     deletion.require_rights(live, rights)
-    if server.pauses.held_slots:
-        if not may_block(server):
-            raise CommandError(b"TRYAGAIN Slots are moving to another node")
-        waiting.block(server, client, live.entry.name, arguments, 0, needs_slots=True)
-        return False
     if not waiting.is_ready(server, client, live, arguments, 0):
         return False
     deletion.delete_documents(server, live, rights)

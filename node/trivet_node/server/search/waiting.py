@@ -29,13 +29,12 @@ if TYPE_CHECKING:
 
 @final
 class IndexWait(Wait):
-    """A client that waits for the index `name`. With `needs_slots`, it also waits while a move holds slots."""
+    """A client that waits for the index `name`."""
 
-    def __init__(self, server: Server, client: Client, timeout_at_ms: int, name: bytes, needs_slots: bool) -> None:
+    def __init__(self, server: Server, client: Client, timeout_at_ms: int, name: bytes) -> None:
         super().__init__(client, timeout_at_ms)
         self.server: Server = server
         self.name: bytes = name
-        self.needs_slots: bool = needs_slots
         # Whether the command, run again, has found that it must still wait.
         self.continues: bool = False
 
@@ -53,7 +52,7 @@ def is_ready(server: Server, client: Client, live: "LiveIndex", arguments: list[
     if upkeep.catch_up(server, live):
         return True
     if may_block(server):
-        block(server, client, live.entry.name, arguments, timeout_ms)
+        _block(server, client, live.entry.name, arguments, timeout_ms)
         return False
     clock = server.stopwatch.clock
     begin_ms = clock.monotonic_ms()
@@ -64,16 +63,14 @@ def is_ready(server: Server, client: Client, live: "LiveIndex", arguments: list[
     return True
 
 
-def block(
-    server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int, *, needs_slots: bool = False
-) -> None:
+def _block(server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int) -> None:
     """Let the client wait. If it has waited before for the same command, its time limit stays."""
     wait = server.blocking.wait_of(client.id)
     if isinstance(wait, IndexWait):
-        wait.name, wait.needs_slots, wait.continues = name, needs_slots, True
+        wait.name, wait.continues = name, True
         return
     timeout_at_ms = FOREVER if timeout_ms == 0 else int(server.keyspace.now_ms) + timeout_ms
-    wait = IndexWait(server, client, timeout_at_ms, name, needs_slots)
+    wait = IndexWait(server, client, timeout_at_ms, name)
     wait.arguments = arguments
     server.blocking.block(wait)
     server.search.has_waits = True
@@ -94,8 +91,6 @@ def tick(server: Server) -> bool:
 
 
 def _is_due(server: Server, wait: IndexWait) -> bool:
-    if wait.needs_slots and server.pauses.held_slots:
-        return False
     indexes = server.search.indexes
     live = None if indexes is None else indexes.live.get(wait.name)
     return live is None or upkeep.is_complete(server, live)
