@@ -7,6 +7,7 @@ from tests.simulation.search.library import ALL, BY_YEAR, EVERYTHING, SLOT, YEAR
 from trivet_deploy.selftest.system import Deployment
 from trivet_deploy.simulation.servers import NODE_PORT
 from trivet_node.cluster import messages
+from trivet_node.server.search.cluster import answers
 
 
 def test_each_node_answers_for_all_shards(library):
@@ -202,3 +203,39 @@ def test_a_part_shows_no_write_that_may_still_be_lost(simulate):
     assert member.is_primary
     assert searches[0].value == EVERYTHING
     assert searches[1].value == EVERYTHING or isinstance(searches[1].value, Exception)
+
+
+def slow_down(monkeypatch, node, each_s):
+    """Let each question take so long on one node. Return the list of those that it works on."""
+    answer, answered = answers.answer, []
+
+    def slow_answer(server, state, question):
+        if server is node.server:
+            answered.append(question)
+            server.drivers.process.sleep(each_s)
+        return answer(server, state, question)
+
+    monkeypatch.setattr(answers, "answer", slow_answer)
+    return answered
+
+
+def test_an_overloaded_shard_skips_the_queries_that_nobody_waits_for(library, monkeypatch):
+    coordinator = library.primaries[0]
+    answered = slow_down(monkeypatch, library.primaries[1], 0.1)
+    searches = [library.ask(coordinator, f"{ALL} TIMEOUT 200") for _ in range(40)]
+    library.system.expect(lambda: all(search.is_done for search in searches), "the replies")
+    # This one would fail if it had to wait for all earlier ones to run.
+    assert library.call(coordinator, f"{ALL} TIMEOUT 200") == EVERYTHING
+    errors = {str(search.value) for search in searches if search.value != EVERYTHING}
+    assert errors == {"Timeout limit was reached: the node at 127.1.1.1:6379 has too many queries to run"}
+    assert len(answered) == 1 + sum(search.value == EVERYTHING for search in searches) > 5
+
+
+def test_answers_do_not_wait_behind_the_questions_of_other_nodes(library, monkeypatch):
+    coordinator, other = library.primaries[:2]
+    slow_down(monkeypatch, coordinator, 0.1)
+    search = library.ask(coordinator, f"{ALL} TIMEOUT 200")
+    library.world.run(20)
+    others = [library.ask(other, ALL) for _ in range(20)]
+    library.system.expect(lambda: all(each.is_done for each in others), "the replies")
+    assert [each.value for each in (search, *others)] == [EVERYTHING] * 21

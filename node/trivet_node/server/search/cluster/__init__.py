@@ -9,7 +9,7 @@ Each primary keeps all definitions, and indexes its own keys. docs/specification
     answers.py     what a primary does with a question
     commands.py    the commands of clients, which wait for a job
     driver.py      the work between two events of the bus
-    state.py       the jobs and the waiting clients of a coordinator
+    state.py       the jobs and the waiting clients of a coordinator, and the queue of questions
 
 cluster/letters.py carries the messages. Nothing here does I/O or reads a clock.
 """

@@ -63,7 +63,8 @@ def start_query(server: Server, client: Client, arguments: list[bytes], merge: M
         finish(parsed, result)
 
     limits = Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED
-    _start(server, Job(plans.visit_all(state, catalog, visit), limits), ShardsWait(client, reply, None))
+    plan = plans.visit_all(state, catalog, visit._replace(queue_limit_ms=limits.answer_ms - _TRANSFER_MS // 2))
+    _start(server, Job(plan, limits), ShardsWait(client, reply, None))
 
 
 def start_change(server: Server, client: Client, arguments: list[bytes]) -> None:

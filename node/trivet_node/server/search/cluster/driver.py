@@ -7,6 +7,9 @@
 
 So an answer leaves when a reply would. With synchronous replication, it also waits for the members, as a published
 message does. This holds for the answers of a node to itself, too. `now_ms` is the monotonic time.
+
+Answers are read at once, and questions wait in a queue. A query that has waited for too long is refused without work.
+Otherwise an overloaded node would only work for coordinators that have given up, and their retries would add to that.
 """
 
 from collections.abc import Iterator
@@ -22,12 +25,13 @@ from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.connections import pause
 from trivet_node.server.execution.blocking import serve_ready_keys
 from trivet_node.server.search.cluster import answers, plans
-from trivet_node.server.search.cluster.jobs import Job, Limits
-from trivet_node.server.search.cluster.messages import Answer, Later, Question, Refused, Store, decode, encode
-from trivet_node.server.search.cluster.state import Coordinator, ShardsWait, coordinator_of
+from trivet_node.server.search.cluster.jobs import Job, Limits, about
+from trivet_node.server.search.cluster.messages import Answer, Later, Question, Refused, Store, Visit, decode, encode
+from trivet_node.server.search.cluster.state import Coordinator, QueuedQuestion, ShardsWait, coordinator_of
+from trivet_node.server.search.queries import TIMED_OUT
 from trivet_node.server.state import CHECK_LOADING, Server
 
-# After this time, further letters wait until the clients have had their turn.
+# After this time, further questions wait until the clients have had their turn.
 _TURN_US: Final = 2000
 # A node answers Later while so much waits for the coordinator's link.
 _WAITING_MAX_BYTES: Final = 64 * 1024 * 1024
@@ -43,8 +47,10 @@ def work(server: Server, state: ClusterState, now_ms: int) -> None:
     clock = server.stopwatch.clock
     end_us = clock.lap_us() + _TURN_US
     _update_digest(server, state, coordinator, announces=True)
-    for _ in range(len(state.mail.inbox)):
-        _read_letter(server, state, coordinator, *state.mail.inbox.popleft())
+    while state.mail.inbox:
+        _read_letter(server, coordinator, *state.mail.inbox.popleft(), now_ms)
+    while coordinator.questions:
+        _answer_oldest(server, state, coordinator, now_ms)
         if clock.lap_us() >= end_us:
             break
     if state.mail.differing and coordinator.pull is None:
@@ -70,7 +76,7 @@ def send(server: Server, state: ClusterState) -> None:
 def next_deadline(server: Server, state: ClusterState) -> int:
     """Return a monotonic time, 0 for "at once", or NEVER."""
     coordinator = coordinator_of(server)
-    if state.mail.inbox or letters.can_send(state):
+    if state.mail.inbox or coordinator.questions or letters.can_send(state):
         return 0
     if coordinator.announced_generation != server.search.catalog.generation and server.role.is_primary:
         return 0
@@ -101,7 +107,7 @@ def _start_pull(server: Server, state: ClusterState, coordinator: Coordinator) -
     coordinator.jobs.start(coordinator.pull)
 
 
-def _read_letter(server: Server, state: ClusterState, coordinator: Coordinator, link: int, letter: bytes) -> None:
+def _read_letter(server: Server, coordinator: Coordinator, link: int, letter: bytes, now_ms: int) -> None:
     if letter == letters.RETURNED:
         coordinator.jobs.receive_returned(link)
         return
@@ -112,14 +118,25 @@ def _read_letter(server: Server, state: ClusterState, coordinator: Coordinator, 
         return
     if isinstance(message, Answer):
         coordinator.jobs.receive(link, number, message)
-    elif link == letters.OWN_LINK or link in state.links:
-        answer = _answer(server, state, link, message)
-        # The coordinator sends the same entries to the other primaries.
-        _update_digest(server, state, coordinator, announces=not isinstance(message, Store))
-        if isinstance(answer, Later):
-            letters.post(state, link, encode(number, answer))
-        else:
-            cluster.post_answer(server, link, encode(number, answer))
+    else:
+        coordinator.questions.append(QueuedQuestion(link, number, message, now_ms))
+
+
+def _answer_oldest(server: Server, state: ClusterState, coordinator: Coordinator, now_ms: int) -> None:
+    link, number, question, arrived_ms = coordinator.questions.popleft()
+    if link != letters.OWN_LINK and link not in state.links:
+        return
+    if isinstance(question, Visit) and 0 < question.queue_limit_ms < now_ms - arrived_ms:
+        error = b"%b: %b" % (TIMED_OUT, about(state.myself, b"has too many queries to run"))
+        letters.post(state, link, encode(number, Refused(error)))
+        return
+    answer = _answer(server, state, link, question)
+    # The coordinator sends the same entries to the other primaries.
+    _update_digest(server, state, coordinator, announces=not isinstance(question, Store))
+    if isinstance(answer, Later):
+        letters.post(state, link, encode(number, answer))
+    else:
+        cluster.post_answer(server, link, encode(number, answer))
 
 
 def _answer(server: Server, state: ClusterState, link: int, question: Question) -> Answer:

@@ -61,6 +61,8 @@ class Visit(NamedTuple):
     slots: Slots = NO_SLOTS
     # For a target: the keys that the source has answered for.
     hidden: list[bytes] | None = None
+    # The primary refuses the question if it has waited behind others for longer. 0: no limit.
+    queue_limit_ms: int = 0
 
 
 class Confirm(NamedTuple):

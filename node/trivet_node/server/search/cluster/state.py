@@ -1,11 +1,13 @@
-"""What a node keeps as a coordinator. None of it is saved."""
+"""What a node keeps as a coordinator, and the questions that it has not answered yet. None of it is saved."""
 
+from collections import deque
 from collections.abc import Callable
-from typing import Final
+from typing import Final, NamedTuple
 
 from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import Client
 from trivet_node.server.search.cluster.jobs import Job, Jobs
+from trivet_node.server.search.cluster.messages import Question
 from trivet_node.server.search.cluster.plans import Change
 from trivet_node.server.state import Server
 
@@ -23,8 +25,17 @@ class ShardsWait(Wait):
         self.change = change
 
 
+class QueuedQuestion(NamedTuple):
+    link: int
+    number: int
+    question: Question
+    # Monotonic time.
+    arrived_ms: int
+
+
 class Coordinator:
     def __init__(self) -> None:
+        self.questions: deque[QueuedQuestion] = deque()
         self.jobs = Jobs()
         self.waits: dict[Job, ShardsWait] = {}
         # The job that takes entries from another primary.
