@@ -100,6 +100,28 @@ def bench_documents(
     return {"documents": [attrs.asdict(row) for row in rows]}
 
 
+def send_typical_work(node: Server, size: int) -> None:
+    """Write, search, change and delete `size` hashes and as many JSON documents. Raises ErrorReply."""
+    draws, text = random.Random(1), _json_text(1000)
+    node.call("FT.CREATE", "index", *_SCHEMA)
+    node.call("FT.CREATE", "items", "ON", "JSON", "SCHEMA", "$.items[*].name", "AS", "name", "TAG")
+    for _ in range(2):
+        _cpu_us(node, [["HSET", f"document:{number}", *_fields(number, draws)] for number in range(size)])
+        for arguments in _SEARCHES.values():
+            _cpu_us(node, [["FT.SEARCH", "index", *arguments(number)] for number in range(min(size, _QUERIES))])
+    steps: Requests = (
+        ("JSON.SET", "$", text),
+        ("JSON.GET",),
+        ("JSON.GET", "$.items[?(@.price > 5)].name"),
+        ("JSON.NUMINCRBY", "$.items[3].count", 1),
+        ("JSON.SET", "$.items[5].name", '"changed"'),
+    )
+    for command, *rest in steps:
+        _cpu_us(node, [[command, f"json:{number}", *rest] for number in range(size)])
+    _cpu_us(node, [["FT.SEARCH", "items", "@name:{changed}"]] * min(size, _QUERIES))
+    _cpu_us(node, [["DEL", f"document:{number}", f"json:{number}"] for number in range(size)])
+
+
 def _measure_text(commands: Sequence[list[str]], size: int, rounds: int, folder: Path) -> list[Row]:
     if not REDISEARCH.exists():
         raise BenchError(f"{REDISEARCH} is missing: install Debian's redis-redisearch, or pass --only vectors or JSON")

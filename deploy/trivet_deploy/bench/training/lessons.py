@@ -12,6 +12,7 @@ import attrs
 from trivet_deploy.bench import sandbox
 from trivet_deploy.bench.cases import FULL_CACHE, Case, leading_cases, standard_cases
 from trivet_deploy.bench.delays import WORKS
+from trivet_deploy.bench.documents import send_typical_work
 from trivet_deploy.bench.growth.run import all_parts
 from trivet_deploy.bench.growth.scenes import PIPELINE_MAX, SEARCH
 from trivet_deploy.bench.libraries.loads import HANDSHAKES, LIBRARIES, require_libraries
@@ -32,6 +33,7 @@ _DATA_SHARE: Final = 0.2
 _OPERATIONS: Final = 40
 _SCRIPT_CALLS: Final = 1000
 _ARGUMENTS: Final = 20_000
+_DOCUMENTS: Final = 2000
 _SESSION_REQUESTS: Final = 30_000
 _CACHE_BYTES: Final = 8_000_000
 _NODE: Final = (*node_command(sys.executable), "--enable-debug-command", "local")
@@ -123,6 +125,12 @@ def _copies(school: School) -> None:
         school.send([case for case in standard_cases(1) if case.setup == "always"], primary, _OTHER_SHARE)
 
 
+def _documents(school: School) -> None:
+    """JSON documents of a usual size, and searches in texts whose words are as frequent as in a language."""
+    with school.node() as server:
+        send_typical_work(server, school.amount(_DOCUMENTS))
+
+
 def _large_work(school: School) -> None:
     """Requests with very many arguments, a snapshot in the background, and slots that move to another node."""
     for setup in dict.fromkeys(work.setup for work in WORKS):
@@ -172,6 +180,7 @@ LESSONS: Final[dict[str, Callable[[School], None]]] = {
     "commands": _commands,
     "samples": _samples,
     "copies": _copies,
+    "documents": _documents,
     "large-work": _large_work,
     "scripts": _scripts,
     "libraries": _libraries,
