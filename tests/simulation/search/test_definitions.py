@@ -166,3 +166,11 @@ def test_a_change_goes_on_without_its_client(library):
     demand(library.system, node, "CLIENT", "KILL", node.server.blocking.waits()[0].client.address)
     library.world.run(200)
     assert names_on(library.primaries) == [[b"books", b"shelves"]] * 3
+
+
+@pytest.mark.parametrize("command", [SHELVES, "FT.DROPINDEX books DD"])
+def test_wait_and_waitaof_cover_a_change_on_the_shard_of_the_client(library, command):
+    system, node = library.system, library.primaries[1]
+    assert pipeline(system, node, ["FT.ALIASADD", "new", "books"], ["WAITAOF", 1, 1, 3000]) == [b"OK", [1, 1]]
+    library.world.cut([node], [library.replicas[1]])
+    assert pipeline(system, node, command.split(), ["WAIT", 1, 50]) == [b"OK", 0]

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from trivet_node.clients.client import Client
 from trivet_node.cluster import letters, messages, versions
 from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.state import ANNOUNCE_SOON, ClusterState
@@ -203,10 +204,18 @@ def _finish(server: Server, wait: ShardsWait, job: Job) -> None:
         server.stats.count_error(error)
         if client.last_command is not None:
             client.last_command.failed_calls += 1
-    if wait.change is not None and client.numbering is not None:
+    if wait.change is not None:
+        _end_change(server, client)
+    server.blocking.release(wait, size)
+
+
+def _end_change(server: Server, client: Client) -> None:
+    # This node has written its part without a client. WAIT and WAITAOF must still cover that.
+    client.write_offset = server.replication.history.offset
+    client.aof_write = server.aof.next_write if server.aof.buffer else server.aof.next_write - 1
+    if client.numbering is not None:
         # The request has got its number at its start.
         client.numbering.is_waiting = False
-    server.blocking.release(wait, size)
 
 
 def _append_reply(server: Server, wait: ShardsWait, job: Job) -> bytes:
