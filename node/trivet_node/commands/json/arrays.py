@@ -28,7 +28,15 @@ from trivet_node.commands.json.replies import (
     reply_formatted,
 )
 from trivet_node.server.state import Server
-from trivet_node.values.json.edits import Edit, change_rank, greatest_depth, inner_first, require_depth
+from trivet_node.values.allocation import REFERENCE_BYTES
+from trivet_node.values.json.edits import (
+    Edit,
+    change_rank,
+    greatest_depth,
+    inner_first,
+    require_depth,
+    require_few_repeats,
+)
 from trivet_node.values.json.paths import locate, parse_path, select
 from trivet_node.values.json.sizes import tree_bytes
 from trivet_node.values.json.steps import Place
@@ -128,6 +136,7 @@ def json_arrinsert(server: Server, client: Client, arguments: list[bytes]) -> No
     if any(abs(index) > len(target.elements) for target in arrays.targets):
         raise CommandError(b"ERR index out of bounds")
     arrays.require_fit(values)
+    require_few_repeats([target.place for target in arrays.targets], len(values) * REFERENCE_BYTES)
     for target in arrays.targets:
         arrays.insert(target, index if index >= 0 else len(target.elements) + index, values)
     arrays.finish_with_lengths(server, b"json.arrinsert")
@@ -203,7 +212,10 @@ def json_arrindex(server: Server, client: Client, arguments: list[bytes]) -> Non
     path = parse_path(arguments[2])
     values = select(path, document.root())
     if not path.is_legacy:
-        reply_counts(client.reply, [_index_in(value, wanted, start, stop) for value in values])
+        # A path may match one array many times, which is searched only once.
+        distinct = {id(value): value for value in with_progress(values)}
+        indices = {identity: _index_in(value, wanted, start, stop) for identity, value in distinct.items()}
+        reply_counts(client.reply, [indices[id(value)] for value in values])
         return
     if not values:
         raise CommandError(NO_PATH)

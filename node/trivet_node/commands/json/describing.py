@@ -14,12 +14,12 @@ from trivet_node.commands.json.lookup import (
     read_document,
     wrong_value_type,
 )
-from trivet_node.commands.json.replies import reply_counts, reply_resp, require_reply_room
+from trivet_node.commands.json.replies import reply_counts, reply_resp
 from trivet_node.server.state import Server
 from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_node.values.json.paths import is_legacy_path, parse_path, select
 from trivet_node.values.json.sizes import tree_bytes
-from trivet_node.values.json.text import utf8_length
+from trivet_node.values.json.text import require_reply_room, utf8_length
 from trivet_node.values.json.trees import kind_name
 from trivet_node.values.progress import with_progress
 from trivet_wire.replies import RESP2, ReplyBuffer

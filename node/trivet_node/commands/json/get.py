@@ -11,14 +11,13 @@ from trivet_node.commands.json.replies import (
     NO_FORMAT_IN_RESP2,
     WRONG_REPLY_FORMAT,
     reply_formatted,
-    require_reply_room,
 )
 from trivet_node.server.state import Server
 from trivet_node.values.json.documents import JsonDocument
 from trivet_node.values.json.errors import decoded
 from trivet_node.values.json.paths import JsonPath, is_legacy_path, locate_in, parse_path, select
 from trivet_node.values.json.steps import Walk
-from trivet_node.values.json.text import MAX_REPLY_BYTES, REPLY_TOO_LARGE, Layout
+from trivet_node.values.json.text import MAX_REPLY_BYTES, REPLY_TOO_LARGE, Layout, require_reply_room
 from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_wire.replies import RESP2, ReplyBuffer
 

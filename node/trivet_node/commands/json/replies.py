@@ -2,8 +2,7 @@
 
 from typing import Final
 
-from trivet_node.command import CommandError
-from trivet_node.values.json.text import MAX_REPLY_BYTES, REPLY_TOO_LARGE, Layout, json_text
+from trivet_node.values.json.text import Layout
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.replies import ReplyBuffer
 
@@ -14,17 +13,6 @@ NO_FORMAT_IN_RESP2: Final = b"ERR FORMAT argument is not supported on RESP2"
 WRONG_REPLY_FORMAT: Final = b"ERR wrong reply format"
 
 _INTEGER_MAX: Final = 2**63 - 1
-
-
-def require_reply_room(values: list[object]) -> None:
-    """Raise an error if the texts of values that may overlap are too long together."""
-    if len(values) > 1:
-        size = 0
-        for value in values:
-            PROGRESS.step()
-            size += len(json_text(value))
-            if size > MAX_REPLY_BYTES:
-                raise CommandError(REPLY_TOO_LARGE)
 
 
 def reply_counts(reply: ReplyBuffer, counts: list[int | None]) -> None:

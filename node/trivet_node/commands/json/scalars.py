@@ -17,7 +17,7 @@ from trivet_node.commands.json.lookup import (
 )
 from trivet_node.commands.json.replies import reply_counts, reply_scalar
 from trivet_node.server.state import Server
-from trivet_node.values.json.edits import Edit
+from trivet_node.values.json.edits import Edit, require_few_repeats
 from trivet_node.values.json.numbers import ADD, MULTIPLY, POWER, calculate
 from trivet_node.values.json.paths import locate, parse_path
 from trivet_node.values.json.sizes import tree_bytes
@@ -127,11 +127,12 @@ def json_strappend(server: Server, client: Client, arguments: list[bytes]) -> No
     """JSON.STRAPPEND key [path] string."""
     has_path = len(arguments) > 3
     changes = _Changes(client, arguments[1], arguments[2] if has_path else b".")
-    count = len([place for place in changes.places if isinstance(place.value, str)])
-    suffix = parse_operand(arguments[3 if has_path else 2]) if count > 0 else ""
+    strings = [place for place in changes.places if isinstance(place.value, str)]
+    suffix = parse_operand(arguments[3 if has_path else 2]) if strings else ""
     if not isinstance(suffix, str):
         raise wrong_value_type(b"string")
-    changes.edit.require_room(count * int(tree_bytes(suffix)))
+    changes.edit.require_room(len(strings) * int(tree_bytes(suffix)))
+    require_few_repeats(strings, utf8_length(suffix))
     lengths: list[int | None] = []
     for place in changes.places:
         value = changes.value_at(place)

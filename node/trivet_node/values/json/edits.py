@@ -10,11 +10,13 @@ out (outermost), or are looked up again (Edit.find).
 """
 
 import sys
+from collections import Counter
 from typing import Any, Final, final
 
 from mypy_extensions import i64
 
 from trivet_node.values.allocation import REFERENCE_BYTES
+from trivet_node.values.json.budget import TOO_MUCH_WORK
 from trivet_node.values.json.documents import JsonDocument
 from trivet_node.values.json.errors import TOO_DEEP, JsonError
 from trivet_node.values.json.sizes import member_bytes, table_bytes, tree_bytes
@@ -25,6 +27,7 @@ from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 
 MAX_DOCUMENT_BYTES: Final = 512 * 1024 * 1024
 TOO_LARGE: Final = b"ERR the document would need more than 512 MB of memory"
+_MAX_RECOPIED_BYTES: Final = 1 << 30
 # More elements leave an array in one pass, instead of one by one.
 _FEW_REMOVALS: Final = 16
 # Python does not shrink a dict. One that is so many times too large is built anew.
@@ -160,6 +163,18 @@ def require_depth(value: object, depth: i64) -> None:
     """Raise JsonError if `value` cannot lie inside `depth` containers."""
     if nests_deeper(value, MAX_DEPTH - depth):
         raise JsonError(TOO_DEEP)
+
+
+def require_few_repeats(places: list[Place], added_bytes: int) -> None:
+    """Raise JsonError if it would take too long to add so many bytes to the value at each place.
+
+    A path such as `$[0,0,0][0,0,0]` matches one value many times. Each change then copies what the earlier ones added.
+    """
+    count: int = len(places)
+    if count > 1 and count * count * added_bytes > _MAX_RECOPIED_BYTES:
+        repeats = Counter([place.identity() for place in with_progress(places)])
+        if sum([times * (times - 1) // 2 for times in repeats.values()]) * added_bytes > _MAX_RECOPIED_BYTES:
+            raise JsonError(TOO_MUCH_WORK)
 
 
 def greatest_depth(places: list[Place]) -> i64:

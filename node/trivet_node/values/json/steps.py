@@ -11,6 +11,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.values.json.budget import Budget
+from trivet_node.values.json.sizes import tree_bytes
 from trivet_node.values.json.trees import are_equal, count_values, is_number
 
 # The results of _order().
@@ -281,7 +282,7 @@ class Comparison(Condition):
         if self._accepted != _UNORDERED:
             return _order(left, right) & self._accepted != 0
         if isinstance(left, (dict, list)) and isinstance(right, (dict, list)) and len(left) == len(right):
-            walk.budget.spend(count_values(left))
+            walk.budget.spend(count_values(left) + tree_bytes(left) // _CHARACTERS_PER_STEP)
         return are_equal(left, right, True)
 
 

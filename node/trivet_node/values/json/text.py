@@ -88,6 +88,17 @@ def json_text(tree: object) -> bytes:
     return text
 
 
+def require_reply_room(values: list[object]) -> None:
+    """Raise JsonError if the texts of values that may overlap are too long together."""
+    if len(values) > 1:
+        size = 0
+        for value in values:
+            PROGRESS.step()
+            size += len(json_text(value))
+            if size > MAX_REPLY_BYTES:
+                raise JsonError(REPLY_TOO_LARGE)
+
+
 def copy_tree(tree: object) -> object:
     """Return a tree that shares no container with `tree`."""
     return parse_canonical(json_text(tree)) if isinstance(tree, (dict, list)) else tree

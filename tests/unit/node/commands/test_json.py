@@ -249,3 +249,33 @@ def _seconds_per_change(records: int) -> float:
 @pytest.mark.release
 def test_changing_a_number_costs_the_same_in_a_larger_document() -> None:
     assert _seconds_per_change(10_000) < 2 * _seconds_per_change(1000)
+
+
+def _repeating(times: int) -> str:
+    """Return a path that matches the first element of the root so many times."""
+    return f"$[{','.join('0' * times)}]"
+
+
+@pytest.mark.parametrize(
+    ("text", "command", "rest"),
+    [(b'[""]', "JSON.STRAPPEND", ['"' + "x" * 1000 + '"']), (b"[[]]", "JSON.ARRINSERT", ["0"] * 126)],
+)
+def test_to_grow_one_value_again_and_again_is_limited(text: bytes, command: str, rest: list[str]) -> None:
+    node = _node(text)
+    assert node.call(command, "k", _repeating(1500), *rest) == "ERR the path needs too many steps for this document"
+    assert node.run("JSON.GET k") == text
+    first, second = node.call(command, "k", _repeating(2), *rest)
+    assert second == 2 * first > 0
+
+
+def test_arrindex_searches_a_repeated_match_once() -> None:
+    inner = json.dumps(list(range(5000)))
+    node = _node(f"[[0,{inner}]]".encode())
+    begin = time.process_time()
+    assert node.call("JSON.ARRINDEX", "k", _repeating(2000), inner) == [1] * 2000
+    assert time.process_time() - begin < 0.5
+
+
+def test_a_comparison_pays_for_the_strings_inside_of_containers() -> None:
+    node = _node(json.dumps({"a": ["x" * 500_000], "b": ["x" * 500_000], "l": [0] * 2000}).encode())
+    assert node.run("JSON.TYPE k $.l[?($.a==$.b)]") == "ERR the path needs too many steps for this document"
