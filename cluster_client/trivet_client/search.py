@@ -34,6 +34,8 @@ __all__ = [
 ]
 
 _PUNCTUATION_OR_SPACE: Final = re.compile(r"[\t-\r -/:-@\[-^`{-~]")
+# No backslash protects these, but quotes do.
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0e-\x1f\x7f]")
 # ASCII's punctuation, spaces and control characters separate words. An underscore does not.
 _WORD: Final = re.compile(r"[0-9A-Za-z_\x80-\U0010ffff]+")
 # The syntax has no empty query. A text contains this word only if it has the backslash, too.
@@ -198,7 +200,8 @@ def escape_tag(text: str) -> str:
 
     No character acts as syntax. An empty text needs a field with `index_empty`.
     """
-    return _PUNCTUATION_OR_SPACE.sub(r"\\\g<0>", text) or '""'
+    escaped = _PUNCTUATION_OR_SPACE.sub(r"\\\g<0>", text)
+    return f'"{escaped}"' if not text or _CONTROL.search(text) else escaped
 
 
 def escape_words(text: str, match: Literal["all", "any", "phrase"] = "all") -> str:

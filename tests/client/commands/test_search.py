@@ -141,6 +141,9 @@ async def test_users_text_stays_text(shell, server):
             phrase, every, some = [await keys(f"@words:{escape_words(text, how)}") for how in ("phrase", "all", "any")]
             assert phrase <= every <= some
             assert text in phrase if any(each.isalnum() or each == "_" for each in text) else not some, text
+        await client.json_mset({text: {"t": text} for text in ("ada", "ada\x01", 'a"\x7fb')})
+        for text in ("ada", "ada\x01", 'a"\x7fb'):
+            assert await keys(f"@tag:{{{escape_tag(text)}}}") == {text}
 
 
 async def test_mistakes_are_named(shell, server):
