@@ -12,7 +12,7 @@ from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.hashes import Hash
 from trivet_node.values.json.documents import JsonDocument
 from trivet_node.values.json.paths import JsonPath, parse_path, select
-from trivet_node.values.json.text import json_text
+from trivet_node.values.json.text import json_text, require_reply_room
 
 _ARRAY_DIALECT: Final = 3
 _WHOLE_MAX: Final = 2.0**63
@@ -63,6 +63,8 @@ class FieldReader:
         self._path: JsonPath | None = None
         if definition.on_json and (field is not None or name.startswith(b"$")):
             self._path = parse_path(self._name)
+        # Whether one read may take long, so that a request must look at the time after each.
+        self.may_be_slow: bool = self._path is not None and not self._path.is_static
 
     def values(self, found: object) -> list[object]:
         """Return the field of a hash, or all that the path selects. `found` is a result of content()."""
@@ -85,13 +87,19 @@ class FieldReader:
             fields.append(name)
             fields.append(self._text_of(values, dialect))
 
+    def array_text(self, values: list[object]) -> bytes:
+        """Return the result of values() as a JSON array. Raises CommandError if overlapping matches are too long."""
+        if self._path is not None and self._path.may_overlap:
+            require_reply_room(values)
+        return json_text(values)
+
     def _text_of(self, values: list[object], dialect: int) -> bytes | None:
         first = values[0] if values else None
         if isinstance(first, bytes):
             number = parse_double(first) if self._is_numeric else None
             return first if number is None else stored_number_text(number)
         if values and dialect >= _ARRAY_DIALECT:
-            return json_text(values)
+            return self.array_text(values)
         return None if first is None else _json_value_text(first)
 
     def sort_value(self, found: object) -> float | bytes | None:

@@ -20,6 +20,7 @@ from trivet_node.search.indexes.terms import Terms
 from trivet_node.search.query import tree
 from trivet_node.search.scorers import Scorer
 from trivet_node.search.views import View
+from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 
@@ -30,6 +31,8 @@ Positions: TypeAlias = dict[int, dict[bytes, list[int]]]
 EXPANSIONS_MAX: Final = 100_000
 # The memory of the sets that all nodes of a query have found.
 FOUND_BYTES_MAX: Final = 256 * 1024 * 1024
+# The fields of the hits of one shard. RETURN can name one large value many times.
+LOADED_BYTES_MAX: Final = 512 * 1024 * 1024
 
 # To test a document against a range costs as much as to collect so many from it.
 _TEST_COST: Final = 3
@@ -47,6 +50,7 @@ class Search:
         self._work: int = 0
         self._expansions: int = 0
         self._found_bytes: int = 0
+        self._loaded_bytes: int = 0
 
     def step(self, work: int = 1) -> None:
         """Report work, in units of about a microsecond. Raises CommandError if the time is up."""
@@ -75,6 +79,17 @@ class Search:
         if self._found_bytes > FOUND_BYTES_MAX:
             raise CommandError(b"ERR The parts of a query are limited to %d bytes of matches" % FOUND_BYTES_MAX)
         self.step(1 + (size_bytes >> 10))
+
+    def count_loaded(self, fields: list[bytes | None], start: int) -> None:
+        """Count the names and values from `start` on, which the reply will have. Raises CommandError at the limit."""
+        size_bytes = 0
+        for at in range(start, len(fields)):
+            item = fields[at]
+            size_bytes += REFERENCE_BYTES + (0 if item is None else len(item))
+        self._loaded_bytes += size_bytes
+        if self._loaded_bytes > LOADED_BYTES_MAX:
+            raise CommandError(b"ERR The fields of a search's results are limited to %d bytes" % LOADED_BYTES_MAX)
+        self.step(1 + (size_bytes >> 8))
 
     def positions(self, document: int) -> Positions:
         self.step(self.index.lengths[document])
@@ -174,6 +189,7 @@ class RangeFinder(Finder):
     def _find(self, within: BitMap | None) -> BitMap:
         low, high = self._node.low, self._node.high
         if within is not None and len(within) * _TEST_COST < self.size:
+            self.search.step(len(within) >> 3)
             return BitMap(self._numbers.among(list(within), low, high))
         return narrowed(self._numbers.between(low, high, self.search.check_time), within)
 

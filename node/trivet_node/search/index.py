@@ -84,7 +84,7 @@ class _Filter:
 
     def __init__(self, definition: IndexDefinition) -> None:
         self._condition = parse_condition(definition.filter)
-        self._readers = {name: FieldReader(definition, name) for name in self._condition.names}
+        self._readers = {name: FieldReader(definition, name) for name in self._condition.names if name != b"__key"}
 
     def accepts(self, key: bytes, found: object) -> bool:
         values: Fields = {b"__key": key}

@@ -1,4 +1,4 @@
-"""Encodes what a shard contributes to FT.SEARCH, FT.INFO or FT.TAGVALS: a version, and then MessagePack."""
+"""Encodes what a shard contributes to a request: a version, and then MessagePack."""
 
 from typing import Any, Final
 
@@ -13,7 +13,7 @@ TOTALS: Final[Any] = tuple[dict[str, int], bytes, bytes]
 TAGS: Final[Any] = list[bytes]
 
 _VERSION: Final = b"\x01"
-_UNREADABLE: Final = b"ERR Another shard has sent a part of the result that this node cannot read"
+UNREADABLE: Final = b"ERR Another shard has sent a part of the result that this node cannot read"
 
 
 def encode(fields: object) -> bytes:
@@ -23,8 +23,8 @@ def encode(fields: object) -> bytes:
 def decode(data: bytes, shape: Any) -> Any:
     """Return the fields, which have the type `shape`. Raises CommandError."""
     if not data.startswith(_VERSION):
-        raise CommandError(_UNREADABLE)
+        raise CommandError(UNREADABLE)
     try:
-        return msgspec.msgpack.decode(data[1:], type=shape)
-    except msgspec.DecodeError:
-        raise CommandError(_UNREADABLE) from None
+        return msgspec.msgpack.decode(memoryview(data)[1:], type=shape)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        raise CommandError(UNREADABLE) from None

@@ -13,6 +13,7 @@ from pyroaring import BitMap
 from trivet_node.search.definitions import NUMERIC, IndexDefinition
 from trivet_node.search.fields import FieldReader, content
 from trivet_node.search.finders import Search
+from trivet_node.search.index import CHECK_MASK
 from trivet_node.search.indexes.numbers import NumberIndex
 from trivet_node.search.matching import Matches, distance_order
 from trivet_node.values.progress import PROGRESS, sort_in_runs
@@ -66,7 +67,7 @@ class Order:
             return [stored[document] for document in documents]
         values: list[SortValue] = []
         for document in documents:
-            search.step(4)
+            search.step(CHECK_MASK + 1 if reader.may_be_slow else 4)
             values.append(reader.sort_value(content(search.view.value(search.index.key_of[document]))))
         return values
 

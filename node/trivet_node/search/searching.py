@@ -130,7 +130,7 @@ class SearchRequest(Request[Page, Page]):
         value = search.view.value(key)
         fields: list[bytes | None] = []
         for output in self._outputs:
-            reader = output.reader
+            reader, start = output.reader, len(fields)
             if reader is None:
                 distance = search.distances.get(output.source, {}).get(document)
                 if distance is not None:
@@ -139,8 +139,13 @@ class SearchRequest(Request[Page, Page]):
                 fields += [output.name, key]
             else:
                 reader.append_to(fields, output.name, value, dialect)
+                if reader.may_be_slow:
+                    search.check_time()
+            search.count_loaded(fields, start)
         if self._statement.returned is None:
+            start = len(fields)
             _append_others(fields, all_fields(value, dialect))
+            search.count_loaded(fields, start)
         search.step(4 + len(fields))
         return fields
 

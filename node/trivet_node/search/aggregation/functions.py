@@ -181,7 +181,11 @@ def _geodistance(arguments: list[Plain]) -> Plain:
     start, end = _position(arguments[:middle]), _position(arguments[middle:])
     if start is None or end is None:
         return math.nan
-    return _floor(geohash.distance_m(*start, *end) * 100 + 0.5) / 100
+    try:
+        return _floor(geohash.distance_m(*start, *end) * 100 + 0.5) / 100
+    except ValueError:
+        # With a latitude beyond a pole, rounding can ask for the root of a negative number.
+        return math.nan
 
 
 def _position(values: list[Plain]) -> tuple[float, float] | None:

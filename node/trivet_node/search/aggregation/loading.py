@@ -41,32 +41,37 @@ class Loader:
             return
         for key, fields in rows:
             loaded: Fields = dict.fromkeys(self._key_names, key)
-            if self._readers:
-                self._read_named(content(view.value(key)), loaded)
+            budget.spend(2, len(loaded) * value_bytes(key))
+            document = content(view.value(key)) if self._readers else None
+            for name, reader, is_sort_value in self._readers:
+                self._read(name, reader, is_sort_value, document, loaded)
+                # Each field is paid at once, because LOAD can name one large value thousands of times.
+                budget.spend(2, value_bytes(loaded[name]) if name in loaded else 0)
+                if reader.may_be_slow:
+                    budget.check_time()
             if self._loads_all:
-                self._read_all(view.value(key), loaded)
-            budget.spend(2 + 2 * len(self._readers), sum(map(value_bytes, loaded.values())))
+                self._read_all(view.value(key), loaded, budget)
             for name, value in loaded.items():
                 fields.setdefault(name, value)
 
-    def _read_named(self, document: object, loaded: Fields) -> None:
-        for name, reader, is_sort_value in self._readers:
-            if is_sort_value:
-                if (value := reader.sort_value(document)) is not None:
-                    loaded[name] = value
-                continue
-            selected = reader.values(document)
-            if not selected:
-                continue
-            if not self._definition.on_json:
-                loaded[name] = _hash_value(reader.field, _scalar(selected[0]))
-            elif self._dialect < _SELECTING_DIALECT:
-                loaded[name] = _scalar(selected[0])
-            elif first := (selected[0] if isinstance(selected[0], list) else selected)[:1]:
-                loaded[name] = Selection(_scalar(first[0]), json_text(selected))
+    def _read(self, name: bytes, reader: FieldReader, is_sort_value: bool, document: object, loaded: Fields) -> None:
+        if is_sort_value:
+            if (value := reader.sort_value(document)) is not None:
+                loaded[name] = value
+            return
+        selected = reader.values(document)
+        if not selected:
+            return
+        if not self._definition.on_json:
+            loaded[name] = _hash_value(reader.field, _scalar(selected[0]))
+        elif self._dialect < _SELECTING_DIALECT:
+            loaded[name] = _scalar(selected[0])
+        elif first := (selected[0] if isinstance(selected[0], list) else selected)[:1]:
+            loaded[name] = Selection(_scalar(first[0]), reader.array_text(selected))
 
-    def _read_all(self, value: object, loaded: Fields) -> None:
+    def _read_all(self, value: object, loaded: Fields, budget: Budget) -> None:
         texts = all_fields(value, self._dialect)
+        budget.spend(len(texts), sum(map(value_bytes, texts[1::2])))
         for name, text in zip(texts[::2], texts[1::2], strict=True):
             loaded.setdefault(name, _hash_value(self._definition.field(name), text))
 

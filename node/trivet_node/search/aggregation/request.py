@@ -10,21 +10,22 @@ After a KNN query, a shard runs no step, because only the merge knows which rows
 from collections.abc import Callable
 from operator import itemgetter
 from random import Random
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Any, Final, final
 
+from trivet_node.search import parts
 from trivet_node.search.aggregation.columns import Columns
 from trivet_node.search.aggregation.loading import Loader
-from trivet_node.search.aggregation.parts import decode_table, encode_table
 from trivet_node.search.aggregation.replies import write_table
 from trivet_node.search.aggregation.steps import ROW_BYTES, Arrange, Budget, Group, Row, Step, Table
 from trivet_node.search.aggregation.syntax import Statement
-from trivet_node.search.aggregation.values import Fields, sort_key
+from trivet_node.search.aggregation.values import Fields, Selection, sort_key
 from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.matching import find_matches
 from trivet_node.search.query.parser import parse_query
 from trivet_node.search.requests import Request
 from trivet_node.search.views import View
 from trivet_node.values.progress import sort_in_runs, with_progress
+from trivet_wire.errors import CommandError
 from trivet_wire.replies import ReplyBuffer
 
 if TYPE_CHECKING:
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
 _SCORE: Final = b"__score"
 # Only GROUPBY draws random numbers, and no shard runs it.
 _NO_DRAWS: Final = Random(0)
+# A part has the total and the rows. Its only lists are those of split(), because no shard runs GROUPBY.
+_PART: Final[Any] = tuple[int, list[tuple[bytes, dict[bytes, float | bytes | tuple[bytes, ...] | Selection | None]]]]
 
 
 @final
@@ -77,10 +80,13 @@ class AggregateRequest(Request[Table, Table]):
         return sort_in_runs(rows, itemgetter(0))
 
     def encode_part(self, part: Table) -> bytes:
-        return encode_table(part)
+        return parts.encode((part.total, part.rows))
 
     def decode_part(self, data: bytes) -> Table:
-        return decode_table(data)
+        total, rows = parts.decode(data, _PART)
+        if total < len(rows):
+            raise CommandError(parts.UNREADABLE)
+        return Table(rows, total)
 
     def merge(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Table:
         budget = Budget(check_time)

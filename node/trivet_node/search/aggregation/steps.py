@@ -51,9 +51,12 @@ class Budget:
             raise CommandError(b"ERR The rows of the aggregation exceed the limit of %d bytes" % self._limit_bytes)
         self._work += work + size_bytes // _BYTES_IN_A_UNIT
         if self._work >= _WORK_BETWEEN_CHECKS:
-            self._work = 0
-            PROGRESS.report()
-            self._check_time()
+            self.check_time()
+
+    def check_time(self) -> None:
+        self._work = 0
+        PROGRESS.report()
+        self._check_time()
 
     def spend_on(self, formula: Formula, fields: Fields) -> None:
         """Pay for an evaluation before it begins, because nothing interrupts it."""

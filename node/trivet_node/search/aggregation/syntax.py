@@ -15,6 +15,8 @@ MAX_ARGUMENTS: Final = 10_000
 # The limit on the tokens of all expressions together.
 MAX_TOKENS: Final = 100_000
 _MAX_SORT_PROPERTIES: Final = 8
+# Each GROUPBY can put a list into another, and the functions on values are recursive.
+_MAX_GROUP_STEPS: Final = 64
 _REFUSED: Final = frozenset(b"WITHSCORES WITHSORTKEYS WITHPAYLOADS WITHRAWIDS NOCONTENT".split())
 _ONLY_FOR_SEARCH: Final = (b"RETURN", b"SUMMARIZE", b"HIGHLIGHT")
 
@@ -115,6 +117,8 @@ class Statement:
             raise CommandError(b"AS needs argument")
 
     def _read_group(self) -> None:
+        if sum(isinstance(step, Group) for step in self.steps) == _MAX_GROUP_STEPS:
+            raise CommandError(b"ERR FT.AGGREGATE exceeds the limit of %d GROUPBY steps" % _MAX_GROUP_STEPS)
         group = Group([], [])
         for name in self._reader.counted(b"GROUPBY"):
             if not name.startswith(b"@"):

@@ -10,7 +10,9 @@ from typing import Final, final
 from trivet_wire.errors import CommandError
 
 QUERY_BYTES_MAX: Final = 4 * 1024 * 1024
+# Punctuation that means nothing counts too.
 TOKENS_MAX: Final = 100_000
+TOO_MANY_TOKENS: Final = b"ERR A query is limited to %d words and signs" % TOKENS_MAX
 
 # The kind of a token of one character is that byte. The others follow.
 BAR: Final = 124
@@ -93,9 +95,15 @@ class _Lexer:
     def split(self) -> list[Token]:
         text = self._text
         tokens: list[Token] = []
-        at = 0
+        at = count = 0
         while at < len(text):
-            token = None if text[at] <= _SPACE else self._token(at)
+            if text[at] <= _SPACE:
+                at += 1
+                continue
+            count += 1
+            if count > TOKENS_MAX:
+                raise CommandError(TOO_MANY_TOKENS)
+            token = self._token(at)
             if token is None:
                 at += 1
                 continue
@@ -106,8 +114,6 @@ class _Lexer:
                 if found is not None:
                     tokens.append(Token(COMPARISON, found.group(1), found.start(1), found.end()))
                     at = found.end()
-            if len(tokens) > TOKENS_MAX:
-                raise CommandError(b"ERR A query is limited to %d words and signs" % TOKENS_MAX)
         # An error at the end names the last token.
         last = tokens[-1] if tokens else Token(END, b"", 0, 0)
         tokens.append(Token(END, last.text, last.offset, at))

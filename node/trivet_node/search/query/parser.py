@@ -84,6 +84,7 @@ class _Parser:
         self._is_old: bool = options.dialect == 1
         self._powers: _Powers = _OLD_POWERS if self._is_old else _POWERS
         self._depth: int = 0
+        self._phrase_words: int = 0
         self._distance_names: list[bytes] = []
         # The TEXT fields that a word is looked for in at this place, and whether the query has named them.
         self._positions: tuple[int, ...] = definition.text_positions
@@ -230,6 +231,9 @@ class _Parser:
         return self._phrase([word for word in words if not self._is_stop_word(word)])
 
     def _phrase(self, words: list[bytes]) -> Node:
+        self._phrase_words += len(words)
+        if self._phrase_words > lexer.TOKENS_MAX:
+            raise CommandError(lexer.TOO_MANY_TOKENS)
         if len(words) < 2:
             return self._word(words[0], False) if words else tree.Nothing()
         node = And([self._word(word, False) for word in words], 0, True)

@@ -1,12 +1,15 @@
 """A position in the tokens of a query, and the values that tokens have once parameters are resolved."""
 
-from typing import final
+from typing import Final, final
 
 from trivet_node.search.arguments import shown
 from trivet_node.search.query import lexer, tree
 from trivet_node.search.query.lexer import Token
 from trivet_node.values.doubles import parse_double
 from trivet_wire.errors import CommandError
+
+# Each use of a parameter counts, because it makes a copy of the value.
+RESOLVED_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 def error_at(token: Token, problem: bytes = b"Syntax error") -> CommandError:
@@ -31,6 +34,7 @@ class Tokens:
         self._tokens: list[Token] = lexer.split_query(text, dialect)
         self._parameters: dict[bytes, bytes] = parameters
         self._position: int = 0
+        self._resolved_bytes: int = 0
         self.next: Token = self._tokens[0]
 
     def kind_after(self, count: int) -> int:
@@ -75,6 +79,9 @@ class Tokens:
         value = self._parameters.get(token.text)
         if value is None:
             raise CommandError(b"No such parameter `%s`" % shown(token.text))
+        self._resolved_bytes += len(value)
+        if self._resolved_bytes > RESOLVED_BYTES_MAX:
+            raise CommandError(b"ERR The parameters that a query uses are limited to %d bytes" % RESOLVED_BYTES_MAX)
         return value
 
     def number(self) -> float:

@@ -271,3 +271,8 @@ def test_long_loops_look_at_the_time(query: str) -> None:
     store.view.check_time = check_time
     with pytest.raises(CommandError, match="Timeout"):
         store.search(query)
+
+
+def test_a_field_cannot_stand_in_for_the_key_in_the_filter_of_an_index() -> None:
+    store = Store("FILTER 'startswith(@__key,\"a\")' SCHEMA t TAG", a={"__key": "b"}, b={"__key": "a"})
+    assert store.keys("*") == ["a"]

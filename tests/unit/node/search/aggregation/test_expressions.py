@@ -129,6 +129,8 @@ def test_geodistance_takes_positions_as_texts_or_numbers():
     starts, ends = ("'13.361389,38.115556'", "13.361389,38.115556"), ("'15.087269 37.502669'", "15.087269,37.502669")
     assert {value(f"geodistance({start},{end})") for start in starts for end in ends} == {"166274.26"}
     assert math.isnan(float(str(value("geodistance('nowhere','1,2')"))))
+    # These are one place, and the rounding decides between NaN and zero.
+    assert not float(str(value("geodistance(0,91,180,89)"))) > 1
 
 
 @pytest.mark.parametrize(
