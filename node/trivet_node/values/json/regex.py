@@ -63,6 +63,12 @@ def _refuse(what: str) -> NoReturn:
     raise JsonError(f"ERR regular expressions with {what} are not supported".encode())
 
 
+def _range_width(first: str, last: str) -> int:
+    """Return how many characters `re` visits to compile the range between two members of a class."""
+    low, high = [int(each[2:], 16) if each.startswith("\\U") else ord(each[-1]) for each in (first, last)]
+    return max(0, min(high, 0xFFFF) - low)
+
+
 @final
 class _Parser:
     """Parses a pattern. Raises re.error if it is invalid."""
@@ -93,6 +99,7 @@ class _Parser:
 
     def _repeated(self, node: _Node) -> _Node:
         while self._peek() in ("*", "+", "?", "{"):
+            self._budget.spend(_STEPS_PER_TEST)
             least, most = self._counts() if self._peek() == "{" else _REPEATS[self._take()]
             # Whether a repetition is lazy does not change whether the pattern matches.
             self._accept("?")
@@ -154,6 +161,7 @@ class _Parser:
             parts.append(self._class_member())
             if not self._pattern.startswith(("-]", "--"), self._position) and self._accept("-"):
                 parts += ["-", self._class_member()]
+                self._budget.spend(_range_width(parts[-3], parts[-1]) // _CHARACTERS_PER_STEP)
         return "".join(parts) + "]"
 
     def _class_member(self) -> str:

@@ -279,3 +279,10 @@ def test_arrindex_searches_a_repeated_match_once() -> None:
 def test_a_comparison_pays_for_the_strings_inside_of_containers() -> None:
     node = _node(json.dumps({"a": ["x" * 500_000], "b": ["x" * 500_000], "l": [0] * 2000}).encode())
     assert node.run("JSON.TYPE k $.l[?($.a==$.b)]") == "ERR the path needs too many steps for this document"
+
+
+def test_a_regular_expression_pays_for_the_width_of_its_ranges() -> None:
+    node = _node(b'["b"]')
+    assert node.call("JSON.GET", "k", "$[?(@=~'[a-\uffff]')]") == b'["b"]'
+    reply = node.call("JSON.GET", "k", "$[?(@=~'[" + "a-\uffff" * 100 + "]')]")
+    assert reply == "ERR the path needs too many steps for this document"
