@@ -9,6 +9,8 @@ from trivet_wire.errors import CommandError
 PATTERN_BYTES_MAX: Final = 1024
 # As in RediSearch, a shorter prefix, suffix or infix matches nothing.
 _AFFIX_BYTES_MIN: Final = 2
+# Nothing can interrupt a match, whose steps may be as many as the product of both lengths.
+_WILDCARD_STEPS_MAX: Final = 1 << 26
 _WILD_PART: Final = re.compile(r"\\.|.", re.DOTALL)
 _LITERAL_START: Final = re.compile(rb"[^*?\\]*")
 
@@ -41,6 +43,8 @@ class Matcher:
         if self._distance is not None:
             return len(word) > 0 and self._distance.is_near(_letters(word))
         if self._expression is not None:
+            if len(word) * len(self._text) > _WILDCARD_STEPS_MAX:
+                raise CommandError(b"ERR The wildcard is too long for a word or tag of %d bytes" % len(word))
             return self._expression.fullmatch(_letters(word)) is not None
         if self._kind == INFIX:
             return word.find(self._text) >= 0

@@ -74,3 +74,12 @@ def test_groups_cannot_nest_lists_without_end(node: TestNode) -> None:
     step = " GROUPBY 0 REDUCE RANDOM_SAMPLE 2 @t 1 AS t"
     assert node.run("FT.AGGREGATE i *" + step * 2) == [1, [b"t", [[b"word"]]]]
     assert node.run("FT.AGGREGATE i *" + step * 1000) == "ERR FT.AGGREGATE exceeds the limit of 64 GROUPBY steps"
+
+
+def test_a_long_wildcard_and_a_huge_tag() -> None:
+    node = TestNode()
+    node.run("FT.CREATE i SCHEMA t TAG")
+    node.call("HSET", "k", "t", "a" * MB)
+    assert node.call("FT.SEARCH", "i", "@t:{w'*a?a*'}", "NOCONTENT", "DIALECT", 2) == [1, b"k"]
+    reply = node.call("FT.SEARCH", "i", "@t:{w'*" + "a?" * 100 + "b*'}", "DIALECT", 2)
+    assert reply == f"ERR The wildcard is too long for a word or tag of {MB} bytes"
