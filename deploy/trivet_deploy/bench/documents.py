@@ -173,8 +173,8 @@ def _measure_vectors(command: list[str], size: int, rounds: int, folder: Path) -
     pool = array("f", [draws.random() for _ in range(size + _DIMENSIONS)])
     vectors = (pool[number : number + _DIMENSIONS].tobytes() for number in range(size))
     field = ("vector", "VECTOR", "FLAT", 6, "TYPE", "FLOAT32", "DIM", _DIMENSIONS, "DISTANCE_METRIC", "COSINE")
-    query = ("FT.SEARCH", "index", "*=>[KNN 10 @vector $near]", "NOCONTENT", "DIALECT", 2, "PARAMS", 2, "near")
-    searches = [[*query, pool[number : number + _DIMENSIONS].tobytes()] for number in range(_VECTOR_QUERIES)]
+    query = ("FT.SEARCH", "index", "*=>[KNN 10 @vector $near]", "NOCONTENT", "DIALECT", "2", "PARAMS", "2", "near")
+    searches: Requests = [[*query, pool[number : number + _DIMENSIONS].tobytes()] for number in range(_VECTOR_QUERIES)]
     with running("node", command, folder) as node:
         node.call("FT.CREATE", "index", "SCHEMA", *field)
         _cpu_us(node, [["HSET", f"vector:{number}", "vector", vector] for number, vector in enumerate(vectors)])
