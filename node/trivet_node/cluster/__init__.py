@@ -10,7 +10,7 @@
     messages.py        messages <-> bytes
     secret.py          the ends of a link prove that they know `cluster-secret`
     versions.py        which messages a node of another version understands
-    letters.py         carries the questions and answers of searches, in pieces
+    search_transport.py  carries the questions and answers of searches, in chunks
     membership.py      MEET, handshakes, addresses, forgotten nodes
     introductions.py   nodes of one shard meet without a third node
     claims/            claims on slots, the changes of role that follow, and a table of the special cases

@@ -13,8 +13,8 @@ A message is a RESP array of bulk strings: the kind, the header, and further par
     AUTH-ACK         a vote
     CLAIM-REQ        a returned primary's request to confirm its claim on slots; the time of the request
     CLAIM-ACK        the confirmation; the time of the request
-    SEARCH           a piece of a letter about search indexes (letters.py): its offset, the letter's size, the bytes.
-                     Without parts: the sender has dropped a piece, because it does not know the receiver
+    SEARCH           a chunk of a search message (search_transport.py): its offset, the message's size, the bytes.
+                     Without parts: the sender has dropped a chunk, because it does not know the receiver
 
 The header and the records are words `name=value`, separated by spaces. A reader skips unknown names, so that nodes of
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.

@@ -9,9 +9,9 @@ from trivet_node.cluster import (
     confirmation,
     election,
     introductions,
-    letters,
     manual_failover,
     messages,
+    search_transport,
     sending,
     versions,
 )
@@ -129,7 +129,7 @@ def receive(state: ClusterState, event: Received, known_records: dict[bytes, Nod
         if sender is not None and claim_request_ms != NEVER:
             confirmation.count_pong(state, sender, message.records, claim_request_ms)
     elif message.kind == messages.SEARCH:
-        letters.receive(state, link, sender is not None, message.payload)
+        search_transport.receive(state, link, sender is not None, message.payload)
     elif sender is not None:
         _update_role_of_requester(state, sender, message)
         _handle_message(state, link, sender, message)
@@ -201,7 +201,7 @@ def _handle_heartbeat(
     if state.myself.primary_id == sender.id:
         copy_from_primary(state, record.migrating, record.importing)
     collisions.resolve(state, sender, record)
-    letters.compare_digest(state, sender, record.search_digest)
+    search_transport.compare_digest(state, sender, record.search_digest)
     _handle_gossip(state, sender, message)
     if link.number == sender.link:
         introductions.meet_if_due(state, sender)

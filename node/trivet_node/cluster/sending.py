@@ -123,5 +123,5 @@ def _header(state: ClusterState) -> bytes:
         state.current_epoch,
         table if has_open_slots else None,
         doubt=claim_doubt(state),
-        search_digest=state.mail.digest,
+        search_digest=state.search.digest,
     )

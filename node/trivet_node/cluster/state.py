@@ -61,31 +61,31 @@ class Link:
         self.pings: list[int] = []
         # When each of them was sent.
         self.ping_times_ms: list[int] = []
-        # The pieces of the letter that is arriving, and their size (letters.py).
-        self.pieces: list[bytes] = []
-        self.pieces_bytes: int = 0
+        # The chunks of the search message that is arriving, and their size (search_transport.py).
+        self.chunks: list[bytes] = []
+        self.chunks_bytes: int = 0
 
 
 @final
 class Outbox:
-    """The letters for one link. `sent_bytes` of the first one are sent, and `waiting_bytes` of all are not."""
+    """The messages for one link. `sent_bytes` of the first one are sent, and `waiting_bytes` of all are not."""
 
     def __init__(self) -> None:
-        self.letters: deque[bytes] = deque()
+        self.messages: deque[bytes] = deque()
         self.sent_bytes: int = 0
         self.waiting_bytes: int = 0
 
 
 @final
-class Mail:
-    """What this node exchanges with others about search indexes (letters.py)."""
+class SearchTraffic:
+    """What this node exchanges with others about search indexes (search_transport.py)."""
 
     def __init__(self) -> None:
         # The digest of this node's index definitions; empty if it has never had any.
         self.digest: str = ""
         # The IDs of the primaries whose heartbeats have shown another digest.
         self.differing: dict[str, None] = {}
-        # Complete letters, each with the number of its link.
+        # Complete messages, each with the number of its link.
         self.inbox: deque[tuple[int, bytes]] = deque()
         # By the number of the link. None of them is empty.
         self.outboxes: dict[int, Outbox] = {}
@@ -176,7 +176,7 @@ class ClusterState:
         self.nodes: dict[str, ClusterNode] = {myself.id: myself}
         self.table: SlotTable = SlotTable()
         self.key_moves: KeyMoves = KeyMoves()
-        self.mail: Mail = Mail()
+        self.search: SearchTraffic = SearchTraffic()
         self.current_epoch: int = 0
         self.last_vote_epoch: int = 0
         self.healthy: bool = False

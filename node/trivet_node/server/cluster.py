@@ -19,7 +19,7 @@ from typing import Final
 
 from trivet_node.clients.client import SUBSCRIBED
 from trivet_node.clients.pause import BY_CLUSTER, NO_END_MS, WRITES
-from trivet_node.cluster import invariants, letters
+from trivet_node.cluster import invariants, search_transport
 from trivet_node.cluster.administration import apply_options
 from trivet_node.cluster.claims.ownership import outdated_slots
 from trivet_node.cluster.config_file import decode_config
@@ -334,19 +334,19 @@ def publish(server: Server, channel: bytes, message: bytes, is_for_shard: bool =
         send_publication(server, publication)
 
 
-def post_answer(server: Server, link: int, letter: bytes) -> None:
-    """Queue a letter that shows data. With synchronous replication, it first waits for the members."""
-    publication = Publication(b"", letter, False, link)
+def enqueue_answer(server: Server, link: int, message: bytes) -> None:
+    """Queue a message that shows data. With synchronous replication, it first waits for the members."""
+    publication = Publication(b"", message, False, link)
     if server.held_replies.is_on:
         server.held_replies.hold_publication(publication)
     else:
         send_publication(server, publication)
 
 
-def send_letters(server: Server, limit_bytes: int) -> None:
-    """Send about `limit_bytes` of the queued letters over each link that accepts more."""
+def send_search_messages(server: Server, limit_bytes: int) -> None:
+    """Send about `limit_bytes` of the queued messages over each link that accepts more."""
     if server.cluster is not None:
-        letters.send_pieces(server.cluster.state, limit_bytes)
+        search_transport.send_chunks(server.cluster.state, limit_bytes)
         _carry_out(server, server.cluster.take_effects(), True)
 
 
@@ -355,7 +355,7 @@ def send_publication(server: Server, publication: Publication) -> None:
     if machine is None:
         return
     if publication.link is not None:
-        letters.post(machine.state, publication.link, publication.message)
+        search_transport.enqueue(machine.state, publication.link, publication.message)
         server.drivers.cluster_bus.perform(ResetTimer())
     elif publication.is_for_shard:
         machine.publish_to_shard(publication.channel, publication.message)

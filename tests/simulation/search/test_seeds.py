@@ -27,14 +27,14 @@ def test_a_target_that_hides_no_keys_is_found(monkeypatch):
 
 @pytest.mark.release
 def test_a_coordinator_that_skips_a_missing_shard_is_found(monkeypatch):
-    visit_owners = plans._visit_owners
+    ask_owners = plans._ask_owners
 
-    def give_up_on_the_rest(state, visit, tour):
-        obstacle = yield from visit_owners(state, visit, tour)
-        if tour.answers:
-            tour.wanted = 0
+    def give_up_on_the_rest(state, shard_request, responses):
+        obstacle = yield from ask_owners(state, shard_request, responses)
+        if responses.answers:
+            responses.wanted = 0
         return obstacle
 
-    monkeypatch.setattr(plans, "_visit_owners", give_up_on_the_rest)
+    monkeypatch.setattr(plans, "_ask_owners", give_up_on_the_rest)
     with pytest.raises(AssertionError, match="is wrong about"):
         run_seed(1, faults=["failover"], moves=["none"])

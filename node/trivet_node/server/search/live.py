@@ -4,7 +4,7 @@ The build reads the table in the order of the keys' codes, which no change of th
 from `_position` on, so changes of such keys need no work.
 
 The index has its own map of expiry times. So a query finds the expired documents without a look at the others. A
-primary deletes them. A replica or a paused primary must keep them, and conceals them instead: it takes the keys or
+primary deletes them. A replica or a paused primary must keep them, and hides them instead: it takes the keys or
 fields out of the index only. They return if the primary changes the key, or if the clock is set back.
 """
 
@@ -50,8 +50,8 @@ class LiveIndex:
         self._log: Log = log
         self._position: i64 = 0
         self._scanned: i64 = 0
-        self._concealed: dict[bytes, None] = {}
-        self._concealed_at_ms: i64 = 0
+        self._hidden: dict[bytes, None] = {}
+        self._hidden_at_ms: i64 = 0
 
     def used_bytes(self) -> i64:
         return self.index.used_bytes() + self.expiry_times.memory_bytes()
@@ -85,8 +85,8 @@ class LiveIndex:
         database.table.seek(key)
         if database.table.code >= self._position:
             return
-        if key in self._concealed:
-            del self._concealed[key]
+        if key in self._hidden:
+            del self._hidden[key]
             has_new_value = True
         if has_new_value:
             value = database.find_raw(key)
@@ -100,21 +100,21 @@ class LiveIndex:
         self._note_expiry(key, first_ms)
 
     def reveal_if_due(self) -> None:
-        """Queue the concealed keys if they may be alive again, or must be deleted now. Call this before each query."""
+        """Queue the hidden keys if they may be alive again, or must be deleted now. Call this before each query."""
         keyspace = self._database.keyspace
-        if self._concealed and (keyspace.now_ms < self._concealed_at_ms or keyspace.expire_mode == EXPIRE_DELETES):
-            self.queue.extend(self._concealed)
-            self._concealed = {}
+        if self._hidden and (keyspace.now_ms < self._hidden_at_ms or keyspace.expire_mode == EXPIRE_DELETES):
+            self.queue.extend(self._hidden)
+            self._hidden = {}
 
     def has_expired(self) -> bool:
         return self.expiry_times.has_due(self._database.keyspace.now_ms)
 
     def expire_one(self) -> None:
-        """Delete or conceal the expired data of one document. The index must have all changes of keys."""
+        """Delete or hide the expired data of one document. The index must have all changes of keys."""
         database = self._database
         key = self.expiry_times.first_name()
         if database.keyspace.expire_mode != EXPIRE_DELETES:
-            self._conceal(key)
+            self._hide(key)
         elif database.is_expired(key):
             database.expire(key)
         else:
@@ -137,17 +137,17 @@ class LiveIndex:
             rest.remove(field)
         return rest
 
-    def _conceal(self, key: bytes) -> None:
+    def _hide(self, key: bytes) -> None:
         database = self._database
-        self._concealed[key] = None
-        self._concealed_at_ms = database.keyspace.now_ms
+        self._hidden[key] = None
+        self._hidden_at_ms = database.keyspace.now_ms
         visible = self.visible_value(key)
         self._put(key, visible)
         next_ms: int = NEVER_MS
         value = database.find_raw(key)
         if visible is not None and isinstance(value, ExpiringHash):
             times = [database.expires_at_ms(key), *[value.expiry_times.get(name) for name in value.hash.fields()]]
-            next_ms = min([each for each in times if each >= int(self._concealed_at_ms)], default=NEVER_MS)
+            next_ms = min([each for each in times if each >= int(self._hidden_at_ms)], default=NEVER_MS)
         self._note_expiry(key, next_ms)
 
     def _put(self, key: bytes, value: object) -> None:

@@ -11,5 +11,5 @@ Each primary keeps all definitions, and indexes its own keys. docs/specification
     driver.py      the work between two events of the bus
     state.py       the jobs and the waiting clients of a coordinator, and the queue of questions
 
-cluster/letters.py carries the messages. Nothing here does I/O or reads a clock.
+cluster/search_transport.py carries the messages. Nothing here does I/O or reads a clock.
 """

@@ -30,10 +30,10 @@ from trivet_node.server.search.cluster.messages import (
     Question,
     Refused,
     Same,
+    ShardRequest,
+    ShardResponse,
     Slots,
     Store,
-    Visit,
-    Visited,
     version_of,
 )
 from trivet_node.server.search.sharing import store_entries
@@ -49,7 +49,7 @@ _PERCENT: Final = 100
 
 def writes(question: Question) -> bool:
     """Return whether the primary must be able to write for a question."""
-    if isinstance(question, Visit):
+    if isinstance(question, ShardRequest):
         return deletes_documents(question.arguments)
     return question.must_be_writable if isinstance(question, Compare) else not isinstance(question, Confirm)
 
@@ -77,8 +77,8 @@ def answer(server: Server, state: ClusterState, question: Question) -> Answer:
     """Do what a question asks for. There must be no hindrance(). The caller propagates the effects."""
     catalog = server.search.catalog
     try:
-        if isinstance(question, Visit):
-            return _visit(server, state, question)
+        if isinstance(question, ShardRequest):
+            return _run_shard_request(server, state, question)
         if isinstance(question, Confirm):
             return Same() if question.table_version == _table_version(server, state) else Later(b"is moving slots")
         if isinstance(question, Compare):
@@ -109,41 +109,43 @@ def _decide(server: Server, question: Decide) -> Answer:
     return Entries(encode_entries(entries))
 
 
-def _visit(server: Server, state: ClusterState, visit: Visit) -> Answer:
-    entry = server.search.catalog.resolve(visit.arguments[1])
-    visited = _choose_slots(server, state, visit)._replace(version=version_of(entry))
-    if not visited.slots:
-        return visited
-    if entry is not None and visited.version != visit.version:
-        visited = visited._replace(definition=entry.words)
+def _run_shard_request(server: Server, state: ClusterState, shard_request: ShardRequest) -> Answer:
+    entry = server.search.catalog.resolve(shard_request.arguments[1])
+    response = _choose_slots(server, state, shard_request)._replace(version=version_of(entry))
+    if not response.slots:
+        return response
+    if entry is not None and response.version != shard_request.version:
+        response = response._replace(definition=entry.words)
     try:
-        live = upkeep.open_index(server, upkeep.resolve(server, visit.arguments[0], visit.arguments[1]))
-        if deletes_documents(visit.arguments):
-            return _delete(server, state, live, visit, visited)
-        return _query(server, state, live, visit, visited)
+        live = upkeep.open_index(server, upkeep.resolve(server, shard_request.arguments[0], shard_request.arguments[1]))
+        if deletes_documents(shard_request.arguments):
+            return _delete(server, state, live, shard_request, response)
+        return _query(server, state, live, shard_request, response)
     except CommandError as error:
-        return visited._replace(error=error.text)
+        return response._replace(error=error.text)
 
 
-def _choose_slots(server: Server, state: ClusterState, visit: Visit) -> Visited:
+def _choose_slots(server: Server, state: ClusterState, shard_request: ShardRequest) -> ShardResponse:
     """Return an answer that has only the slots for which this node can answer."""
     table = state.table
-    wanted = visit.slots & ~_held_slots(server)
+    wanted = shard_request.slots & ~_held_slots(server)
     owned = wanted & state.myself.slots
     moves = {target: slots & owned for target, slots in slots_by_node(table.migrating).items() if slots & owned}
     # The sets do not overlap.
     migrating = sum(moves.values())
-    if visit.role == AS_OWNER:
-        return Visited(Slots(owned & ~migrating), b"", open_slots=Slots(migrating))
-    if visit.role != AS_SOURCE:
+    if shard_request.role == AS_OWNER:
+        return ShardResponse(Slots(owned & ~migrating), b"", open_slots=Slots(migrating))
+    if shard_request.role != AS_SOURCE:
         # The target may have become the owner before the source knows that.
         importing = wanted & sum(slots_by_node(table.importing).values())
         slots = (importing | owned) & ~migrating
-        return Visited(visit.slots if slots == visit.slots else NO_SLOTS, b"")
+        return ShardResponse(shard_request.slots if slots == shard_request.slots else NO_SLOTS, b"")
     if not moves:
-        return Visited(NO_SLOTS, b"")
+        return ShardResponse(NO_SLOTS, b"")
     target = min(moves)
-    return Visited(Slots(moves[target]), b"", target_id=target.encode(), table_version=_table_version(server, state))
+    return ShardResponse(
+        Slots(moves[target]), b"", target_id=target.encode(), table_version=_table_version(server, state)
+    )
 
 
 def _held_slots(server: Server) -> int:
@@ -156,27 +158,29 @@ def _table_version(server: Server, state: ClusterState) -> bytes:
     return b"%b %d" % (server.run_id.encode(), state.table.version)
 
 
-def _query(server: Server, state: ClusterState, live: "LiveIndex", visit: Visit, visited: Visited) -> Answer:
+def _query(
+    server: Server, state: ClusterState, live: "LiveIndex", shard_request: ShardRequest, response: ShardResponse
+) -> Answer:
     from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
 
-    request = parse_request(live.definition, visit.arguments, visit.dialect)
+    request = parse_request(live.definition, shard_request.arguments, shard_request.dialect)
     if request.timeout_ms is None:
-        request.timeout_ms = visit.timeout_ms
-    is_info = visit.arguments[0] == b"FT.INFO"
+        request.timeout_ms = shard_request.timeout_ms
+    is_info = shard_request.arguments[0] == b"FT.INFO"
     if not upkeep.catch_up(server, live) and not is_info:
         return _BUILDING
-    live.uses += visit.role == AS_OWNER
-    slots = slot_flags(visited.slots)
-    part = queries.run_local_part(server, request, live, visit.rights, slots=slots, hidden=visit.hidden)
-    if is_info and visit.role != AS_OWNER:
+    live.uses += shard_request.role == AS_OWNER
+    slots = slot_flags(response.slots)
+    part = queries.run_local_part(server, request, live, shard_request.rights, slots=slots, hidden=shard_request.hidden)
+    if is_info and shard_request.role != AS_OWNER:
         # The other figures are those of the whole index, which this node gives as an owner.
         part.counts = Counter(documents=part.counts["documents"])
     percent = int(_PERCENT * live.built_share())
-    return visited._replace(
+    return response._replace(
         part=request.encode_part(part),
         built_percent=_PERCENT if upkeep.is_complete(server, live) else min(percent, _PERCENT - 1),
         uses=live.uses,
-        keys=_keys_of_source(server, state, live, visited.slots) if visit.role == AS_SOURCE else None,
+        keys=_keys_of_source(server, state, live, response.slots) if shard_request.role == AS_SOURCE else None,
     )
 
 
@@ -191,13 +195,15 @@ def _keys_of_source(server: Server, state: ClusterState, live: "LiveIndex", slot
     return keys
 
 
-def _delete(server: Server, state: ClusterState, live: "LiveIndex", visit: Visit, visited: Visited) -> Answer:
-    if visited.version != visit.version:
+def _delete(
+    server: Server, state: ClusterState, live: "LiveIndex", shard_request: ShardRequest, response: ShardResponse
+) -> Answer:
+    if response.version != shard_request.version:
         raise CommandError(b"ERR The index has changed while its documents were deleted. Send the command again")
-    deletion.require_rights(live, visit.rights)
-    if any(visited.slots >> slot & 1 for slot in state.key_moves.doubted):
+    deletion.require_rights(live, shard_request.rights)
+    if any(response.slots >> slot & 1 for slot in state.key_moves.doubted):
         return Later(b"waits until the target of a failed MIGRATE has deleted its copies")
     if not upkeep.catch_up(server, live):
         return _BUILDING
-    deletion.delete_documents(server, live, visit.rights, slot_flags(visited.slots))
-    return visited
+    deletion.delete_documents(server, live, shard_request.rights, slot_flags(response.slots))
+    return response

@@ -19,7 +19,7 @@ from trivet_node.server.search import upkeep
 from trivet_node.server.search.changes import deletes_documents
 from trivet_node.server.search.cluster import plans
 from trivet_node.server.search.cluster.jobs import Job, Limits, OutOfTime
-from trivet_node.server.search.cluster.messages import Visit, Visited, version_of
+from trivet_node.server.search.cluster.messages import ShardRequest, ShardResponse, version_of
 from trivet_node.server.search.cluster.state import ShardsWait, coordinator_of
 from trivet_node.server.search.cluster.usage import wake
 from trivet_node.server.search.rights import rights_of
@@ -48,22 +48,28 @@ def start_query(server: Server, client: Client, arguments: list[bytes], merge: M
     catalog, config = server.search.catalog, server.config
     entry = catalog.resolve(arguments[1])
     rights = rights_of(client, arguments)
-    visit = Visit(arguments, rights, version_of(entry), config.search_default_dialect, config.search_timeout)
+    shard_request = ShardRequest(
+        arguments, rights, version_of(entry), config.search_default_dialect, config.search_timeout
+    )
     words = [] if entry is None else entry.words
-    request = _parse_known(server, visit)
-    timeout_ms = visit.timeout_ms if request is None or request.timeout_ms is None else request.timeout_ms
+    request = _parse_known(server, shard_request)
+    timeout_ms = shard_request.timeout_ms if request is None or request.timeout_ms is None else request.timeout_ms
 
     def reply(job: Job) -> None:
-        answers: list[Visited] = _result_of(job)
+        answers: list[ShardResponse] = _result_of(job)
         definition = answers[0].definition
-        parsed = request if request is not None and definition is None else _parse(server, definition or words, visit)
+        parsed = (
+            request
+            if request is not None and definition is None
+            else _parse(server, definition or words, shard_request)
+        )
         result = merge(parsed, [parsed.decode_part(answer.part) for answer in answers])
         if arguments[0] == b"FT.INFO":
             _add_progress(result, answers)
         finish(parsed, result)
 
     limits = Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED
-    plan = plans.visit_all(state, catalog, visit._replace(queue_limit_ms=limits.answer_ms - _TRANSFER_MS // 2))
+    plan = plans.fan_out(state, catalog, shard_request._replace(queue_limit_ms=limits.answer_ms - _TRANSFER_MS // 2))
     _start(server, Job(plan, limits), ShardsWait(client, reply, None))
 
 
@@ -116,26 +122,26 @@ def _result_of(job: Job) -> Any:
     return job.result
 
 
-def _parse_known(server: Server, visit: Visit) -> "Request[Any, Any] | None":
+def _parse_known(server: Server, shard_request: ShardRequest) -> "Request[Any, Any] | None":
     """Parse a query for this node's version of the index. Only the shards can tell whether an error is real."""
     from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
 
     try:
-        live = upkeep.open_index(server, upkeep.resolve(server, visit.arguments[0], visit.arguments[1]))
-        return parse_request(live.definition, visit.arguments, visit.dialect)
+        live = upkeep.open_index(server, upkeep.resolve(server, shard_request.arguments[0], shard_request.arguments[1]))
+        return parse_request(live.definition, shard_request.arguments, shard_request.dialect)
     except CommandError:
         return None
 
 
-def _parse(server: Server, words: list[bytes], visit: Visit) -> "Request[Any, Any]":
+def _parse(server: Server, words: list[bytes], shard_request: ShardRequest) -> "Request[Any, Any]":
     from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
 
     # This names the extra if it is missing.
     live = upkeep.new_index(server, Entry(INDEX, words[1], 0, b"", words))
-    return parse_request(live.definition, visit.arguments, visit.dialect)
+    return parse_request(live.definition, shard_request.arguments, shard_request.dialect)
 
 
-def _add_progress(totals: Any, answers: list[Visited]) -> None:
+def _add_progress(totals: Any, answers: list[ShardResponse]) -> None:
     """Complete the result of FT.INFO. The slowest shard says how much is built."""
     percent = min(answer.built_percent for answer in answers)
     totals.is_indexing = percent < _PERCENT

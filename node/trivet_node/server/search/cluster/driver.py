@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from trivet_node.clients.client import Client
-from trivet_node.cluster import letters, messages, versions
+from trivet_node.cluster import messages, search_transport, versions
 from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.state import ANNOUNCE_SOON, ClusterState
 from trivet_node.command import CommandError
@@ -27,7 +27,16 @@ from trivet_node.server.connections import pause
 from trivet_node.server.execution.blocking import serve_ready_keys
 from trivet_node.server.search.cluster import answers, plans
 from trivet_node.server.search.cluster.jobs import Job, Limits, about
-from trivet_node.server.search.cluster.messages import Answer, Later, Question, Refused, Store, Visit, decode, encode
+from trivet_node.server.search.cluster.messages import (
+    Answer,
+    Later,
+    Question,
+    Refused,
+    ShardRequest,
+    Store,
+    decode,
+    encode,
+)
 from trivet_node.server.search.cluster.state import Coordinator, QueuedQuestion, ShardsWait, coordinator_of
 from trivet_node.server.search.queries import TIMED_OUT
 from trivet_node.server.state import CHECK_LOADING, Server
@@ -48,13 +57,13 @@ def work(server: Server, state: ClusterState, now_ms: int) -> None:
     clock = server.stopwatch.clock
     end_us = clock.lap_us() + _TURN_US
     _update_digest(server, state, coordinator, announces=True)
-    while state.mail.inbox:
-        _read_letter(server, coordinator, *state.mail.inbox.popleft(), now_ms)
+    while state.search.inbox:
+        _read_message(server, coordinator, *state.search.inbox.popleft(), now_ms)
     while coordinator.questions:
         _answer_oldest(server, state, coordinator, now_ms)
         if clock.lap_us() >= end_us:
             break
-    if state.mail.differing and coordinator.pull is None:
+    if state.search.differing and coordinator.pull is None:
         _start_pull(server, state, coordinator)
     for job, wait in list(coordinator.waits.items()):
         # A change goes on without its client, so that the shards do not stay different.
@@ -69,15 +78,15 @@ def work(server: Server, state: ClusterState, now_ms: int) -> None:
 
 
 def send(server: Server, state: ClusterState) -> None:
-    if state.mail.outboxes:
+    if state.search.outboxes:
         limit_bytes = server.config.cluster_link_sendbuf_limit // 2 or _SENT_AT_ONCE_BYTES
-        cluster.send_letters(server, min(limit_bytes, _SENT_AT_ONCE_BYTES))
+        cluster.send_search_messages(server, min(limit_bytes, _SENT_AT_ONCE_BYTES))
 
 
 def next_deadline(server: Server, state: ClusterState) -> int:
     """Return a monotonic time, 0 for "at once", or NEVER."""
     coordinator = coordinator_of(server)
-    if state.mail.inbox or coordinator.questions or letters.can_send(state):
+    if state.search.inbox or coordinator.questions or search_transport.can_send(state):
         return 0
     if coordinator.announced_generation != server.search.catalog.generation and server.role.is_primary:
         return 0
@@ -91,15 +100,15 @@ def _update_digest(server: Server, state: ClusterState, coordinator: Coordinator
         return
     coordinator.announced_generation = catalog.generation
     digest = catalog.digest().hex() if catalog.size_bytes != 0 else ""
-    if digest != state.mail.digest:
-        state.mail.digest = digest
+    if digest != state.search.digest:
+        state.search.digest = digest
         if announces and digest and state.myself.is_primary():
             state.todo |= ANNOUNCE_SOON
             cluster.commit(server)
 
 
 def _start_pull(server: Server, state: ClusterState, coordinator: Coordinator) -> None:
-    differing = state.mail.differing
+    differing = state.search.differing
     node = state.nodes.get(next(iter(differing)))
     del differing[next(iter(differing))]
     if node is None or not versions.understands(node, messages.SEARCH) or answers.hindrance(server, state, True):
@@ -108,12 +117,12 @@ def _start_pull(server: Server, state: ClusterState, coordinator: Coordinator) -
     coordinator.jobs.start(coordinator.pull)
 
 
-def _read_letter(server: Server, coordinator: Coordinator, link: int, letter: bytes, now_ms: int) -> None:
-    if letter == letters.RETURNED:
-        coordinator.jobs.receive_returned(link)
+def _read_message(server: Server, coordinator: Coordinator, link: int, data: bytes, now_ms: int) -> None:
+    if data == search_transport.REJECTED:
+        coordinator.jobs.receive_rejection(link)
         return
     try:
-        number, message = decode(letter)
+        number, message = decode(data)
     except ValueError as error:
         server.log.warning(f"Skipped a message about search on the cluster bus: {error}")
         return
@@ -125,23 +134,23 @@ def _read_letter(server: Server, coordinator: Coordinator, link: int, letter: by
 
 def _answer_oldest(server: Server, state: ClusterState, coordinator: Coordinator, now_ms: int) -> None:
     link, number, question, arrived_ms = coordinator.questions.popleft()
-    if link != letters.OWN_LINK and link not in state.links:
+    if link != search_transport.OWN_LINK and link not in state.links:
         return
-    if isinstance(question, Visit) and 0 < question.queue_limit_ms < now_ms - arrived_ms:
+    if isinstance(question, ShardRequest) and 0 < question.queue_limit_ms < now_ms - arrived_ms:
         error = b"%b: %b" % (TIMED_OUT, about(state.myself, b"has too many queries to run"))
-        letters.post(state, link, encode(number, Refused(error)))
+        search_transport.enqueue(state, link, encode(number, Refused(error)))
         return
     answer = _answer(server, state, link, question)
     # The coordinator sends the same entries to the other primaries.
     _update_digest(server, state, coordinator, announces=not isinstance(question, Store))
     if isinstance(answer, Later):
-        letters.post(state, link, encode(number, answer))
+        search_transport.enqueue(state, link, encode(number, answer))
     else:
-        cluster.post_answer(server, link, encode(number, answer))
+        cluster.enqueue_answer(server, link, encode(number, answer))
 
 
 def _answer(server: Server, state: ClusterState, link: int, question: Question) -> Answer:
-    if letters.waiting_bytes(state, link) > _WAITING_MAX_BYTES:
+    if search_transport.waiting_bytes(state, link) > _WAITING_MAX_BYTES:
         return Later(b"has too many answers that wait for the network")
     try:
         is_write = answers.writes(question)

@@ -9,13 +9,13 @@ answering Later.
     advance()          continue the plans that can; return those that have ended
     next_deadline()    when to call advance() if nothing happens before
 
-Questions go to the outboxes of `state.mail`. Times are monotonic milliseconds.
+Questions go to the outboxes of `state.search`. Times are monotonic milliseconds.
 """
 
 from collections.abc import Generator
 from typing import Any, Final, NamedTuple, TypeVar
 
-from trivet_node.cluster import letters, messages, versions
+from trivet_node.cluster import messages, search_transport, versions
 from trivet_node.cluster.nodes import NEVER, ClusterNode
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
@@ -115,7 +115,7 @@ class Jobs:
         if not job.unanswered:
             job.due_ms = 0
 
-    def receive_returned(self, link: int) -> None:
+    def receive_rejection(self, link: int) -> None:
         """The node behind a link has dropped questions."""
         for number, call in list(self._calls.items()):
             if call.link == link:
@@ -165,7 +165,7 @@ class Jobs:
             self._last_number += 1
             self._calls[self._last_number] = _Call(job, node, link)
             job.unanswered.add(self._last_number)
-            letters.post(state, link, encode(self._last_number, question))
+            search_transport.enqueue(state, link, encode(self._last_number, question))
         job.due_ms = now_ms + job.limits.answer_ms if job.unanswered else 0
 
 
@@ -191,6 +191,6 @@ def _pause(job: Job, pause: Pause, now_ms: int) -> None:
 def _link_to(state: ClusterState, node: ClusterNode) -> int | None:
     """Return the link over which a node can be asked now."""
     if node is state.myself:
-        return letters.OWN_LINK
+        return search_transport.OWN_LINK
     is_usable = node.link_is_up and not node.is_failing() and versions.understands(node, messages.SEARCH)
     return node.link if is_usable else None

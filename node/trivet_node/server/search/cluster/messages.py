@@ -1,14 +1,14 @@
 """The questions that a coordinator asks a primary, and their answers <-> bytes.
 
-    question   what the primary does                                         answer
-    Compare    sends its catalog, unless it has the same digest              Entries, Same
-    Store      stores the entries that are newer than its own                Same
-    Decide     makes a change to the catalog, as a lone node would           Entries, Refused
-    Visit      runs a query, or deletes documents, in some slots             Visited
-    Confirm    checks that its slot table has not changed since a Visit      Same
+    question       what the primary does                                              answer
+    Compare        sends its catalog, unless it has the same digest                   Entries, Same
+    Store          stores the entries that are newer than its own                     Same
+    Decide         makes a change to the catalog, as a lone node would                Entries, Refused
+    ShardRequest   runs a query, or deletes documents, in some slots                  ShardResponse
+    Confirm        checks that its slot table has not changed since a ShardRequest    Same
 
-The answer to any question can also be Later. A letter is a RESP array: the number of the question, the name of the
-message, and its fields in the order below. Numbers are decimal, sets of slots are ranges, and a list is a RESP array
+The answer to any question can also be Later. A message is a RESP array: the number of the question, the name of the
+class, and its fields in the order below. Numbers are decimal, sets of slots are ranges, and a list is a RESP array
 inside one string. A reader skips further fields.
 """
 
@@ -24,8 +24,8 @@ from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
 Slots = NewType("Slots", int)
 NO_SLOTS: Final = Slots(0)
 
-# Which of the wanted slots a Visit is for: those that the primary owns and keeps; those that it moves key by key to one
-# target; those that it gets key by key.
+# Which of the wanted slots a ShardRequest is for: those that the primary owns and keeps; those that it moves key by key
+# to one target; those that it gets key by key.
 AS_OWNER: Final = b"owner"
 AS_SOURCE: Final = b"source"
 AS_TARGET: Final = b"target"
@@ -47,7 +47,7 @@ class Decide(NamedTuple):
     arguments: list[bytes]
 
 
-class Visit(NamedTuple):
+class ShardRequest(NamedTuple):
     # A query, or FT.DROPINDEX to delete the documents.
     arguments: list[bytes]
     # The patterns of the keys that the caller may use; None: all keys.
@@ -89,7 +89,7 @@ class Later(NamedTuple):
     is_building: bool = False
 
 
-class Visited(NamedTuple):
+class ShardResponse(NamedTuple):
     # The slots that this answer stands for.
     slots: Slots
     # Empty if the primary has no such index.
@@ -110,12 +110,12 @@ class Visited(NamedTuple):
     table_version: bytes = b""
 
 
-Question = Compare | Store | Decide | Visit | Confirm
-Answer = Same | Entries | Refused | Later | Visited
+Question = Compare | Store | Decide | ShardRequest | Confirm
+Answer = Same | Entries | Refused | Later | ShardResponse
 
 _KINDS: Final[dict[bytes, Any]] = {
     kind.__name__.upper().encode(): kind
-    for kind in (Compare, Store, Decide, Visit, Confirm, Same, Entries, Refused, Later, Visited)
+    for kind in (Compare, Store, Decide, ShardRequest, Confirm, Same, Entries, Refused, Later, ShardResponse)
 }
 _EMPTY_LIST: Final = b"*0\r\n"
 
@@ -126,15 +126,15 @@ def version_of(entry: Entry | None) -> bytes:
 
 
 def encode(number: int, message: Question | Answer) -> bytes:
-    """Return the letter for a question with this number, or for its answer."""
+    """Return the bytes of a question with this number, or of its answer."""
     kinds = type(message).__annotations__.values()
     fields = [_CODECS[kind][0](value) for kind, value in zip(kinds, message, strict=True)]
     return encode_command([b"%d" % number, type(message).__name__.upper().encode(), *fields])
 
 
-def decode(letter: bytes) -> tuple[int, Question | Answer]:
-    """Return the number and the message of a letter. Raises ValueError."""
-    number, name, *fields = _decode_list(letter)
+def decode(data: bytes) -> tuple[int, Question | Answer]:
+    """Return the number of the question, and the message. Raises ValueError."""
+    number, name, *fields = _decode_list(data)
     if name not in _KINDS:
         raise ValueError(f"unknown message {name[:32]!r}")
     kinds = _KINDS[name].__annotations__.values()

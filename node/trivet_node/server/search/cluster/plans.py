@@ -1,6 +1,6 @@
 """What a coordinator asks, and in which order. jobs.py runs these generators.
 
-visit_all()    Each slot must be answered for exactly once, and all answers must be for one version of the index. The
+fan_out()      Each slot must be answered for exactly once, and all answers must be for one version of the index. The
                coordinator asks the owners that it knows, and asks again for the slots that remain.
 
                A slot that moves key by key has three steps. The source answers for its keys, and names them. The target
@@ -34,10 +34,10 @@ from trivet_node.server.search.cluster.messages import (
     Question,
     Refused,
     Same,
+    ShardRequest,
+    ShardResponse,
     Slots,
     Store,
-    Visit,
-    Visited,
     version_of,
 )
 
@@ -56,15 +56,15 @@ class Change:
         self.has_begun = False
 
 
-class _Tour:
-    """The answers to one Visit so far."""
+class _Responses:
+    """The answers to one ShardRequest so far."""
 
     def __init__(self) -> None:
         self.wanted = ALL_SLOTS
-        self.answers: list[Visited] = []
+        self.answers: list[ShardResponse] = []
         self.nodes: dict[ClusterNode, None] = {}
 
-    def add(self, node: ClusterNode, answer: Visited) -> None:
+    def add(self, node: ClusterNode, answer: ShardResponse) -> None:
         self.answers.append(answer)
         self.nodes[node] = None
 
@@ -72,59 +72,63 @@ class _Tour:
         return len({answer.version for answer in self.answers}) <= 1
 
 
-def visit_all(state: ClusterState, own: Catalog, visit: Visit) -> Plan[list[Visited]]:
+def fan_out(state: ClusterState, own: Catalog, shard_request: ShardRequest) -> Plan[list[ShardResponse]]:
     """Return answers that stand for each document once. Raises the error of the command."""
-    tour = _Tour()
+    responses = _Responses()
     while True:
-        obstacle = yield from _visit_owners(state, visit, tour)
-        if not tour.has_one_version():
-            obstacle = (yield from _equalize(own, list(tour.nodes), Catalog(True), False)) or _DIFFERENT
-            tour = _Tour()
-        elif not tour.wanted:
+        obstacle = yield from _ask_owners(state, shard_request, responses)
+        if not responses.has_one_version():
+            obstacle = (yield from _equalize(own, list(responses.nodes), Catalog(True), False)) or _DIFFERENT
+            responses = _Responses()
+        elif not responses.wanted:
             break
         yield obstacle
-    for answer in tour.answers:
+    for answer in responses.answers:
         if answer.error:
             raise CommandError(answer.error)
-    return tour.answers
+    return responses.answers
 
 
-def _visit_owners(state: ClusterState, visit: Visit, tour: _Tour) -> Plan[Pause]:
+def _ask_owners(state: ClusterState, shard_request: ShardRequest, responses: _Responses) -> Plan[Pause]:
     """Ask once for the slots that are still wanted. Return the obstacle, for the case that some remain."""
-    shares = {node: Slots(node.slots & tour.wanted) for node in state.voters() if node.slots & tour.wanted}
-    answers = yield {node: visit._replace(slots=slots) for node, slots in shares.items()}
+    shares = {node: Slots(node.slots & responses.wanted) for node in state.voters() if node.slots & responses.wanted}
+    answers = yield {node: shard_request._replace(slots=slots) for node, slots in shares.items()}
     obstacle = _obstacle(answers) or _unowned(state)
     for node, answer in answers.items():
-        if not isinstance(answer, Visited):
+        if not isinstance(answer, ShardResponse):
             continue
         if answer.slots:
-            tour.add(node, answer)
-            tour.wanted &= ~answer.slots
+            responses.add(node, answer)
+            responses.wanted &= ~answer.slots
         if answer.open_slots:
-            obstacle = (yield from _visit_open(state, visit._replace(slots=answer.open_slots), node, tour)) or obstacle
+            obstacle = (
+                yield from _ask_for_open_slots(state, shard_request._replace(slots=answer.open_slots), node, responses)
+            ) or obstacle
     return obstacle or _MOVED
 
 
-def _visit_open(state: ClusterState, visit: Visit, source: ClusterNode, tour: _Tour) -> Plan[Pause | None]:
+def _ask_for_open_slots(
+    state: ClusterState, shard_request: ShardRequest, source: ClusterNode, responses: _Responses
+) -> Plan[Pause | None]:
     """Ask for slots that move key by key from `source`, for one target after the other."""
-    while slots := Slots(visit.slots & tour.wanted):
-        answers = yield {source: visit._replace(role=AS_SOURCE, slots=slots)}
+    while slots := Slots(shard_request.slots & responses.wanted):
+        answers = yield {source: shard_request._replace(role=AS_SOURCE, slots=slots)}
         first = answers[source]
-        if not isinstance(first, Visited) or not first.slots:
+        if not isinstance(first, ShardResponse) or not first.slots:
             return _obstacle(answers)
         target = present_primary(state, first.target_id.decode("latin-1"))
         if target is None:
             return Pause(about(source, b"moves a slot to a node that this one does not know"))
-        answers = yield {target: visit._replace(role=AS_TARGET, slots=first.slots, hidden=first.keys)}
+        answers = yield {target: shard_request._replace(role=AS_TARGET, slots=first.slots, hidden=first.keys)}
         second = answers[target]
-        if not isinstance(second, Visited) or second.slots != first.slots:
+        if not isinstance(second, ShardResponse) or second.slots != first.slots:
             return _obstacle(answers) or Pause(about(target, b"does not import a slot that moves to it"))
         answers = yield {source: Confirm(first.table_version)}
         if not isinstance(answers[source], Same):
             return _obstacle(answers)
-        tour.add(source, first)
-        tour.add(target, second)
-        tour.wanted &= ~first.slots
+        responses.add(source, first)
+        responses.add(target, second)
+        responses.wanted &= ~first.slots
     return None
 
 
@@ -136,7 +140,7 @@ def change(state: ClusterState, own: Catalog, wanted: Change, rights: list[bytes
     wanted.has_begun = True
     index = merged.resolve(wanted.arguments[1])
     if deletes_documents(wanted.arguments) and index is not None:
-        yield from visit_all(state, own, Visit(wanted.arguments, rights, version_of(index)))
+        yield from fan_out(state, own, ShardRequest(wanted.arguments, rights, version_of(index)))
     entries = yield from _decide(state, wanted)
     yield from _tell_all(state, Store(entries))
 

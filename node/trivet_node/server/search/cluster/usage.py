@@ -25,5 +25,5 @@ def wake(server: Server) -> None:
 
 def is_in_use(server: Server, state: ClusterState) -> bool:
     """Return whether driver.py may have something to do."""
-    search, mail = server.search, state.mail
-    return search.coordinator is not None or search.catalog.size_bytes != 0 or bool(mail.inbox or mail.differing)
+    search, traffic = server.search, state.search
+    return search.coordinator is not None or search.catalog.size_bytes != 0 or bool(traffic.inbox or traffic.differing)
