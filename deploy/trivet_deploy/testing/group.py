@@ -278,7 +278,7 @@ class ServerGroup(ABC):
         self._wait_until(lambda: self._problem() or self._sync_problem(), self._processes(), timeout_s)
 
     def flush(self) -> None:
-        """Delete all keys and functions."""
+        """Delete all keys, search indexes and functions."""
         for node in self.nodes:
             if node.role == "primary" and node.state == "running":
                 self._server(node).ask("data", _flush)

@@ -54,7 +54,8 @@ def _settings(server: Server) -> Hashable:
 
 
 def _data(server: Server) -> Hashable:
-    return None if server.keyspace.size() or server.scripts.libraries.libraries else "none"
+    has_data = server.keyspace.size() or server.scripts.libraries.libraries or server.search.catalog.has_indexes()
+    return None if has_data else "none"
 
 
 def _waits(server: Server) -> Hashable:

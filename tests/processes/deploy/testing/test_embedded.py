@@ -351,6 +351,15 @@ def test_servers_go_on_after_an_interrupted_call():
         signal.signal(signal.SIGUSR1, previous)
 
 
+@in_both_forms
+def test_the_clean_start_drops_an_index_without_keys(form):
+    with LocalServer(server=form) as server, connect(server.url) as client:
+        for _ in range(2):
+            assert server.clean()
+            assert not client.execute_command("FT._LIST")
+            client.execute_command("FT.CREATE", "notes", "SCHEMA", "text", "TEXT")
+
+
 def test_a_client_that_reads_late_gets_all_replies_in_order():
     values = [bytes([65 + number % 26]) * (3 if number % 2 else 300_000) for number in range(100)]
     with embedded() as store, redis.Redis.from_url(store.url, socket_timeout=60) as client:
