@@ -33,6 +33,7 @@ from tests.support.processes import (
 )
 from trivet_client.sync import ClusterClient
 from trivet_deploy import LocalCluster
+from trivet_deploy.admin.backup import loading
 from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.reporting import TemporaryError
 from trivet_deploy.admin.backup.snapshots import Download
@@ -315,6 +316,28 @@ def test_documents_are_restored_only_where_they_fit(node: ServerProcess, tmp_pat
         old.call("SET", "kept", 1)
         assert "JSON documents" in trivet("restore", tmp_path / "backup", at(old), "--flush", status=1)
         assert old.call("KEYS", "*") == [b"kept"]
+
+
+def test_a_restore_waits_until_replicas_have_the_indexes(
+    node: ServerProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(loading, "REPLICAS_TIMEOUT_MS", 2000)
+    node.call("FT.CREATE", "docs", "SCHEMA", "tag", "TAG")
+    trivet("backup", at(node), tmp_path / "backup")
+    node.call("FT.DROPINDEX", "docs")
+    with start_trivet_node(tmp_path / "replica") as replica:
+        replica.call("REPLICAOF", HOST, node.port)
+        wait_until(lambda: b"state=online" in node.call("INFO", "replication"), TIMEOUT_S, "the replica follows")
+        pid = int(info_fields(replica.call("INFO", "server"))["process_id"])
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            assert "lags" in trivet("restore", tmp_path / "backup", at(node))
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        monkeypatch.undo()
+        node.call("FT.DROPINDEX", "docs")
+        assert "lags" not in trivet("restore", tmp_path / "backup", at(node))
+        assert replica.call("FT._LIST") == [b"docs"]
 
 
 def test_an_interrupted_restore_runs_again(saved: Saved, node: ServerProcess, inject: Inject) -> None:

@@ -21,7 +21,7 @@ from trivet_wire.connection import ErrorReply, encode_request
 from trivet_wire.reply_reader import checked
 
 _LIMITS: Final = EncodingLimits()
-_REPLICAS_TIMEOUT_MS: Final = 30_000
+REPLICAS_TIMEOUT_MS: Final = 30_000
 _QUOTED_KEY_MAX: Final = 128
 _SET: Final = b"*3\r\n$3\r\nSET\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n"
 _SET_EXPIRING: Final = b"*5" + _SET[2:] + b"$4\r\nPXAT\r\n$%d\r\n%b\r\n"
@@ -78,7 +78,7 @@ class Loader:
 
         async def wait(connection: Connection) -> bool:
             await self._check_replies(connection)
-            return int(checked(await connection.call("WAIT", replicas, _REPLICAS_TIMEOUT_MS))) >= replicas
+            return int(checked(await connection.call("WAIT", replicas, REPLICAS_TIMEOUT_MS))) >= replicas
 
         return await self._on_connection(wait)
 

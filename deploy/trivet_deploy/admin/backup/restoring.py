@@ -19,6 +19,7 @@ from typing import Final, Literal
 import attrs
 import trio
 
+from trivet_deploy.admin.backup import loading
 from trivet_deploy.admin.backup.contents import Contents, RdbFile, verify
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
@@ -35,13 +36,14 @@ from trivet_node.values.hashes import from_pairs
 from trivet_node.values.json.documents import new_document
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument
-from trivet_wire.reply_parsing import entry_fields
+from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.slots import key_slot
 from trivet_wire.units import MS_PER_S
 
 # What happens if the target has data.
 Existing = Literal["refuse", "replace", "flush"]
 _LIBRARY_NAME: Final = re.compile(rb"name=\W?(\w+)", re.IGNORECASE)
+_POLL_S: Final = 0.1
 
 
 @attrs.define
@@ -101,7 +103,7 @@ class Restore:
         if self._existing != "refuse" or await self._servers.call(self._marker_owner(layout), "EXISTS", self._marker):
             return
         for primary in layout:
-            keys = sum(int(entry["keys"]) for entry in _numbered(primary, "db"))
+            keys = sum(int(entry["keys"]) for entry in _numbered(primary.info, "db"))
             libraries = len(await self._servers.call(primary.address, "FUNCTION", "LIST"))
             if keys or libraries:
                 raise BackupError(
@@ -168,9 +170,27 @@ class Restore:
             await self._send_file(contents, restored)
         await self._create_indexes(layout[0].address, restored)
         for primary, loader in zip(layout, self._loaders, strict=True):
-            if not await loader.finish(sum(entry["state"] == "online" for entry in _numbered(primary, "slave"))):
+            replicas = sum(entry["state"] == "online" for entry in _numbered(primary.info, "slave"))
+            if not await loader.finish(replicas):
                 self._reporter.notify(f"A replica of {primary.address} lags. A failover now would lose keys.")
+            elif restored.indexes and not await self._wait_for_offset(primary.address, replicas):
+                self._reporter.notify(f"A replica of {primary.address} lags. A failover now could lose search indexes.")
         return restored
+
+    async def _wait_for_offset(self, address: Address, replicas: int) -> bool:
+        """Return whether so many replicas have acknowledged in time all that the primary has written until now.
+
+        WAIT covers only the writes of its own connection, and a shard gets the indexes over the cluster bus.
+        """
+        deadline_s = trio.current_time() + loading.REPLICAS_TIMEOUT_MS / MS_PER_S
+        info = info_fields(await self._servers.call(address, "INFO", "replication"))
+        offset = int(info["master_repl_offset"])
+        while sum(int(entry["offset"]) >= offset for entry in _numbered(info, "slave")) < replicas:
+            if trio.current_time() >= deadline_s:
+                return False
+            await trio.sleep(_POLL_S)
+            info = info_fields(await self._servers.call(address, "INFO", "replication"))
+        return True
 
     async def _create_indexes(self, address: Address, restored: Restored) -> None:
         """In a cluster, one node tells all shards. A target without search still gets the keys."""
@@ -217,9 +237,9 @@ class Restore:
             raise BackupError(f"{contents.path} has changed since it was verified")
 
 
-def _numbered(primary: Primary, prefix: str) -> list[dict[str, str]]:
+def _numbered(info: dict[str, str], prefix: str) -> list[dict[str, str]]:
     """Return the parts of the fields of INFO that have names such as `db0` and `db1`."""
-    return [entry_fields(text) for name, text in primary.info.items() if name.removeprefix(prefix).isdigit()]
+    return [entry_fields(text) for name, text in info.items() if name.removeprefix(prefix).isdigit()]
 
 
 def _merged_libraries(files: list[Contents], reporter: Reporter) -> list[bytes]:
