@@ -140,8 +140,9 @@ class Options:
     connect_timeout_s         the time to connect to a node, and again for each step of the login. The lookup of a host
                               name can take 15 seconds more.
     response_timeout_s        a connection counts as broken if the server is silent for this long while a reply is due
-    max_connections_per_node  the most connections for commands to one node. Blocking commands, WATCH and WAIT need one
-                              each, and wait at this limit. All other calls share one, which is always available.
+    max_connections_per_node  the most connections for commands to one node. Blocking commands, searches, WATCH and WAIT
+                              need one each, and wait at this limit. All other calls share one, which is always
+                              available.
     credentials               a function that returns (username, password) for each new connection. It runs in a
                               thread, and must return within `connect_timeout_s`.
     address_remap             a function that takes an address that a node or a sentinel has named, and returns the

@@ -15,6 +15,7 @@ scan             which nodes a scan must still visit while slots move
 discovery        when to fetch the topology; `sources` says how
 router           chooses the node for a command
 calls            a command with its keys and attempts; `command_table` and `known_commands` find the keys
+index_waits      for how long a search may wait for its index
 nodes            the connections to each server
 link             one connection: requests out, replies in; `handshake` opens it
 """

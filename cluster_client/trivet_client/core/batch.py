@@ -191,7 +191,12 @@ class Batch(Job):
                 chosen[replicas] = machine.rng.choice(healthy) if healthy else None
             groups.setdefault(None if call.slot in on_primary else chosen[replicas], []).append(call)
         for address, group in groups.items():
-            if address is not None:
+            if address is None:
+                continue
+            if block_s := sum([call.block_s for call in group]):
+                # Commands on indexes have no slot, so this is no cluster, and the link needs no READONLY.
+                self._send(address, group, block_s)
+            else:
                 self._submit(machine.nodes.shared(address, machine.clustered), group, 0.0)
         return groups.get(None, ())
 

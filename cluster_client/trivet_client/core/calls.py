@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from trivet_client.arguments import TEXT_TYPES, Argument, as_words, encode_argument, pack_command, pack_words
 from trivet_client.core.command_table import CommandInfo, CommandTable
+from trivet_client.core.index_waits import INDEX_COMMANDS, index_wait_s
 from trivet_client.core.known_commands import KNOWN_COMMANDS
 from trivet_client.core.link import Link
 from trivet_client.errors import CrossSlotError
@@ -55,6 +56,8 @@ class Call:
     # For how long the server may rightly delay the reply.
     block_s = 0.0
     wait: Wait | None = None
+    # The delay is for an index, not for another client. So a replica can run the call, if it only reads.
+    waits_for_index = False
     # The source of an EVALSHA, if the client knows it.
     script: bytes | None = None
     # Do not send the call to a replica, even if it only reads.
@@ -121,9 +124,10 @@ class Call:
 
     def shorten_block(self, blocked_s: float) -> None:
         """Let the next attempt block only for the rest of the command's timeout."""
-        if self.wait is not None and self.block_s < math.inf:
+        if (self.wait is not None or self.waits_for_index) and self.block_s < math.inf:
             self.block_s = max(SHORTEST_MS / MS_PER_S, self.block_s - blocked_s)
-            self._continue(self.wait)
+            if self.wait is not None:
+                self._continue(self.wait)
 
     def fix_ids(self, bookmark: bytes) -> None:
         """Let the next attempt of an XREAD read after the IDs that `$` has meant in this one."""
@@ -212,7 +216,8 @@ class CallMaker:
         info = self.table.info(arguments)
         call = Call(arguments, self.slot_of([arguments[index] for index in info.key_positions(arguments)]), info)
         self._add_particulars(call, arguments)
-        if info.has_only_first_key and self.table.describes(arguments[0]) and not (info.blocks or call.is_binary):
+        is_special = info.blocks or call.is_binary or call.waits_for_index
+        if info.has_only_first_key and self.table.describes(arguments[0]) and not is_special:
             self._simple[words[0] if isinstance(words[0], str) else arguments[0]] = info
         return call
 
@@ -254,6 +259,8 @@ class CallMaker:
             elif name.lower() not in NAMES:
                 # The client does not know where a module's command has its timeout.
                 call.block_s = math.inf
+        elif name in INDEX_COMMANDS:
+            call.block_s, call.waits_for_index = index_wait_s(name, arguments), True
         elif name in (b"DUMP", b"FUNCTION DUMP"):
             call.is_binary = True
         elif name == b"PUBLISH" and len(arguments) > 1:

@@ -1,7 +1,7 @@
 """The links to each server.
 
 shared      one for each purpose; all ordinary calls use it at the same time
-borrowed    for one caller at a time: blocking commands, WATCH, WAIT. Limited, and used again
+borrowed    for one caller at a time: blocking commands, searches, WATCH, WAIT. Limited, and used again
 dedicated   for one owner until it closes: subscriptions and raw connections
 
 A blocked link is rightly silent. To learn whether its server lives, the shared link sends heartbeats meanwhile.

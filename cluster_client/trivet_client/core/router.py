@@ -64,9 +64,9 @@ class Router:
 
     def replicas_for(self, call: Call) -> tuple[Address, ...]:
         """Return the replicas that may run `call`. After a failed attempt, only the primary may."""
-        if call.attempts or call.primary_only or call.node or call.block_s or not call.info.reads_only:
+        if call.attempts or call.primary_only or call.node or not call.info.reads_only:
             return ()
-        if call.name in _CURSOR_COMMANDS:
+        if (call.block_s and not call.waits_for_index) or call.name in _CURSOR_COMMANDS:
             return ()
         slot = call.slot if self._clustered else 0
         shard = None if slot is None or slot in self.moves else self.fetched.owners[slot]

@@ -1,0 +1,80 @@
+"""A search that waits for the build of its index gets the server's reply, and other commands run meanwhile."""
+
+from functools import partial
+from time import monotonic
+
+import anyio
+import pytest
+
+from tests.simulation.client.applications import connect, machine_of, together
+from trivet_client import ServerError
+from trivet_client.events import ConnectionFailed, Retry
+from trivet_client.search import TagField
+from trivet_node.server.search import upkeep
+
+pytestmark = [pytest.mark.interpreted, pytest.mark.trivet_seeds(1), pytest.mark.shells("asyncio", "trio")]
+
+
+async def during_build(shell, servers, build_s, command):
+    """Return the result of `command(client)`, or its error as text, with an index that is incomplete for `build_s`."""
+    events = []
+    async with connect(shell, servers, on_event=events.append) as client:
+        await client.ft_create("docs", TagField("tag"), prefix="doc:")
+        await client.hset("doc:1", "tag", "red")
+
+        async def run():
+            await anyio.sleep(0.1)
+            try:
+                return await command(client)
+            except ServerError as error:
+                return str(error)
+
+        async def write_until_built():
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(upkeep, "catch_up", lambda *_: False)
+                patch.setattr(upkeep, "is_complete", lambda *_: False)
+                began_at = monotonic()
+                for count in range(1, build_s + 1):
+                    await anyio.sleep(1)
+                    assert await client.incr("count") == count
+                assert monotonic() - began_at < build_s + 1
+
+        _, result = await together(write_until_built, run)
+    assert [event for event in events if isinstance(event, ConnectionFailed | Retry)] == []
+    return result
+
+
+def search(client, **options):
+    return client.ft_search("docs", "@tag:{red}", **options)
+
+
+def drop(client):
+    return client.ft_dropindex("docs", delete_documents=True)
+
+
+async def test_a_search_gets_its_result(shell, trivet_server):
+    assert (await during_build(shell, trivet_server, 8, search)).total == 1
+
+
+async def test_a_search_gets_the_timeout_error_of_the_server(shell, trivet_server):
+    assert (await during_build(shell, trivet_server, 12, search)).startswith("Timeout limit was reached")
+
+
+@pytest.mark.parametrize("timeout_ms", [40_000, 0])
+async def test_a_search_waits_for_its_own_timeout(shell, trivet_server, timeout_ms):
+    assert (await during_build(shell, trivet_server, 32, partial(search, timeout=timeout_ms))).total == 1
+
+
+async def test_deleting_the_documents_waits_without_a_limit(shell, trivet_server):
+    assert await during_build(shell, trivet_server, 32, drop) is True
+
+
+@pytest.mark.trivet_sentinels(sync=False)
+async def test_searches_still_go_to_replicas_and_reuse_their_connection(shell, trivet_sentinels):
+    async with connect(shell, trivet_sentinels, read_from_replicas=True) as client:
+        await client.ft_create("docs", TagField("tag"), prefix="doc:")
+        await anyio.sleep(1)
+        for _ in range(20):
+            await search(client)
+        assert "cmdstat_ft.search" not in str(await client.execute_command("INFO", "commandstats"))
+        assert all(len(node.lent) <= 1 for node in machine_of(client).nodes._nodes.values())
