@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.relays import NO_RECEIPTS, UNKNOWN, Scene, lose_reply
+from trivet_node.server.search import upkeep
 
 OFFERS = pytest.mark.parametrize("errors", [{}, NO_RECEIPTS], ids=["receipts", "no receipts"])
 
@@ -67,3 +68,19 @@ def test_a_cursor_ends_with_its_primary():
     scene.recover()
     assert open_cursor(client) != read
     assert client.send(read)[0].startswith("Cursor not found")
+
+
+@pytest.mark.interpreted
+def test_a_search_waits_for_its_index_beyond_the_hold_timeout_and_delays_nobody(monkeypatch):
+    scene = Scene()
+    client, other = client_with_documents(scene), scene.connect()
+    monkeypatch.setattr(upkeep, "catch_up", lambda *_: False)
+    monkeypatch.setattr(upkeep, "is_complete", lambda *_: False)
+    assert client.send("FT.SEARCH i * LIMIT 0 0 TIMEOUT 0") == []
+    scene.break_links()
+    for count in range(1, 41):
+        scene.wait(1000)
+        assert (other.send("INCR count"), client.read()) == ([count], [])
+    monkeypatch.undo()
+    scene.wait(100)
+    assert client.read() == [[4]]
