@@ -73,7 +73,7 @@ class Indexes(KeyFollower):
         if self._changed.moved:
             self._queue_moved()
         elif not live.is_built():
-            live.build_one()
+            live.build_one(self._changed.keys)
         elif live.has_expired():
             live.expire_one()
             self._take(len(self._changed.keys))
@@ -91,7 +91,7 @@ class Indexes(KeyFollower):
         elif self._dropped:
             self._free_some()
         elif (unbuilt := self._first_unbuilt()) is not None:
-            unbuilt.build_one()
+            unbuilt.build_one(self._changed.keys)
         elif self._changed.keys:
             self._take(1)
         else:
@@ -133,7 +133,7 @@ class Indexes(KeyFollower):
     def _queue_moved(self) -> None:
         keys = [key_of(entry) for entry in self._changed.moved.pop()]
         for live in self.live.values():
-            live.queue += [key for key in keys if live.definition.covers(key)]
+            live.queue.update({key: None for key in keys if live.definition.covers(key)})
 
     def _free_some(self) -> None:
         index, size_bytes = self._dropped[0]

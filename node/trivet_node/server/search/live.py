@@ -43,7 +43,7 @@ class LiveIndex:
         # An internal error has left the index incomplete.
         self.has_failed: bool = False
         # The keys that the build or a slot move has found, and that are not indexed yet.
-        self.queue: list[bytes] = []
+        self.queue: dict[bytes, None] = {}
         # For each document, the earliest time at which the key or one of its fields expires.
         self.expiry_times: ExpiryTimes = ExpiryTimes()
         self._database: Database = database
@@ -65,10 +65,15 @@ class LiveIndex:
             return 1.0
         return min(_ALMOST_ALL, max(0, int(self._scanned) - len(self.queue)) / max(1, int(self._database.size)))
 
-    def build_one(self) -> None:
-        """Index one key of the queue, or fill the queue from the next segment. The index must not be built yet."""
+    def build_one(self, changed: dict[bytes, bool]) -> None:
+        """Index one key of the queue, or fill the queue from the next segment. The index must not be built yet.
+
+        Leave out the keys that ChangedKeys has with a new value, so that no value is indexed twice.
+        """
         if self.queue:
-            self.refresh(self.queue.pop(), True)
+            key = self.queue.popitem()[0]
+            if not changed.get(key, False):
+                self.refresh(key, True)
             return
         segment = self._database.table.segment_at(self._position)
         for row in range(segment.size):
@@ -76,7 +81,7 @@ class LiveIndex:
                 self._scanned += 1
                 key = key_of(segment.entries[row])
                 if self.definition.covers(key):
-                    self.queue.append(key)
+                    self.queue[key] = None
         self._position = segment.end
 
     def refresh(self, key: bytes, has_new_value: bool) -> None:
@@ -89,6 +94,7 @@ class LiveIndex:
             del self._hidden[key]
             has_new_value = True
         if has_new_value:
+            self.queue.pop(key, None)
             value = database.find_raw(key)
             self._put(key, value.hash if isinstance(value, ExpiringHash) else value)
         first_ms = database.field_expiry_times.get(key)
@@ -103,7 +109,7 @@ class LiveIndex:
         """Queue the hidden keys if they may be alive again, or must be deleted now. Call this before each query."""
         keyspace = self._database.keyspace
         if self._hidden and (keyspace.now_ms < self._hidden_at_ms or keyspace.expire_mode == EXPIRE_DELETES):
-            self.queue.extend(self._hidden)
+            self.queue.update(self._hidden)
             self._hidden = {}
 
     def has_expired(self) -> bool:

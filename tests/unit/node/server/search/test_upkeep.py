@@ -5,8 +5,10 @@ import sys
 import pytest
 
 from tests.support.indexed_node import COUNT, CREATE, settle
+from tests.support.node import TestNode
 from tests.support.receipts import loaded
 from tests.support.replication import ReplicationNode, synchronized
+from trivet_node.server.search import upkeep
 from trivet_node.system.imports import report_imports
 from trivet_node.values.progress import PROGRESS
 
@@ -47,3 +49,15 @@ def test_each_imported_module_counts_as_progress(tmp_path, monkeypatch):
     finally:
         PROGRESS.attach(None)
     assert len(reports) == 2
+
+
+@pytest.mark.parametrize("pieces", range(5))
+def test_a_value_that_is_written_during_the_build_is_indexed_once(pieces):
+    node = TestNode()
+    node.run("FT.CREATE i SCHEMA n NUMERIC")
+    upkeep.follow_catalog(node.server)
+    node.run("HSET k n text")
+    for _ in range(pieces):
+        node.server.search.indexes.advance_any()
+    info = node.run("FT.INFO i")
+    assert info[info.index(b"hash_indexing_failures") + 1] == 1
