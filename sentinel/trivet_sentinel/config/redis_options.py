@@ -61,7 +61,7 @@ advertised-version cluster-secret cluster-secret-previous cluster-secret-require
 cluster-databases cluster-forget-failed-after cluster-isolation-timeout cluster-slot-migration-log-max-len
 cluster-slot-stats-enabled huge-pages lua-memory-limit replica-recovery-wait replica-replaced-files
 receipts-max-age receipts-max-memory receipts-max-sessions
-replication-mode availability-zone host-id
+replication-mode availability-zone host-id search-default-dialect search-timeout
 enable-test-clock test-clock-offset-ms
 """
 # Redis does not use them in a sentinel either, or they change nothing that its clients notice.

@@ -31,6 +31,7 @@ _SHARED: Final = (
     *("appendonly", "appendfsync", "save", "maxmemory", "maxmemory-policy", "notify-keyspace-events"),
     *("min-replicas-to-write", "min-replicas-max-lag", "repl-backlog-size", "proto-max-bulk-len"),
     *("busy-reply-threshold", "lua-memory-limit", "acl-pubsub-default", "shutdown-on-sigterm", "advertised-version"),
+    *("search-default-dialect", "search-timeout"),
     *("cluster-node-timeout", "cluster-isolation-timeout", "cluster-require-full-coverage", "cluster-secret-required"),
     *("cluster-allow-reads-when-down", "cluster-allow-pubsubshard-when-down", "cluster-allow-replica-migration"),
     *("cluster-replica-no-failover", "cluster-replica-validity-factor", "cluster-migration-barrier"),
