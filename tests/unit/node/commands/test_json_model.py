@@ -159,8 +159,17 @@ def _step(rng: random.Random, node: TestNode, root: dict[str, Any]) -> None:
     value = _value(rng, 2)
     text = _text(value)
     arguments: dict[str, list[Any]] = {
-        "SET": [text], "MERGE": [text], "DEL": [], "CLEAR": [], "NUMINCRBY": [200], "TOGGLE": [],
-        "STRAPPEND": ['"ß"'], "ARRAPPEND": [text], "ARRINSERT": [0, text], "ARRPOP": [0], "ARRTRIM": [1, 2],
+        "SET": [text],
+        "MERGE": [text],
+        "DEL": [],
+        "CLEAR": [],
+        "NUMINCRBY": [200],
+        "TOGGLE": [],
+        "STRAPPEND": ['"ß"'],
+        "ARRAPPEND": [text],
+        "ARRINSERT": [0, text],
+        "ARRPOP": [0],
+        "ARRTRIM": [1, 2],
     }
     name = rng.choice(list(arguments))
     if name in ("SET", "MERGE") and not found:
