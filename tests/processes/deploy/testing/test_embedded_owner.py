@@ -12,7 +12,6 @@ import time
 from pathlib import Path
 from unittest import mock
 
-import freezegun
 import psutil
 import pytest
 import redis
@@ -139,11 +138,20 @@ def test_keys_follow_the_fixed_value_of_a_mock(start):
 
 
 def test_servers_follow_automatic_ticks_and_use_up_none():
-    requests = b"".join(map(encode_request, [("BLPOP", "none", "0.25"), ("TIME",), WORK[-1]]))
-    with embedded() as store, freezegun.freeze_time("2001-09-09 01:46:40", auto_tick_seconds=15) as clock:
-        assert b"1000000000" in work_on(store.port, requests)
-        assert clock().second == 40
-        assert b"1000000015" in work_on(store.port, requests)
+    # In this process, a thread of an earlier test could read the clock, and so use up a tick.
+    script = """
+import freezegun, socket, trivet_deploy
+with trivet_deploy.embedded() as store, socket.create_connection(("127.0.0.1", store.port), 30) as connection:
+    replies = connection.makefile("rb")
+
+    def server_time():
+        connection.sendall(b"BLPOP none 0.25\\r\\nTIME\\r\\n")
+        return [replies.readline().strip().decode() for _ in range(6)][3]
+
+    with freezegun.freeze_time("2001-09-09 01:46:40", auto_tick_seconds=15) as clock:
+        print(server_time(), clock().second, server_time())
+"""
+    assert run_script(script) == ["1000000000", "40", "1000000015"]
 
 
 def test_the_owner_is_asked_for_the_time_only_while_it_is_mocked():
