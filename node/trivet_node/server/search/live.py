@@ -1,7 +1,7 @@
 """One index over the keys of a database.
 
-The build reads the table in the order of the keys' codes, which no change of the table disturbs. The index has no key
-from `_position` on, so changes of such keys need no work.
+The build reads the table in the order of the keys' codes, which no change of the table disturbs. A key that is
+written meanwhile is indexed at once, as in Redis, because programs take the count in FT.INFO for that of their writes.
 
 The index has its own map of expiry times. So a query finds the expired documents without a look at the others. A
 primary deletes them. A replica or a paused primary must keep them, and hides them instead: it takes the keys or
@@ -49,6 +49,8 @@ class LiveIndex:
         self._database: Database = database
         self._log: Log = log
         self._position: i64 = 0
+        # The keys from `_position` on that are indexed already.
+        self._ahead: set[bytes] = set()
         self._scanned: i64 = 0
         self._hidden: dict[bytes, None] = {}
         self._hidden_at_ms: i64 = 0
@@ -80,16 +82,20 @@ class LiveIndex:
             if segment.code(row) >= self._position:
                 self._scanned += 1
                 key = key_of(segment.entries[row])
-                if self.definition.covers(key):
+                if key in self._ahead:
+                    self._ahead.remove(key)
+                elif self.definition.covers(key):
                     self.queue[key] = None
         self._position = segment.end
 
     def refresh(self, key: bytes, has_new_value: bool) -> None:
         """Index the current state of a key that the definition covers, also if it has expired."""
         database = self._database
-        database.table.seek(key)
-        if database.table.code >= self._position:
-            return
+        if not database.table.seek(key):
+            self._ahead.discard(key)
+        elif database.table.code >= self._position and key not in self._ahead:
+            self._ahead.add(key)
+            has_new_value = True
         if key in self._hidden:
             del self._hidden[key]
             has_new_value = True

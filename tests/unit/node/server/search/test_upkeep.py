@@ -8,7 +8,6 @@ from tests.support.indexed_node import COUNT, CREATE, settle
 from tests.support.node import TestNode
 from tests.support.receipts import loaded
 from tests.support.replication import ReplicationNode, synchronized
-from trivet_node.server.search import upkeep
 from trivet_node.system.imports import report_imports
 from trivet_node.values.progress import PROGRESS
 
@@ -55,9 +54,22 @@ def test_each_imported_module_counts_as_progress(tmp_path, monkeypatch):
 def test_a_value_that_is_written_during_the_build_is_indexed_once(pieces):
     node = TestNode()
     node.run("FT.CREATE i SCHEMA n NUMERIC")
-    upkeep.follow_catalog(node.server)
     node.run("HSET k n text")
     for _ in range(pieces):
         node.server.search.indexes.advance_any()
     info = node.run("FT.INFO i")
     assert info[info.index(b"hash_indexing_failures") + 1] == 1
+
+
+def test_info_counts_all_documents_that_are_written_during_the_build():
+    node = TestNode()
+    node.call("MSET", *(word for number in range(5000) for word in (f"doc:string:{number}", 1)))
+    node.run("FT.CREATE i PREFIX 1 doc: SCHEMA n NUMERIC")
+    for number in range(600):
+        node.call("HSET", f"doc:{number}", "n", number)
+    node.run("DEL doc:0")
+    info = node.run("FT.INFO i")
+    assert [info[info.index(name) + 1] for name in (b"indexing", b"num_docs")] == [1, 599]
+    node.run("DEL doc:1")
+    settle(node)
+    assert node.run("FT.SEARCH i * LIMIT 0 0") == [598]
