@@ -29,6 +29,7 @@ def test_a_path_that_matches_one_value_many_times(node: TestNode, command: str, 
     assert node.call(command, "i", "*", option, 1, path, "DIALECT", 3) == "ERR the reply would be larger than 128 MB"
 
 
+@pytest.mark.interpreted
 def test_return_of_one_value_under_many_names(node: TestNode, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(finders, "LOADED_BYTES_MAX", 3 * MB)
     assert len(node.run("FT.SEARCH i * RETURN 6 $.l AS a $.l AS b")[2]) == 4
