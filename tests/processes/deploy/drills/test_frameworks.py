@@ -5,7 +5,7 @@ import re
 import pytest
 from click.testing import CliRunner
 
-from tests.support.processes import require_redis_server
+from tests.support.processes import require_redis_server, run_program, start_trivet_node
 from tests.support.tools import install_extra_apart
 from trivet_deploy.cli.drill import drill
 from trivet_deploy.drills.frameworks import ledger
@@ -72,6 +72,40 @@ def test_a_restart_of_the_proxy_excuses_only_errors():
     errors = ["ConnectionError"]
     assert Result("any", ledger.Tally(), [], restart_errors=errors).passed
     assert not Result("any", ledger.Tally(sent={1}), [], restart_errors=errors).passed
+
+
+# The middle one of three jobs cannot read its session in one of its two requests.
+FAILING_READ = """
+import sys, pytest, redis
+from trivet_deploy.drills.frameworks.programs import servers, with_django
+
+server, name = redis.Redis.from_url(servers.URL), sys.argv[1]
+view = getattr(with_django, name)
+
+def without_reads(request):
+    server.execute_command("ACL SETUSER default -get")
+    try:
+        return view(request)
+    finally:
+        server.execute_command("ACL SETUSER default +get")
+        setattr(with_django, name, view)
+
+with_django.send(1)
+setattr(with_django, name, without_reads)
+with pytest.raises(redis.exceptions.NoPermissionError):
+    with_django.send(2)
+with_django.send(3)
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("view", "found"), [("_add", [1, 3]), ("_take", [1, 2, 3])])
+def test_a_failed_read_of_a_session_is_an_error_and_no_loss(tmp_path, monkeypatch, view, found):
+    with start_trivet_node(tmp_path) as node:
+        monkeypatch.setenv(ledger.VARIABLE, str(tmp_path / "ledger"))
+        monkeypatch.setenv("REDIS_URL", f"redis://127.0.0.1:{node.port}")
+        run_program(FAILING_READ, view)
+    assert ledger.read(tmp_path / "ledger").runs == dict.fromkeys(found, 1)
 
 
 def test_a_directory_without_arq(tmp_path):

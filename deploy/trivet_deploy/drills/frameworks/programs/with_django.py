@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import django
 from django.conf import settings
+from django.contrib.sessions.backends import cache
 from django.contrib.sessions.middleware import SessionMiddleware
 from django.http import HttpRequest, HttpResponse
 
@@ -21,12 +22,24 @@ _cache: dict[str, Any] = {"BACKEND": "django.core.cache.backends.redis.RedisCach
 if not servers.URL:
     _pools = SimpleNamespace(from_url=lambda *_, **__: servers.through_sentinels().connection_pool)
     _cache["OPTIONS"] = {"pool_class": _pools}
-settings.configure(
-    SECRET_KEY="drill", CACHES={"default": _cache}, SESSION_ENGINE="django.contrib.sessions.backends.cache"
-)
+settings.configure(SECRET_KEY="drill", CACHES={"default": _cache}, SESSION_ENGINE=__name__)
 django.setup()
 # Those of the browser.
 _cookies: dict[str, str] = {}
+
+
+class SessionStore(cache.SessionStore):  # type: ignore[misc]
+    """Django's store in the cache, except that a failed read raises its error.
+
+    Django takes that error for a missing session, and deletes the cookie. The drill would then miss the error, and
+    count a number as lost although the server has it.
+    """
+
+    def load(self) -> Any:
+        data = self._cache.get(self.cache_key)
+        if data is None:
+            self._session_key = None
+        return data or {}
 
 
 def _add(request: Any) -> Any:
