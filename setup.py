@@ -222,8 +222,9 @@ def description() -> str:
 
 settings = tomllib.loads(Path("pyproject.toml").read_text(encoding="utf-8"))
 extras = settings["project"]["optional-dependencies"]
-tuned = os.environ.get("TRIVET_TUNED") == "1"
-compiled = tuned or os.environ.get("TRIVET_COMPILED") == "1"
+compiled = "1" in (os.environ.get("TRIVET_COMPILED"), os.environ.get("TRIVET_TUNED"))
+# The compiler of macOS is clang.
+tuned = os.environ.get("TRIVET_TUNED") == "1" and sys.platform == "linux"
 # pip also runs this file to get the requirements and the metadata. Only a build needs the extensions.
 building = not {"bdist_wheel", "build_ext"}.isdisjoint(sys.argv)
 dependencies = settings["tool"]["trivet"]["dependencies"] + (extras["bounds"] if compiled else [])

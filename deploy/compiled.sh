@@ -7,6 +7,10 @@ cd "$(dirname "$0")/.."
 venv=.venv-compiled
 
 [ -e $venv/bin/pip ] || "$1" -m venv $venv
+has=$($venv/bin/python --version)
+if [ "$has" != "$("$1" --version)" ]; then
+    echo "$venv keeps its $has. To use $1 instead, remove that directory." >&2
+fi
 deploy/wheels.sh $venv/bin/python
 if [ ! -e $venv/installed ] || [ -n "$(find build/wheels/complete -newer $venv/installed)" ]; then
     # Without --force-reinstall, pip keeps an installed wheel of the same version.

@@ -1,22 +1,23 @@
 #!/bin/sh
 # Compile Trivet, and write its wheel and those of its dependencies to build/wheels.
 #
-#     wheels.sh PYTHON        PYTHON needs pip; the wheels are for its version
+#     wheels.sh PYTHON            PYTHON needs pip; the wheels are for its version
+#     wheels.sh PYTHON --check    only exit with status 1 if there is something to compile
 #
-# With TRIVET_TUNED=1 the build is tuned (see setup.py). Does nothing if the wheels are newer than the sources. A tuned
-# wheel also serves those who ask for the quick build.
+# With TRIVET_TUNED=1 the build is tuned (see setup.py). Does nothing if the wheels are from the same sources, and for
+# the same kind of Python. A tuned wheel also serves those who ask for the quick build.
 set -eu
 cd "$(dirname "$0")/.."
 python=$1
 wheels=build/wheels
-sources="wire node sentinel cluster_client deploy/trivet_deploy pyproject.toml setup.py"
 tuned=${TRIVET_TUNED:-0}
+# Taken before the build, so that a source which changes meanwhile is compiled again the next time.
+fingerprint=$("$python" deploy/fingerprint.py)
 
-if [ -e $wheels/complete ] && { [ "$tuned" != 1 ] || [ -e $wheels/tuned ]; }; then
-    # shellcheck disable=SC2086 # a list of paths
-    changed=$(find $sources -type f -newer $wheels/complete -not -path '*/__pycache__/*')
-    [ -n "$changed" ] || exit 0
+if [ "$(cat $wheels/complete 2>/dev/null)" = "$fingerprint" ] && { [ "$tuned" != 1 ] || [ -e $wheels/tuned ]; }; then
+    exit 0
 fi
+[ "${2:-}" != --check ] || exit 1
 
 if ! deploy/has-compiler.sh "$python"; then
     echo "Compiling Trivet needs a C compiler and Python's headers. On Debian: apt-get install gcc python3-dev" >&2
@@ -64,8 +65,8 @@ echo "Compiled in $(($(date +%s) - started)) seconds: $(ls $wheels/trivet-*.whl)
 if "$python" -m zipfile --list $wheels/trivet-*.whl | grep -F trivet_wire/tuned.txt >/dev/null; then
     touch $wheels/tuned
 elif [ "$tuned" = 1 ]; then
-    echo "Tuning needs gcc 10 or later. This build is compiled, but not tuned." >&2
+    echo "Tuning needs Linux with gcc 10 or later. This build is compiled, but not tuned." >&2
 fi
 # The image has no pip: it installs the other wheels with pip's wheel.
 "$python" -m pip wheel --quiet --wheel-dir $wheels "$(ls $wheels/trivet-*.whl)[search]" pip
-touch $wheels/complete
+echo "$fingerprint" >$wheels/complete

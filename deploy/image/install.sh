@@ -3,15 +3,8 @@
 # With TRIVET_TUNED=1 it accepts only tuned wheels.
 set -eu
 cd "$(dirname "$0")/../.."
-version=$(python3 -c 'import sys; print("cp%d%d" % sys.version_info[:2])')
 
-if ! ls build/wheels/hiredis-*-"$version"-*.whl >/dev/null 2>&1; then
-    rm -rf build/wheels
-fi
-if [ "${TRIVET_TUNED:-0}" = 1 ] && ! [ -e build/wheels/tuned ]; then
-    rm -rf build/wheels
-fi
-if ! [ -e build/wheels/complete ]; then
+if ! deploy/wheels.sh python3 --check; then
     apt-get update -qq
     apt-get install -qq --no-install-recommends gcc libc6-dev >/dev/null
     python3 -m pip --version >/dev/null 2>&1 || apt-get install -qq --no-install-recommends python3-pip python3-dev >/dev/null

@@ -6,7 +6,8 @@ in a second, for example with XADD. Hardly any of them ever belong to a cycle.
 A collection costs time for each object, and for each reference in it. A few containers can have millions: a growing key
 table splits a thousand segments in a second, and each new one is a list of 500 keys that lie all over the memory. So
 both are limited. If there are too many objects, all are excluded from collections for good. If there are too many
-references, only the largest containers are. An excluded object is still deleted with its last reference.
+references, only the largest containers are. An excluded object is still deleted with its last reference, but a cycle
+through it never is.
 """
 
 import ctypes
