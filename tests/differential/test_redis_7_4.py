@@ -1,4 +1,4 @@
-"""Commands, options, settings and reply fields, compared with Redis 7.4. docs/compatibility.md lists the exceptions."""
+"""Commands, options, settings and reply fields, compared with Redis 7.4. docs/specification.md lists the exceptions."""
 
 import re
 import socket
