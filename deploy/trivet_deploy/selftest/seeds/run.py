@@ -226,7 +226,7 @@ class _Run:
             if scene.operator.running or system.defect(gone):
                 return False
             if system.shape.shards and scene.operator.has_inherited_move():
-                # A replica that has missed the end of a move takes the slot back with its mark: see docs/failures.md.
+                # A replica that has missed the end of a move takes the slot back with its mark (loss 12).
                 scene.operator.start(scene.operator.finish_moves())
             return not scene.operator.running
 
