@@ -49,7 +49,10 @@ def to_number(value: Value) -> float | None:
 
 
 def number_text(number: float) -> bytes:
-    """Return a number as replies show it: a whole number in full, any other with 12 digits."""
+    """Return a number as replies show it: a whole number in full, any other with 12 digits.
+
+    Whole numbers are those of 64 bits. That includes -2**63, which number_text() of search/fields.py leaves out.
+    """
     if -_INTEGER_END <= number < _INTEGER_END and number.is_integer():
         return b"%d" % int(number)
     return b"%.12g" % number
