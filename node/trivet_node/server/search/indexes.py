@@ -73,7 +73,7 @@ class Indexes(KeyFollower):
         if self._changed.moved:
             self._queue_moved()
         elif not live.is_built():
-            live.build_one(self._changed.keys)
+            self._build_one(live)
         elif live.has_expired():
             live.expire_one()
             self._take(len(self._changed.keys))
@@ -91,7 +91,7 @@ class Indexes(KeyFollower):
         elif self._dropped:
             self._free_some()
         elif (unbuilt := self._first_unbuilt()) is not None:
-            unbuilt.build_one(self._changed.keys)
+            self._build_one(unbuilt)
         elif self._changed.keys:
             self._take(1)
         else:
@@ -118,22 +118,32 @@ class Indexes(KeyFollower):
                 return live
         return None
 
+    def _build_one(self, live: LiveIndex) -> None:
+        """Take a waiting change of the next key first, because the index knows only of the writes that it has got."""
+        key = live.next_key()
+        if key is not None and key in self._changed.keys:
+            self._take_key(key)
+        live.build_one()
+
     def _take(self, count: int) -> None:
         keys = self._changed.keys
         for key in list(islice(keys, count)):
-            has_new_value = keys.pop(key)
-            for live in self.live.values():
-                if live.definition.covers(key):
-                    live.refresh(key, has_new_value)
+            self._take_key(key)
             PROGRESS.step()
         if not keys:
             # Otherwise each iteration would pass the places of the deleted keys.
             keys.clear()
 
+    def _take_key(self, key: bytes) -> None:
+        has_new_value = self._changed.keys.pop(key)
+        for live in self.live.values():
+            if live.definition.covers(key):
+                live.refresh(key, has_new_value)
+
     def _queue_moved(self) -> None:
         keys = [key_of(entry) for entry in self._changed.moved.pop()]
         for live in self.live.values():
-            live.queue.update({key: None for key in keys if live.definition.covers(key)})
+            live.enqueue(keys)
 
     def _free_some(self) -> None:
         index, size_bytes = self._dropped[0]

@@ -2,6 +2,8 @@
 
 The build reads the table in the order of the keys' codes, which no change of the table disturbs. A key that is
 written meanwhile is indexed at once, as in Redis, because programs take the count in FT.INFO for that of their writes.
+If the build has yet to reach that key, the key is marked, and the build leaves it out. So no value is indexed twice,
+and an unfit one counts as one failure.
 
 The index has its own map of expiry times. So a query finds the expired documents without a look at the others. A
 primary deletes them. A replica or a paused primary must keep them, and hides them instead: it takes the keys or
@@ -42,14 +44,14 @@ class LiveIndex:
         self.uses: int = 0
         # An internal error has left the index incomplete.
         self.has_failed: bool = False
-        # The keys that the build or a slot move has found, and that are not indexed yet.
-        self.queue: dict[bytes, None] = {}
         # For each document, the earliest time at which the key or one of its fields expires.
         self.expiry_times: ExpiryTimes = ExpiryTimes()
         self._database: Database = database
         self._log: Log = log
         self._position: i64 = 0
-        # The keys from `_position` on that are indexed already.
+        # The build has yet to reach the keys of the queue, and those of the table from `_position` on.
+        self._queue: dict[bytes, None] = {}
+        # Those of them that are indexed already.
         self._ahead: set[bytes] = set()
         self._scanned: i64 = 0
         self._hidden: dict[bytes, None] = {}
@@ -59,48 +61,53 @@ class LiveIndex:
         return self.index.used_bytes() + self.expiry_times.memory_bytes()
 
     def is_built(self) -> bool:
-        return self._position == CODE_END and not self.queue
+        return self._position == CODE_END and not self._queue
 
     def built_share(self) -> float:
         """Return how much of the build is done, from 0 to 1."""
         if self.is_built():
             return 1.0
-        return min(_ALMOST_ALL, max(0, int(self._scanned) - len(self.queue)) / max(1, int(self._database.size)))
+        return min(_ALMOST_ALL, max(0, int(self._scanned) - len(self._queue)) / max(1, int(self._database.size)))
 
-    def build_one(self, changed: dict[bytes, bool]) -> None:
-        """Index one key of the queue, or fill the queue from the next segment. The index must not be built yet.
+    def enqueue(self, keys: list[bytes]) -> None:
+        """Let the build index keys that have changed without a write, such as those of a moved slot."""
+        for key in keys:
+            if self.definition.covers(key):
+                self._queue[key] = None
+                self._ahead.discard(key)
 
-        Leave out the keys that ChangedKeys has with a new value, so that no value is indexed twice.
-        """
-        if self.queue:
-            key = self.queue.popitem()[0]
-            if not changed.get(key, False):
-                self.refresh(key, True)
+    def next_key(self) -> bytes | None:
+        """Return the key that build_one() takes next, or None if the queue is empty."""
+        return next(reversed(self._queue)) if self._queue else None
+
+    def build_one(self) -> None:
+        """Take one key from the queue, or fill the queue from the next segment. The index must not be built yet."""
+        if self._queue:
+            key = self._queue.popitem()[0]
+            self.refresh(key, key not in self._ahead)
             return
         segment = self._database.table.segment_at(self._position)
         for row in range(segment.size):
             if segment.code(row) >= self._position:
                 self._scanned += 1
                 key = key_of(segment.entries[row])
-                if key in self._ahead:
-                    self._ahead.remove(key)
-                elif self.definition.covers(key):
-                    self.queue[key] = None
+                if self.definition.covers(key):
+                    self._queue[key] = None
         self._position = segment.end
 
     def refresh(self, key: bytes, has_new_value: bool) -> None:
         """Index the current state of a key that the definition covers, also if it has expired."""
         database = self._database
-        if not database.table.seek(key):
+        is_unreached = key in self._queue or (database.table.seek(key) and database.table.code >= self._position)
+        if not is_unreached:
             self._ahead.discard(key)
-        elif database.table.code >= self._position and key not in self._ahead:
+        elif key not in self._ahead:
             self._ahead.add(key)
             has_new_value = True
         if key in self._hidden:
             del self._hidden[key]
             has_new_value = True
         if has_new_value:
-            self.queue.pop(key, None)
             value = database.find_raw(key)
             self._put(key, value.hash if isinstance(value, ExpiringHash) else value)
         first_ms = database.field_expiry_times.get(key)
@@ -115,7 +122,7 @@ class LiveIndex:
         """Queue the hidden keys if they may be alive again, or must be deleted now. Call this before each query."""
         keyspace = self._database.keyspace
         if self._hidden and (keyspace.now_ms < self._hidden_at_ms or keyspace.expire_mode == EXPIRE_DELETES):
-            self.queue.update(self._hidden)
+            self.enqueue(list(self._hidden))
             self._hidden = {}
 
     def has_expired(self) -> bool:

@@ -140,6 +140,20 @@ def test_indexes_follow_the_slots_that_come_and_go():
     assert sorted(live.index.keys()) == keys
 
 
+def test_a_slot_that_leaves_during_the_build_takes_its_written_keys_along():
+    node = TestClusterNode()
+    node.assign_slots(ALL_SLOTS, 0)
+    server = node.server
+    server.search.catalog.replace(created_entries())
+    live = upkeep.open_index(server, server.search.catalog.resolve(b"docs"))
+    fill(node, 50)
+    server.search.indexes.take_changes()
+    assert (len(live.index), live.is_built()) == (50, False)
+    drop_slots(node.keyspace, bytes([1]) * SLOT_COUNT)
+    assert upkeep.catch_up(server, live)
+    assert len(live.index) == 0
+
+
 def created_entries():
     node = TestNode()
     node.run(CREATE)

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from tests.support.indexed_node import COUNT, CREATE, settle
+from tests.support.indexed_node import COUNT, CREATE, index_info, settle
 from tests.support.node import TestNode
 from tests.support.receipts import loaded
 from tests.support.replication import ReplicationNode, synchronized
@@ -59,6 +59,23 @@ def test_a_value_that_is_written_during_the_build_is_indexed_once(pieces):
         node.server.search.indexes.advance_any()
     info = node.run("FT.INFO i")
     assert info[info.index(b"hash_indexing_failures") + 1] == 1
+
+
+@pytest.mark.parametrize("is_taken_at_once", [False, True])
+def test_writes_before_behind_and_at_the_build_are_indexed_once(is_taken_at_once):
+    node = TestNode()
+    node.call("MSET", *(word for number in range(1000) for word in (f"doc:{number}", 1)))
+    node.run("FT.CREATE docs SCHEMA n NUMERIC")
+    indexes = node.server.search.indexes
+    for number in range(400):
+        node.first.run_all(f"DEL doc:{number}\r\nHSET doc:{number} n text")
+        if is_taken_at_once:
+            indexes.take_changes()
+        indexes.advance_any()
+        indexes.advance_any()
+    settle(node)
+    assert index_info(node)["hash_indexing_failures"] == 400
+    assert not indexes.live[b"docs"]._ahead
 
 
 def test_info_counts_all_documents_that_are_written_during_the_build():
