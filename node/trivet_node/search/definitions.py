@@ -138,6 +138,8 @@ def parse_create(arguments: list[bytes]) -> IndexDefinition:
         raise CommandError(b"Fields arguments are missing")
     while reader.remaining() > 0:
         _add_field(definition, _read_field(definition, reader))
+    if definition.on_json:
+        _check_paths_of_options(definition)
     return definition
 
 
@@ -239,6 +241,14 @@ def _check_path(definition: IndexDefinition, field: FieldDefinition) -> None:
     except CommandError:
         names = (shown(field.path), shown(field.name), shown(definition.name))
         raise CommandError(b"Invalid JSONPath '%s' in attribute '%s' in index '%s'" % names) from None
+
+
+def _check_paths_of_options(definition: IndexDefinition) -> None:
+    """FILTER and SCORE_FIELD can name a path instead of an attribute."""
+    names = parse_condition(definition.filter).names if definition.filter else []
+    for name in [*names, definition.score_field]:
+        if name.startswith(b"$") and definition.field(name) is None:
+            parse_path(name)
 
 
 def _read_field(definition: IndexDefinition, reader: Arguments) -> FieldDefinition:

@@ -7,7 +7,7 @@ the old value of a key.
 
 import importlib
 from array import array
-from typing import Final, cast, final
+from typing import Any, Final, cast, final
 
 from pyroaring import BitMap
 
@@ -289,6 +289,18 @@ class _Slots:
         return True
 
 
+def load_libraries(definition: IndexDefinition) -> None:
+    """Import what only some indexes need. Raises ImportError. Index() raises nothing after this has succeeded."""
+    if any(field.vector is not None for field in definition.fields):
+        _vector_module()
+
+
+def _vector_module() -> Any:
+    # numpy needs 20 MB, which only an index of vectors should cost.
+    load_numpy()
+    return importlib.import_module("trivet_node.search.indexes.vectors")
+
+
 def _new_field_index(definition: IndexDefinition, field: FieldDefinition) -> FieldIndex:
     if field.kind == TEXT:
         return TextIndex(field, definition)
@@ -298,9 +310,7 @@ def _new_field_index(definition: IndexDefinition, field: FieldDefinition) -> Fie
         return NumberIndex(field)
     if field.kind == GEO:
         return PlaceIndex(field)
-    # numpy needs 20 MB, which only an index of vectors should cost.
-    load_numpy()
-    index: FieldIndex = importlib.import_module("trivet_node.search.indexes.vectors").VectorIndex(field)
+    index: FieldIndex = _vector_module().VectorIndex(field)
     return index
 
 

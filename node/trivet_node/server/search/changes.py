@@ -59,7 +59,7 @@ def _create(server: Server, arguments: list[bytes]) -> Entry:
         raise CommandError(b"Index already exists")
     if len(catalog.living(INDEX)) >= INDEXES_MAX:
         raise CommandError(b"ERR The number of indexes is limited to %d" % INDEXES_MAX)
-    return _checked(server, new_entry(server, INDEX, arguments[1], [b"FT.CREATE", *arguments[1:]]))
+    return new_entry(server, INDEX, arguments[1], upkeep.load_definition(server, arguments).arguments())
 
 
 def _alter(server: Server, arguments: list[bytes]) -> Entry:
@@ -67,13 +67,7 @@ def _alter(server: Server, arguments: list[bytes]) -> Entry:
 
     entry = upkeep.resolve(server, b"FT.ALTER", arguments[1])
     words = altered(parse_create(entry.words), arguments).arguments()
-    return _checked(server, new_entry(server, INDEX, entry.name, words))
-
-
-def _checked(server: Server, entry: Entry) -> Entry:
-    """Raise CommandError if this node could not build the index."""
-    upkeep.new_index(server, entry)
-    return entry
+    return new_entry(server, INDEX, entry.name, upkeep.load_definition(server, words).arguments())
 
 
 def _drop(server: Server, arguments: list[bytes]) -> list[Entry]:

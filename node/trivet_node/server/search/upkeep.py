@@ -18,6 +18,7 @@ from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
+    from trivet_node.search.definitions import IndexDefinition
     from trivet_node.server.search.indexes import Indexes
     from trivet_node.server.search.live import LiveIndex
 
@@ -53,15 +54,17 @@ def open_index(server: Server, entry: Entry) -> "LiveIndex":
     return live
 
 
-def new_index(server: Server, entry: Entry) -> "LiveIndex":
-    """Return an empty index that follows no keys yet. Raises CommandError if this node cannot have it."""
+def load_definition(server: Server, words: list[bytes]) -> "IndexDefinition":
+    """Parse an FT.CREATE, and import what its index needs. Raises CommandError if this node cannot have the index."""
     process = server.drivers.process
     process.report_imports(True)
     try:
         from trivet_node.search.definitions import parse_create  # noqa: PLC0415 (loaded at first use)
-        from trivet_node.server.search.live import LiveIndex  # noqa: PLC0415 (needs the extra)
+        from trivet_node.search.index import load_libraries  # noqa: PLC0415 (needs the extra)
 
-        return LiveIndex(entry, parse_create(entry.words), server.keyspace.database(0), server.log)
+        definition = parse_create(words)
+        load_libraries(definition)
+        return definition
     except ImportError as error:
         raise CommandError(b"%s (%s)" % (_NEEDS_EXTRA, str(error).encode()[:_SHOWN_BYTES])) from None
     finally:
@@ -134,7 +137,10 @@ def _step(server: Server, indexes: "Indexes", live: "LiveIndex | None") -> bool:
 
 
 def _begin(server: Server, entry: Entry) -> "LiveIndex":
-    live = new_index(server, entry)
+    definition = load_definition(server, entry.words)
+    from trivet_node.server.search.live import LiveIndex  # noqa: PLC0415 (needs the extra)
+
+    live = LiveIndex(entry, definition, server.keyspace.database(0), server.log)
     _indexes(server).add(live)
     return live
 

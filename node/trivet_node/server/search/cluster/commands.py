@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final
 from trivet_node.clients.client import Client
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
-from trivet_node.search.catalog import INDEX, Entry
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.search import upkeep
@@ -137,8 +136,8 @@ def _parse(server: Server, words: list[bytes], shard_request: ShardRequest) -> "
     from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
 
     # This names the extra if it is missing.
-    live = upkeep.new_index(server, Entry(INDEX, words[1], 0, b"", words))
-    return parse_request(live.definition, shard_request.arguments, shard_request.dialect)
+    definition = upkeep.load_definition(server, words)
+    return parse_request(definition, shard_request.arguments, shard_request.dialect)
 
 
 def _add_progress(totals: Any, answers: list[ShardResponse]) -> None:

@@ -49,6 +49,14 @@ def test_a_refused_command_changes_nothing(node, line, error):
     assert (node.run("FT._DUMP"), node.keyspace.dirty, node.take_stream()) == (*before, [])
 
 
+@pytest.mark.parametrize("option", [("SCORE_FIELD", "$["), ("FILTER", r"@\$\[==1")])
+def test_a_bad_path_in_an_option_creates_no_index(node, option):
+    node.run("JSON.SET json $ 1")
+    path_error = node.run("JSON.GET json $[")
+    assert node.call("FT.CREATE", "new", "ON", "JSON", *option, "SCHEMA", "$.a", "TAG") == path_error
+    assert node.run("FT._LIST") == [b"docs"]
+
+
 def test_an_alias_stands_for_its_index_until_that_is_dropped(node):
     node.run("HSET doc:0 number 7")
     assert node.run("FT.ALTER other SCHEMA ADD number NUMERIC") == b"OK"
