@@ -42,6 +42,11 @@ NO_MULTI: Final = 1 << 16
 ALLOW_BUSY: Final = 1 << 17
 MOVABLE_KEYS: Final = 1 << 18
 NO_MANDATORY_KEYS: Final = 1 << 19
+# Trivet's own flags, which COMMAND INFO does not show.
+# The command can read keys that its arguments do not name.
+FINDS_KEYS: Final = 1 << 20
+# In a cluster, the node has the primaries of all shards do the write. So a replica accepts the command, too.
+WRITES_ON_PRIMARIES: Final = 1 << 21
 
 # In the order in which COMMAND INFO lists them.
 FLAG_NAMES: Final[list[tuple[int, str]]] = [

@@ -10,6 +10,7 @@ from trivet_node.clients.client import CLOSE_NOW, IN_TRANSACTION, PRIMARY, TRANS
 from trivet_node.command import (
     ALLOW_BUSY,
     FAST,
+    FINDS_KEYS,
     LOADING,
     NOSCRIPT,
     READONLY,
@@ -125,7 +126,7 @@ def unwatch(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 COMMANDS: Final[tuple[Command, ...]] = (
     Command("multi", 1, multi, NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY, "transaction"),
-    Command("exec", 1, execute, NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG, "transaction"),
+    Command("exec", 1, execute, NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG | FINDS_KEYS, "transaction"),
     Command("discard", 1, discard, NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY, "transaction"),
     Command("watch", -2, watch, NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY, "transaction", KeySpec("RO", last=-1)),
     Command("unwatch", 1, unwatch, NOSCRIPT | LOADING | STALE | FAST | ALLOW_BUSY, "transaction"),

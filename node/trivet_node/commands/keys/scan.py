@@ -13,7 +13,7 @@ from typing import Final, final
 from librt.random import Random
 
 from trivet_node.clients.client import Client
-from trivet_node.command import READONLY, Command, CommandError
+from trivet_node.command import FINDS_KEYS, READONLY, Command, CommandError
 from trivet_node.commands.arguments import integer, option
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.sampling import draw_live_key
@@ -169,7 +169,7 @@ def _random_key(database: Database, random: Random) -> bytes | None:
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command("keys", 2, keys, READONLY, "dangerous keyspace"),
-    Command("scan", -2, scan, READONLY, "keyspace"),
-    Command("randomkey", 1, randomkey, READONLY, "keyspace"),
+    Command("keys", 2, keys, READONLY | FINDS_KEYS, "dangerous keyspace"),
+    Command("scan", -2, scan, READONLY | FINDS_KEYS, "keyspace"),
+    Command("randomkey", 1, randomkey, READONLY | FINDS_KEYS, "keyspace"),
 )

@@ -10,7 +10,7 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.clients.client import Client
-from trivet_node.command import DENYOOM, READONLY, WRITE, Command, CommandError, KeySpec
+from trivet_node.command import DENYOOM, FINDS_KEYS, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import integer, option
 from trivet_node.commands.key_changes import store_result
 from trivet_node.commands.keys.sort_patterns import Pattern
@@ -296,7 +296,7 @@ COMMANDS: Final[tuple[Command, ...]] = (
         "sort",
         -2,
         sort,
-        WRITE | DENYOOM,
+        WRITE | DENYOOM | FINDS_KEYS,
         "set sortedset list dangerous",
         KeySpec("RO access"),
         KeySpec("RO access", is_unknown=True),
@@ -307,7 +307,7 @@ COMMANDS: Final[tuple[Command, ...]] = (
         "sort_ro",
         -2,
         sort_ro,
-        READONLY,
+        READONLY | FINDS_KEYS,
         "set sortedset list dangerous",
         KeySpec("RO access"),
         KeySpec("RO access", is_unknown=True),

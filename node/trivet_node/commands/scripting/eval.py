@@ -4,6 +4,7 @@ from typing import Final
 
 from trivet_node.clients.client import Client
 from trivet_node.command import (
+    FINDS_KEYS,
     MAY_REPLICATE,
     NO_MANDATORY_KEYS,
     NOSCRIPT,
@@ -23,7 +24,7 @@ from trivet_node.server.state import Server
 
 _SHA_LENGTH: Final = 40
 # The flags of every command that runs Lua code.
-FLAGS: Final = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS
+FLAGS: Final = NOSCRIPT | STALE | SKIP_MONITOR | NO_MANDATORY_KEYS | FINDS_KEYS
 _NO_SCRIPT: Final = b"NOSCRIPT No matching script. Please use EVAL."
 
 

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any, Final
 
 from trivet_node.clients.client import Client
-from trivet_node.command import LOADING, READONLY, STALE, Command, container
+from trivet_node.command import FINDS_KEYS, LOADING, READONLY, STALE, Command, container
 from trivet_node.commands.documentation import help_
 from trivet_node.search.arguments import parse_integer, shown
 from trivet_node.server.search.queries import run_query
@@ -81,7 +81,7 @@ def _cursors(server: Server) -> "Cursors":
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command("ft.aggregate", -3, aggregate, READONLY, "read search"),
+    Command("ft.aggregate", -3, aggregate, READONLY | FINDS_KEYS, "read search"),
     container(
         "ft.cursor",
         Command("ft.cursor|del", 4, cursor_del, READONLY, "read search"),

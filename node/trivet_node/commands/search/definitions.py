@@ -3,7 +3,7 @@
 from typing import Final
 
 from trivet_node.clients.client import Client
-from trivet_node.command import DENYOOM, READONLY, WRITE, Command, CommandError
+from trivet_node.command import DENYOOM, READONLY, WRITE, WRITES_ON_PRIMARIES, Command, CommandError
 from trivet_node.search.catalog import INDEX
 from trivet_node.server.search import deletion, upkeep, waiting
 from trivet_node.server.search.changes import deletes_documents, plan_change
@@ -11,6 +11,9 @@ from trivet_node.server.search.cluster.usage import needs_shards, wake
 from trivet_node.server.search.rights import rights_of
 from trivet_node.server.search.sharing import store_entries
 from trivet_node.server.state import Server
+
+# The flags of every command that changes the catalog.
+_CHANGE: Final = WRITE | WRITES_ON_PRIMARIES
 
 
 def create(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -95,13 +98,13 @@ def _delete_documents(server: Server, client: Client, arguments: list[bytes]) ->
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command("ft.create", -5, create, WRITE | DENYOOM, "search"),
-    Command("ft.alter", -5, alter, WRITE | DENYOOM, "search"),
-    Command("ft.dropindex", -2, dropindex, WRITE, "write slow dangerous search"),
-    Command("ft.drop", -2, drop, WRITE, "write slow dangerous search"),
-    Command("ft.aliasadd", 3, aliasadd, WRITE | DENYOOM, "search"),
-    Command("ft.aliasupdate", 3, aliasupdate, WRITE | DENYOOM, "search"),
-    Command("ft.aliasdel", 2, aliasdel, WRITE, "search"),
+    Command("ft.create", -5, create, _CHANGE | DENYOOM, "search"),
+    Command("ft.alter", -5, alter, _CHANGE | DENYOOM, "search"),
+    Command("ft.dropindex", -2, dropindex, _CHANGE, "write slow dangerous search"),
+    Command("ft.drop", -2, drop, _CHANGE, "write slow dangerous search"),
+    Command("ft.aliasadd", 3, aliasadd, _CHANGE | DENYOOM, "search"),
+    Command("ft.aliasupdate", 3, aliasupdate, _CHANGE | DENYOOM, "search"),
+    Command("ft.aliasdel", 2, aliasdel, _CHANGE, "search"),
     Command("ft._list", 1, list_, READONLY, "admin slow search"),
     Command("ft._dump", 1, dump, READONLY, "admin slow search"),
 )

@@ -3,7 +3,7 @@
 from typing import Final
 
 from trivet_node.clients.client import Client
-from trivet_node.command import READONLY, Command
+from trivet_node.command import FINDS_KEYS, READONLY, Command
 from trivet_node.server.search.queries import run_query
 from trivet_node.server.state import Server
 
@@ -28,7 +28,7 @@ def _answer(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 COMMANDS: Final[tuple[Command, ...]] = (
-    Command("ft.search", -3, search, READONLY, "read search"),
-    Command("ft.info", 2, info, READONLY, "search"),
-    Command("ft.tagvals", 3, tagvals, READONLY, "read slow dangerous search"),
+    Command("ft.search", -3, search, READONLY | FINDS_KEYS, "read search"),
+    Command("ft.info", 2, info, READONLY | FINDS_KEYS, "search"),
+    Command("ft.tagvals", 3, tagvals, READONLY | FINDS_KEYS, "read slow dangerous search"),
 )

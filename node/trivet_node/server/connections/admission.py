@@ -34,6 +34,7 @@ from trivet_node.command import (
     READONLY,
     STALE,
     WRITE,
+    WRITES_ON_PRIMARIES,
     Command,
 )
 from trivet_node.receipts.numbering import Numbering
@@ -196,8 +197,7 @@ def _refused_as_write(server: Server, checks: i64, command: Command, flags: i64)
         return _disk_error(server, checks)
     if flags & WRITE == 0:
         return None
-    if checks & CHECK_CLUSTER != 0 and checks & CHECK_READ_ONLY != 0 and command.name.startswith("ft."):
-        # A replica of a cluster has the primaries change the indexes.
+    if checks & CHECK_CLUSTER != 0 and checks & CHECK_READ_ONLY != 0 and command.flags & WRITES_ON_PRIMARIES != 0:
         return None
     return refused_write(server, checks)
 

@@ -12,29 +12,20 @@ While slots move to another node, only the requests on these slots are postponed
 (Redis: server.c processCommand, blocked.c BLOCKED_POSTPONE, db.c expireIfNeeded.)
 """
 
-from typing import Final, final
+from typing import final
 
 from mypy_extensions import i64
 
 from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import MONITOR, PRIMARY, REPLICA, Client
 from trivet_node.clients.pause import DATA, EVERYTHING, NOTHING
-from trivet_node.command import MAY_REPLICATE, READONLY, WRITE, Command
+from trivet_node.command import FINDS_KEYS, MAY_REPLICATE, READONLY, WRITE, Command
 from trivet_node.keyspace.expiry import may_have_expired
 from trivet_node.server.connections import first_replicas
 from trivet_node.server.connections.admission import effective_flags, is_dataless, keys_of, may_write_keys
 from trivet_node.server.state import CHECK_SUSPENDED, Server
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.slots import key_slot
-
-# These commands can read keys that their arguments do not name.
-_FINDING_KEYS: Final = frozenset(
-    [
-        *("keys", "scan", "randomkey", "sort_ro", "exec"),
-        *("eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro"),
-        *("ft.search", "ft.aggregate", "ft.info", "ft.tagvals"),
-    ]
-)
 
 
 @final
@@ -110,7 +101,7 @@ def _adds_nothing_to_stream(command: Command, arguments: list[bytes]) -> bool:
 
 
 def _may_meet_expired(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bool:
-    if command.name in _FINDING_KEYS:
+    if command.flags & FINDS_KEYS != 0:
         has_due = any(may_have_expired(database) for database in server.keyspace.expiring_databases)
         return has_due and not is_dataless(client, command, arguments)
     database = client.database
