@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from trivet_node.search.arguments import unsupported
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 
 DAY_S: Final = 86400
@@ -117,22 +118,26 @@ def _names(names: list[bytes]) -> re.Pattern[bytes]:
     return re.compile(b"|".join(names + [name[:3] for name in names]), re.IGNORECASE)
 
 
-_TWO_DIGITS: Final = re.compile(rb" *\d\d?")
+def _number(digits: bytes) -> re.Pattern[bytes]:
+    """As in glibc, a number ends where each further digit would make it too large: `%H%M` reads `930` as 9:30."""
+    return re.compile(rb"\s*(?:%b|\d)" % digits)
+
+
 # For each directive: its digits, the part that they set, and the lowest and highest value.
 _READ_NUMBERS: Final[dict[bytes, tuple[re.Pattern[bytes], str, int, int]]] = {
-    b"%d": (_TWO_DIGITS, "day", 1, 31),
-    b"%e": (_TWO_DIGITS, "day", 1, 31),
-    b"%H": (_TWO_DIGITS, "hour", 0, 23),
-    b"%I": (_TWO_DIGITS, "hour of 12", 1, 12),
-    b"%j": (re.compile(rb" *\d{1,3}"), "day of year", 1, 366),
-    b"%k": (_TWO_DIGITS, "hour", 0, 23),
-    b"%l": (_TWO_DIGITS, "hour of 12", 1, 12),
-    b"%m": (_TWO_DIGITS, "month", 1, 12),
-    b"%M": (_TWO_DIGITS, "minute", 0, 59),
+    b"%d": (_number(rb"[0-3]\d"), "day", 1, 31),
+    b"%e": (_number(rb"[0-3]\d"), "day", 1, 31),
+    b"%H": (_number(rb"[0-2]\d"), "hour", 0, 23),
+    b"%I": (_number(rb"[01]\d"), "hour of 12", 1, 12),
+    b"%j": (_number(rb"[0-2]\d\d|3[0-6]\d|\d\d"), "day of year", 1, 366),
+    b"%k": (_number(rb"[0-2]\d"), "hour", 0, 23),
+    b"%l": (_number(rb"[01]\d"), "hour of 12", 1, 12),
+    b"%m": (_number(rb"[01]\d"), "month", 1, 12),
+    b"%M": (_number(rb"[0-5]\d"), "minute", 0, 59),
     b"%s": (re.compile(rb"\d{1,18}"), "unix time", 0, int(MAX_SECONDS)),
-    b"%S": (_TWO_DIGITS, "second", 0, 61),
-    b"%y": (_TWO_DIGITS, "year of 100", 0, 99),
-    b"%Y": (re.compile(rb" *\d{1,4}"), "year", 1, 9999),
+    b"%S": (_number(rb"[0-6]\d"), "second", 0, 61),
+    b"%y": (_number(rb"\d\d"), "year of 100", 0, 99),
+    b"%Y": (_number(rb"\d{2,4}"), "year", 0, 9999),
 }
 # As with strptime and timegm, the day of the week and the time zone are read and have no effect.
 _READ_WORDS: Final[dict[bytes, re.Pattern[bytes]]] = {
@@ -162,6 +167,7 @@ def format_time(seconds: int, layout: bytes) -> bytes:
 
 
 def _written(directive: bytes, seconds: int, date: Date) -> bytes:
+    PROGRESS.step()
     letter = directive[-1:]
     if letter in _WRITTEN_NUMBERS:
         padded, number = _WRITTEN_NUMBERS[letter]
@@ -178,6 +184,9 @@ def parse_time(text: bytes, layout: bytes) -> int | None:
     parts: dict[str, int] = {}
     at: int | None = 0
     for piece in _LAYOUT_PIECE.findall(_expanded(layout)):
+        PROGRESS.step()
+        if piece.startswith(b"%") and piece not in _READ_NUMBERS and piece not in _READ_WORDS:
+            raise unsupported(b"%b in parsetime" % piece)
         if at is not None:
             at = _read(piece, text, at, parts)
     return None if at is None else _seconds(parts)
@@ -197,8 +206,6 @@ def _read(piece: bytes, text: bytes, at: int, parts: dict[str, int]) -> int | No
         if found is not None:
             _note_word(piece, found[0], parts)
         return None if found is None else found.end()
-    if piece.startswith(b"%"):
-        raise unsupported(b"%b in parsetime" % piece)
     return at + 1 if text.startswith(piece, at) else None
 
 
@@ -221,4 +228,7 @@ def _seconds(parts: dict[str, int]) -> int:
     month, day = parts.get("month", 1), parts.get("day", 0)
     if "day of year" in parts and "day" not in parts:
         month, day = 1, parts["day of year"]
-    return calendar.timegm((year, month, day, hour, parts.get("minute", 0), parts.get("second", 0)))
+    # Python has no year 0.
+    cycles, year = divmod(year - 1, 400)
+    seconds = calendar.timegm((year + 1, month, day, hour, parts.get("minute", 0), parts.get("second", 0)))
+    return seconds + cycles * _DAYS_OF_400_YEARS * DAY_S

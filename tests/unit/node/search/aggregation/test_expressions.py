@@ -10,6 +10,7 @@ import pytest
 from trivet_node.search.aggregation import dates
 from trivet_node.search.aggregation.parser import MAX_EXPRESSION_BYTES, MAX_NESTING, parse_condition, parse_expression
 from trivet_node.search.aggregation.values import Fields, Selection, number_text
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 
 # The time is Tuesday, 6 February 2018, 18:56:30 UTC.
@@ -57,6 +58,7 @@ def test_arithmetic_never_fails_on_numbers():
 
 def test_numbers_are_shown_whole_or_with_twelve_digits():
     check({"2/3": "0.666666666667", "2^53": "9007199254740992", "2^63": "9.22337203685e+18", "0*-1": "0"})
+    check({"0-2^63": "-9223372036854775808"})
 
 
 def test_a_text_is_a_number_where_it_meets_one():
@@ -115,6 +117,23 @@ def test_functions_of_the_calendar():
     check({"parsetime('6 feb 18  6:56 pm!','%d %b %y %I:%M %p')": "1517943360", "parsetime('x','')": "-2209075200"})
 
 
+def test_numbers_in_a_time_are_read_as_by_glibc():
+    check({"parsetime('1970-1-1 930','%F %H%M')": "34200", "parsetime('197021','%Y%m%d')": "2678400"})
+    check({"parsetime('1970\t2','%Y%j')": "86400", "parsetime('0000-03-01','%F')": "-62162035200"})
+    check({"parsetime('24','%H')": None, "parsetime('9999999999999999999','%s')": None})
+
+
+@pytest.mark.parametrize("call", ["timefmt(0,'{}')", "parsetime('x','{}')"])
+def test_a_long_layout_reports_progress(call):
+    reports = []
+    PROGRESS.attach(lambda: reports.append(1))
+    try:
+        assert value(call.format("%c" * 500)) is None
+    finally:
+        PROGRESS.attach(None)
+    assert len(reports) > 10
+
+
 def test_times_are_written_as_by_strftime_and_can_be_read_back():
     layout = "%a %A %b %B %c %C %d %D %e %F %g %G %H %I %j %m %M %p %R %S %T %u %U %V %w %W %y %Y"
     random = Random(1)
@@ -156,6 +175,7 @@ def test_geodistance_takes_positions_as_texts_or_numbers():
         ("matched_terms()", "ERR Trivet does not support the function matched_terms"),
         ("timefmt(0,'%Q')", "ERR Trivet does not support %Q in timefmt"),
         ("parsetime('1','%U')", "ERR Trivet does not support %U in parsetime"),
+        ("parsetime('x','%Y%U')", "ERR Trivet does not support %U in parsetime"),
     ],
 )
 def test_errors(text, expected):
