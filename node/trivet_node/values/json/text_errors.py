@@ -2,21 +2,33 @@
 
 Clients compare these texts, so they are RedisJSON's, which come from serde_json. A position names the last byte that
 was read.
+
+The scanner needs seconds for a megabyte, and a text that is cut off has its error at the end. So patterns skip the runs
+of values that are surely valid. They leave the rest to the scanner: deep nesting, huge numbers, and each error.
 """
 
 import math
 import re
+from functools import cache
 from typing import Final, NoReturn, final
 
 from trivet_node.values.progress import PROGRESS
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
-_PLAIN: Final = re.compile(rb'[^"\\\x00-\x1f]*')
+_VALID_CHARACTERS: Final = (
+    rb'(?:[^"\\\x00-\x1f]++|\\["\\/bfnrt]|\\u(?![dD][89a-fA-F])[0-9a-fA-F]{4}'
+    rb"|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})*+"
+)
+_PLAIN: Final = re.compile(_VALID_CHARACTERS)
 _DIGITS: Final = re.compile(rb"[0-9]*")
 _HEX: Final = re.compile(rb"[0-9a-fA-F]{4}")
 _WORDS: Final[dict[bytes, bytes]] = {b"t": b"true", b"f": b"false", b"n": b"null"}
 _HIGH_SURROGATES: Final = range(0xD800, 0xDC00)
 _LOW_SURROGATES: Final = range(0xDC00, 0xE000)
+# A value in a run has at most so many levels. Each level doubles the length of the patterns.
+_RUN_LEVELS: Final = 3
+# A pattern reads at most so much between two reports of progress.
+_RUN_BYTES: Final = 64 * 1024
 
 
 def describe_error(text: bytes, max_depth: int) -> bytes:
@@ -29,6 +41,19 @@ def describe_error(text: bytes, max_depth: int) -> bytes:
         column = scanner.position - text.rfind(b"\n", 0, scanner.position) - 1
         return f"{error} at line {line} column {column}".encode()
     return b"ERR invalid JSON"
+
+
+@cache
+def _run(is_object: bool) -> re.Pattern[bytes]:
+    """Return the pattern for valid members of an object, or elements of an array, each with the comma behind it."""
+    space, string = rb"[ \t\r\n]*+", b'"%b"' % _VALID_CHARACTERS
+    name = string + space + b":" + space
+    value = scalar = string + rb"|-?(?:0|[1-9]\d{0,99})(?:\.\d++)?(?:[eE](?:-\d++|\+?\d\d?))?|true|false|null"
+    for _ in range(_RUN_LEVELS):
+        array = rb"\[%b(?:(?>%b)%b(?:,%b(?!\])|(?=\])))*+\]" % (space, value, space, space)
+        members = rb"\{%b(?:%b(?>%b)%b(?:,%b(?!\})|(?=\})))*+\}" % (space, name, value, space, space)
+        value = b"|".join([scalar, array, members])
+    return re.compile(rb"(?:%b%b(?>%b)%b,)*+" % (space, name if is_object else b"", value, space))
 
 
 @final
@@ -69,6 +94,8 @@ class _Scanner:
             self._value(self._name(token) if is_object else token, allowed)
             token = self._token(inside)
             if token == b",":
+                if allowed >= _RUN_LEVELS and len(self._text) > _RUN_BYTES:
+                    self._skip_some(_run(is_object))
                 token = self._token("a value")
                 if token == closing:
                     raise ValueError("trailing comma")
@@ -86,8 +113,8 @@ class _Scanner:
 
     def _string(self) -> None:
         while True:
-            PROGRESS.step()
-            self._skip(_PLAIN)
+            while self._skip_some(_PLAIN):
+                pass
             byte = self._take("a string")
             if byte == b'"':
                 return
@@ -160,6 +187,14 @@ class _Scanner:
         found = pattern.match(self._text, self.position)
         assert found is not None
         self.position = found.end()
+
+    def _skip_some(self, pattern: re.Pattern[bytes]) -> int:
+        """Return the number of bytes that the pattern has skipped, at most _RUN_BYTES."""
+        found = pattern.match(self._text, self.position, self.position + _RUN_BYTES)
+        assert found is not None
+        skipped, self.position = found.end() - self.position, found.end()
+        PROGRESS.step_bytes(skipped)
+        return skipped
 
     def _fail_at_next(self, reason: str) -> NoReturn:
         self.position += 1

@@ -6,6 +6,7 @@ import tracemalloc
 
 import pytest
 
+from tests.support.work import lines_run
 from trivet_node.values.json.documents import JsonDocument, parse_document
 from trivet_node.values.json.errors import JsonError
 from trivet_node.values.json.text import json_text, parse_json
@@ -63,6 +64,30 @@ def test_an_error_says_what_is_wrong_and_where(text: bytes, error: str) -> None:
     with pytest.raises(JsonError) as caught:
         parse_json(text)
     assert caught.value.text.decode() == error
+
+
+def _error_of(text: bytes) -> bytes:
+    with pytest.raises(JsonError) as caught:
+        parse_json(text)
+    return caught.value.text
+
+
+@pytest.mark.parametrize(("before", "after"), [(b"[0,", b",0"), (b'{"":0,"":', b',"":0'), (b"[" * 124 + b"0,", b",0")])
+def test_a_long_text_has_the_same_error_as_a_short_one(before: bytes, after: bytes) -> None:
+    valid = rb'{"a": [1, -0.5e-3, "\n\u00e9\ud83d\ude00", [true, {}]], "b": {"c": null, "d": [[[1E99]]]}}'
+    values = [valid[:at] + new + valid[at + 1 :] for at in range(len(valid)) for new in (b"", b",", b"9", b"\t")]
+    for value in [*values, b"[1,]", b'{"a":1,}', b"[[[[]]]]", b"[[[]]]", b"9" * 400]:
+        # Only in a long text, patterns skip what is valid.
+        text = before + value + after + b',?"?'
+        assert _error_of(text + b" " * 70_000) == _error_of(text), value
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize("element", [1, "a\nb", {"id": 1, "tags": ["red", {"weight": 0.5}]}])
+def test_the_scanner_skips_most_of_a_text_that_is_cut_off(element: object) -> None:
+    text = json.dumps([element] * 30_000).encode()[:-1]
+    assert _error_of(text) == b"EOF while parsing a list at line 1 column %d" % len(text)
+    assert lines_run(lambda: _error_of(text)) < len(text) / 50
 
 
 def test_only_nesting_counts_for_the_limit() -> None:
