@@ -1,7 +1,8 @@
 """FT.INFO: the definition of an index, and counts that are sums over the shards.
 
 The reply has the names of RediSearch, as far as they mean something here. A word that two fields or two shards have
-counts twice in `num_terms`. The offsets are the records of indexes/text.py.
+counts twice in `num_terms`. The offsets are the records of indexes/text.py. The cursors are those of the node that the
+client has asked.
 """
 
 from collections import Counter

@@ -74,7 +74,7 @@ def _cursors(server: Server) -> "Cursors":
     state = server.search
     cursors = state.cursors
     if cursors is None:
-        cursors = state.cursors = Cursors(server.random)
+        cursors = state.cursors = Cursors(server.random, state.has_index)
     state.expire_cursors(server.keyspace.now_ms)
     cursors.limit_memory(-(-server.config.maxmemory // _PARTS_OF_MAXMEMORY))
     return cursors

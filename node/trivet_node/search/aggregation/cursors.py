@@ -42,6 +42,8 @@ class _Cursor:
     count: int
     idle_ms: int
     read_at_ms: int
+    # Whether this node has had the index. In a cluster, a node also runs queries on an index that it has yet to learn.
+    has_had_index: bool
 
 
 @dataclass
@@ -58,13 +60,15 @@ class Batch:
 
 @final
 class Cursors:
-    """The caller gives the time with advance() before each use. Methods raise CommandError.
+    """The caller gives the time with advance() before each use, and after each change of the indexes.
 
-    `owner` is whatever tells users and their rights apart by equality. `index` is a name, never an alias.
+    Methods raise CommandError. `owner` is whatever tells users and their rights apart by equality. `index` is a name,
+    never an alias.
     """
 
-    def __init__(self, random: Random) -> None:
+    def __init__(self, random: Random, has_index: Callable[[bytes], bool]) -> None:
         self._random = random
+        self._has_index = has_index
         self._cursors: dict[int, _Cursor] = {}
         self._now_ms = 0
         self._limit_bytes = MAX_MEMORY_BYTES
@@ -77,12 +81,16 @@ class Cursors:
         """Let new cursors fail if all together would take more. With 0, only the fixed limit holds."""
         self._limit_bytes = min(limit_bytes or MAX_MEMORY_BYTES, MAX_MEMORY_BYTES)
 
-    def advance(self, now_ms: int, has_index: Callable[[bytes], bool]) -> None:
+    def advance(self, now_ms: int) -> None:
         """Remove the cursors that have been idle for too long, and those of dropped indexes."""
         self._now_ms = now_ms
         for cursor_id, cursor in list(self._cursors.items()):
-            if now_ms - cursor.read_at_ms > cursor.idle_ms or not has_index(cursor.index):
+            has_index = self._has_index(cursor.index)
+            if now_ms - cursor.read_at_ms > cursor.idle_ms or (cursor.has_had_index and not has_index):
                 self._remove(cursor_id)
+            cursor.has_had_index = has_index
+            # The clock may have been set back.
+            cursor.read_at_ms = min(cursor.read_at_ms, now_ms)
 
     def open(self, index: bytes, owner: object, table: Table, options: CursorOptions) -> Batch:
         """Return the first rows, and keep the others."""
@@ -96,7 +104,7 @@ class Cursors:
             cursor_id = self._random.getrandbits(_ID_BITS)
         idle_ms = min(options.idle_ms, MAX_IDLE_MS)
         self._cursors[cursor_id] = _Cursor(
-            index, owner, rest, table.total, size_bytes, options.count, idle_ms, self._now_ms
+            index, owner, rest, table.total, size_bytes, options.count, idle_ms, self._now_ms, self._has_index(index)
         )
         self.used_bytes += size_bytes
         return Batch(first, cursor_id)
@@ -135,4 +143,8 @@ class Cursors:
 
 
 def _rows_bytes(rows: list[Row]) -> int:
-    return sum(ROW_BYTES + len(key) + sum(map(value_bytes, fields.values())) for key, fields in with_progress(rows))
+    """The names of fields count too, because after LOAD * each row has its own."""
+    return sum(
+        ROW_BYTES + len(key) + sum(map(len, fields)) + sum(map(value_bytes, fields.values()))
+        for key, fields in with_progress(rows)
+    )

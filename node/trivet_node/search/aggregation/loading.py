@@ -71,7 +71,7 @@ class Loader:
 
     def _read_all(self, value: object, loaded: Fields, budget: Budget) -> None:
         texts = all_fields(value, self._dialect)
-        budget.spend(len(texts), sum(map(value_bytes, texts[1::2])))
+        budget.spend(len(texts), sum(map(value_bytes, texts)))
         for name, text in zip(texts[::2], texts[1::2], strict=True):
             loaded.setdefault(name, _hash_value(self._definition.field(name), text))
 

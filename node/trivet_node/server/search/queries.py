@@ -63,7 +63,7 @@ def run_query(
         result.is_indexing = not upkeep.is_complete(server, live)
         result.percent_indexed = live.built_share()
         result.uses = live.uses
-        result.cursors = 0 if server.search.cursors is None else server.search.cursors.count_of(live.entry.name)
+        result.cursors = server.search.cursor_count(live.entry.name)
     finish(request, result)
 
 

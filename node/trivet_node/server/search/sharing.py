@@ -36,6 +36,8 @@ def apply(server: Server, change: bytes) -> None:
     else:
         return
     server.keyspace.dirty += 1
+    # By the next tick, a new index could have the name of a dropped one.
+    server.search.expire_cursors(server.keyspace.now_ms)
 
 
 def repeat_if_due(server: Server) -> None:

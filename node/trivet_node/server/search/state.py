@@ -40,9 +40,12 @@ class SearchState:
 
     def expire_cursors(self, now_ms: int) -> None:
         if self.cursors is not None:
-            self.cursors.advance(now_ms, self._has_index)
+            self.cursors.advance(now_ms)
 
-    def _has_index(self, name: bytes) -> bool:
+    def cursor_count(self, index: bytes) -> int:
+        return 0 if self.cursors is None else self.cursors.count_of(index)
+
+    def has_index(self, name: bytes) -> bool:
         return self.catalog.find(INDEX, name) is not None
 
     def aux_fields(self) -> list[tuple[bytes, bytes]]:

@@ -65,6 +65,7 @@ def start_query(server: Server, client: Client, arguments: list[bytes], merge: M
         result = merge(parsed, [parsed.decode_part(answer.part) for answer in answers])
         if arguments[0] == b"FT.INFO":
             _add_progress(result, answers)
+            result.cursors = server.search.cursor_count((definition or words)[1])
         finish(parsed, result)
 
     limits = Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED

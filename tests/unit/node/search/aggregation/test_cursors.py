@@ -60,6 +60,26 @@ def test_a_cursor_ends_and_frees_its_memory(node, end):
     assert node.server.search.cursors.used_bytes == 0
 
 
+@pytest.mark.parametrize("drop", ["FT.DROPINDEX numbers", "FLUSHALL"])
+def test_a_new_index_does_not_inherit_the_cursors_of_its_name(node, drop):
+    _, cursor = node.run(f"{QUERY} COUNT 1")
+    assert node.first.run_all(f"{drop}\r\nFT.CREATE numbers SCHEMA n NUMERIC") == [b"OK", b"OK"]
+    assert node.run(f"FT.CURSOR READ numbers {cursor}") == f"Cursor not found, id: {cursor}"
+
+
+def test_a_cursor_outlasts_a_change_of_the_schema(node):
+    _, cursor = node.run(f"{QUERY} COUNT 1")
+    assert node.run("FT.ALTER numbers SCHEMA ADD tag TAG") == b"OK"
+    assert numbers(node.run(f"FT.CURSOR READ numbers {cursor} COUNT {2**63 - 1}")[0]) == [1, 2, 3, 4, 5, 6]
+
+
+def test_a_clock_that_is_set_back_does_not_keep_a_cursor(node):
+    node.run(f"{QUERY} MAXIDLE 500 COUNT 1")
+    node.tick(-3_600_000)
+    node.tick(501)
+    assert node.server.search.cursors.used_bytes == 0
+
+
 @pytest.mark.parametrize(("option", "idle_ms"), [("MAXIDLE 500", 500), ("MAXIDLE 999999999", MAX_IDLE_MS)])
 def test_an_idle_cursor_expires_and_each_read_renews_it(node, option, idle_ms):
     _, cursor = node.run(f"{QUERY} {option} COUNT 1")
@@ -92,8 +112,9 @@ def test_an_index_has_a_limited_number_of_cursors(node):
     assert node.run(f"{QUERY} COUNT 6")[1] > 0
 
 
-def test_all_cursors_together_take_at_most_a_quarter_of_maxmemory(node):
-    node.call("HSET", "number:6", "text", "x" * 1_000_000)
+@pytest.mark.parametrize("field", [("text", "x" * 1_000_000), ("x" * 1_000_000, "text")], ids=["value", "name"])
+def test_all_cursors_together_take_at_most_a_quarter_of_maxmemory(node, field):
+    node.call("HSET", "number:6", *field)
     node.run("CONFIG SET maxmemory 10000000")
     node.tick()
     query, before = "FT.AGGREGATE numbers * LOAD * WITHCURSOR COUNT 6", node.server.search.memory_bytes()
