@@ -38,9 +38,14 @@ LOWEST_TESTS = (
     f"{KIT}::test_async_with_lets_the_event_loop_continue",
     f"{KIT}::test_async_with_lets_the_event_loop_of_asyncio_continue",
     f"{KIT}::test_the_faults_of_a_single_server_need_no_node",
+    # These use msgspec and the packages of the extra `search`.
+    "unit/node/values/test_json_text.py",
+    "unit/node/search/test_searching.py::test_every_language_has_a_stemmer_and_takes_any_bytes",
+    "unit/node/search/test_index_equals_scan.py::test_search_equals_scan[0]",
+    "unit/node/search/test_index_equals_scan.py::test_search_equals_scan[1]",
 )
 # Later versions of anyio need a later trio.
-TEST_PACKAGES = ("pytest-trio", "pytest-timeout", "anyio<4.11", "uvloop", "opentelemetry-sdk")
+TEST_PACKAGES = ("pytest-trio", "pytest-timeout", "anyio<4.11", "uvloop", "opentelemetry-sdk", "hypothesis")
 PRINT_NOTICE = "from trivet_node.system.installation import *; print(interpreted_notice())"
 IMPORT_ALL = """
 import importlib, pkgutil, sys
@@ -51,7 +56,7 @@ for name in ("trivet_wire", "trivet_node", "trivet_sentinel", "trivet_proxy", "t
         try:
             importlib.import_module(module.name)
         except ModuleNotFoundError as error:
-            if error.name not in ("bullmq", "cacheops", "celery", "dramatiq", "huey", "limits", "rq"):
+            if error.name not in ("arq", "bullmq", "cacheops", "celery", "dramatiq", "huey", "limits", "rq"):
                 raise
 """
 
