@@ -15,7 +15,7 @@ TIMEOUT_S = 60
 
 
 def server_of(version: Version, kind: str, directory: Path, *lines: str) -> ServerProcess:
-    """Return a "node" or "sentinel" with `lines` in its configuration file. It is not started."""
+    """Return a "node", "sentinel" or "proxy" with `lines` in its configuration file. It is not started."""
     port = free_port()
     folder = directory / str(port)
     folder.mkdir()

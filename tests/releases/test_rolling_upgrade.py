@@ -1,4 +1,4 @@
-"""Clusters in which some nodes run a release, and others this checkout."""
+"""Deployments in which some servers run a release, and others this checkout."""
 
 import contextlib
 import itertools
@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, upgrade, wait_until_follows
-from tests.releases.versions import RELEASES
+from tests.releases.versions import RELEASES, install
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, call, read_replies, wait_until
@@ -48,6 +48,11 @@ class Counters:
         wait_until(lambda: self._writer.done() or min(self.values.values()) >= goal, TIMEOUT_S, "all shards write")
         assert not self._writer.done()
 
+    def move_to(self, port):
+        """Write to another server. At the return, no request to the former one is left."""
+        self._ports = dict.fromkeys(KEYS, port)
+        self.wait_for_writes()
+
     def _count(self):
         for key in itertools.cycle(KEYS):
             if self._ends.wait(0.002):
@@ -73,23 +78,99 @@ def fail_over(replica, primary, *options):
     wait_until_follows(primary, replica)
 
 
-def test_a_cluster_is_upgraded_under_writes(release, tmp_path):
+def view_of(sentinel):
+    """Return, for each shard, the port of the primary, and the numbers of replicas and of other sentinels."""
+    groups = map(as_dict, sentinel.call("SENTINEL", "MASTERS"))
+    return sorted([int(each[name]) for name in (b"port", b"num-slaves", b"num-other-sentinels")] for each in groups)
+
+
+def wait_until_sentinels_know(sentinels, shards):
+    wanted = sorted([primary.port, 1, len(sentinels) - 1] for primary, _ in shards)
+    wait_until(lambda: all(view_of(each) == wanted for each in sentinels), TIMEOUT_S, "the sentinels know all servers")
+
+
+def upgrade_in_order(name, sentinels, shards, hand_over, write):
+    """Follow "Upgrade without downtime" of docs/upgrading.md up to the proxies, and call `write` after each step.
+
+    `name` is the running release. Each of the `shards` is a primary and its replica, and `hand_over` gets the two.
+    """
+    first, last = (sentinels, ()) if RELEASES.index(name) < RELEASES.index("0.5") else ((), sentinels)
+    wait_until_sentinels_know(sentinels, shards)
+    for sentinel in first:
+        upgrade(sentinel)
+        write()
+    for primary, replica in shards:
+        upgrade(replica)
+        wait_until_follows(replica, primary)
+        write()
+    for primary, replica in shards:
+        hand_over(primary, replica)
+        wait_until_follows(primary, replica)
+        write()
+    for former, successor in shards:
+        upgrade(former)
+        wait_until_follows(former, successor)
+        write()
+    for sentinel in last:
+        upgrade(sentinel)
+        write()
+    wait_until_sentinels_know(sentinels, [shard[::-1] for shard in shards])
+
+
+@pytest.mark.parametrize(
+    ("name", "sentinel_count"),
+    [(RELEASES[-1], 0), *(pytest.param(name, 2, marks=pytest.mark.release) for name in RELEASES)],
+)
+def test_a_cluster_is_upgraded_under_writes(name, sentinel_count, tmp_path):
+    release = install(name)
     with cluster_of(release, tmp_path, 3, 1) as nodes, Counters(nodes[0].port).counting() as counters:
-        # Shard by shard, so that old and new nodes meet in all roles.
-        for shard, (primary, replica) in enumerate(zip(nodes[:3], nodes[3:], strict=True)):
-            counters.wait_for_writes()
-            upgrade(replica)
-            wait_until_follows(replica, primary)
+        shards = list(zip(nodes[:3], nodes[3:], strict=True))
+
+        def hand_over(primary, replica):
             # A released node is down for a moment if it reads the new role of a released primary before the claim of
             # its successor. The two come over different links, so the successor cannot prevent that.
-            counters.may_be_down = {node.port for node in nodes[shard + 1 : 3]}
+            counters.may_be_down = {node.port for node in nodes[nodes.index(primary) + 1 : 3]}
             fail_over(replica, primary)
+
+        line = f"sentinel monitor-cluster shop {HOST} {nodes[0].port} 2"
+        with running(*[server_of(release, "sentinel", tmp_path, line) for _ in range(sentinel_count)]) as sentinels:
+            upgrade_in_order(name, sentinels, shards, hand_over, counters.wait_for_writes)
+            fail_over(nodes[0], nodes[3])
             counters.wait_for_writes()
-            upgrade(primary)
-            wait_until_follows(primary, replica)
-        fail_over(nodes[0], nodes[3])
-        counters.wait_for_writes()
-        assert not any("Traceback" in node.log() for node in nodes)
+            assert not any("Traceback" in server.log() for server in (*nodes, *sentinels))
+
+
+# Earlier releases have no proxy.
+@pytest.mark.release
+@pytest.mark.parametrize("name", RELEASES[RELEASES.index("0.5") :])
+def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(name, tmp_path):
+    release = install(name)
+    primary = server_of(release, "node", tmp_path, "appendonly yes", "repl-diskless-sync-delay 0")
+    replica = server_of(release, "node", tmp_path, "appendonly yes", f"replicaof {HOST} {primary.port}")
+    sentinels = [server_of(release, "sentinel", tmp_path, f"sentinel monitor m {HOST} {primary.port} 2") for _ in "abc"]
+    addresses = " ".join(f"{HOST}:{sentinel.port}" for sentinel in sentinels)
+    # The first proxy takes the writes while the second restarts, and the other way round.
+    proxies = [server_of(release, "proxy", tmp_path, f"sentinels {addresses}", "primary-name m") for _ in range(2)]
+
+    def hand_over(*_):
+        run_id = info(replica, "server")["run_id"].encode()
+
+        def knows_of_restart(sentinel):
+            return [as_dict(each)[b"runid"] for each in sentinel.call("SENTINEL", "REPLICAS", "m")] == [run_id]
+
+        wait_until(lambda: all(map(knows_of_restart, sentinels)), TIMEOUT_S, "the sentinels have seen the restart")
+        wait_until(lambda: sentinels[0].call("SENTINEL", "FAILOVER", "m") == b"OK", TIMEOUT_S, "the failover begins")
+
+    with running(primary, replica), running(*sentinels), running(*proxies):
+        counters = Counters(proxies[0].port)
+        with counters.counting():
+            upgrade_in_order(name, sentinels, [(primary, replica)], hand_over, counters.wait_for_writes)
+            upgrade(proxies[1])
+            counters.move_to(proxies[1].port)
+            upgrade(proxies[0])
+            counters.move_to(proxies[0].port)
+        assert [int(replica.call("GET", key)) for key in KEYS] == list(counters.values.values())
+        assert not any("Traceback" in server.log() for server in (primary, replica, *sentinels, *proxies))
 
 
 def test_a_session_outlasts_only_a_primary_whose_release_keeps_receipts(release, tmp_path):
@@ -206,17 +287,12 @@ def test_old_and_new_sentinels_fail_over_together(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "cluster-replica-no-failover yes") as (primary, replica):
         lines = (f"sentinel monitor-cluster shop {HOST} {primary.port} 2", "sentinel down-after-milliseconds shop 2000")
         with running(*[server_of(release, "sentinel", tmp_path, *lines) for _ in range(2)]) as sentinels:
-
-            def knows_all(sentinel):
-                groups = [as_dict(group) for group in sentinel.call("SENTINEL", "MASTERS")]
-                return [(group[b"num-slaves"], group[b"num-other-sentinels"]) for group in groups] == [(b"1", b"1")]
-
             assert primary.call("INCR", "b") == 1
-            wait_until(lambda: all(map(knows_all, sentinels)), TIMEOUT_S, "the sentinels know all servers")
+            wait_until_sentinels_know(sentinels, [(primary, replica)])
             sentinel_id = sentinels[0].call("SENTINEL", "MYID")
             upgrade(sentinels[0])
             assert sentinels[0].call("SENTINEL", "MYID") == sentinel_id
-            assert knows_all(sentinels[0])
+            assert view_of(sentinels[0]) == [[primary.port, 1, 1]]
             primary.kill()
             wait_until(lambda: replica.call("GET", "b") == b"1", TIMEOUT_S, "the replica is promoted")
             assert len(sentinels[0].call("SENTINEL", "MASTERS")) == 1
