@@ -9,12 +9,16 @@ With CI=true, each run starts from the examples alone and has the same seed.
 
 import argparse
 import contextlib
+import gc
 import io
+import multiprocessing
 import os
-import subprocess
 import sys
 from pathlib import Path
+from types import ModuleType
 from typing import Final
+
+import atheris
 
 FOLDER: Final = Path("build/fuzz")
 TARGETS: Final = ("requests", "restore", "snapshots", "append-only", "json", "queries", "indexes", "aggregations")
@@ -30,34 +34,43 @@ def main() -> int:
     parser.add_argument("targets", nargs="*", metavar="TARGET", help="default: all")
     parser.add_argument("--seconds", type=int, default=600)
     parser.add_argument("--repeat", type=Path, metavar="FILE")
-    # Each target has a process of its own, because the fuzzer ends it.
-    parser.add_argument("--here", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     targets = options.targets or list(TARGETS)
     if unknown := set(targets) - set(TARGETS):
         parser.error(f"there is no target {', '.join(unknown)}")
-    if options.here or options.repeat is not None:
-        fuzz(targets[0], options.seconds, options.repeat)
-    command = [sys.executable, "-m", "tests.fuzz", "--here", "--seconds", str(options.seconds // len(targets))]
-    if _IN_CI:
-        os.environ["PYTHONHASHSEED"] = "1"
-    failed = [target for target in targets if subprocess.run([*command, target], check=False).returncode != 0]
+    if _IN_CI and os.environ.get("PYTHONHASHSEED") != "1":
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], os.environ | {"PYTHONHASHSEED": "1"})
+    instrumented = instrumented_targets()
+    if options.repeat is not None:
+        fuzz(instrumented, targets[0], options.seconds, options.repeat)
+    failed = [target for target in targets if not passes(instrumented, target, options.seconds // len(targets))]
     for target in targets:
         sys.stdout.write(f"{target}: " + (f"FAILED, the bytes are in {FOLDER}\n" if target in failed else "ok\n"))
     return 1 if failed else 0
 
 
-def fuzz(target: str, seconds: int, repeated: Path | None) -> None:
-    """Fuzz one target, or run the bytes of one file. This ends the process."""
-    import atheris  # noqa: PLC0415 (the parent process must not be instrumented)
-
+def instrumented_targets() -> ModuleType:
+    """Import targets.py, and let atheris rewrite the code of the node, which takes many seconds."""
     # atheris names each module that it instruments.
     with contextlib.redirect_stderr(io.StringIO()), atheris.instrument_imports(include=["trivet_node", "trivet_wire"]):
-        from tests.fuzz.targets import FUNCTIONS, examples  # noqa: PLC0415
+        from tests.fuzz import targets  # noqa: PLC0415
+    gc.freeze()
+    return targets
 
+
+def passes(instrumented: ModuleType, target: str, seconds: int) -> bool:
+    """Fuzz one target in a fork, because the fuzzer ends its process."""
+    process = multiprocessing.get_context("fork").Process(target=fuzz, args=(instrumented, target, seconds, None))
+    process.start()
+    process.join()
+    return process.exitcode == 0
+
+
+def fuzz(instrumented: ModuleType, target: str, seconds: int, repeated: Path | None) -> None:
+    """Fuzz one target, or run the bytes of one file. This ends the process."""
     corpus = FOLDER / target
     corpus.mkdir(parents=True, exist_ok=True)
-    files = {corpus / f"example-{number}": example for number, example in enumerate(examples(target))}
+    files = {corpus / f"example-{number}": example for number, example in enumerate(instrumented.examples(target))}
     for path, example in files.items():
         path.write_bytes(example)
     # Without -verbosity=0 there is a line for each new input.
@@ -65,7 +78,8 @@ def fuzz(target: str, seconds: int, repeated: Path | None) -> None:
     source = [str(repeated or corpus)]
     if _IN_CI and repeated is None:
         source = ["-seed=1", f"-seed_inputs={','.join(map(str, files))}"]
-    atheris.Setup([sys.argv[0], *limits, f"-artifact_prefix={FOLDER}/{target}-", *source], FUNCTIONS[target])
+    arguments = [sys.argv[0], *limits, f"-artifact_prefix={FOLDER}/{target}-", *source]
+    atheris.Setup(arguments, instrumented.FUNCTIONS[target])
     atheris.Fuzz()
 
 
