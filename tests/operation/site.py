@@ -7,16 +7,14 @@ with used_site(tmp_path) as site:
 """
 
 import contextlib
-import os
 import socket
-import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
+from tests.support.forked_commands import run_forked
 from tests.support.manual import run_block, with_ports
 from tests.support.processes import HOST, ServerProcess, read_replies, start_trivet_node, wait_until
 from trivet_client.sync import ClusterClient
@@ -45,15 +43,7 @@ class Site:
 
     def trivet(self, *arguments: object, status: int | None = 0) -> str:
         """Run the `trivet` command, check its exit status unless that is None, and return all its output."""
-        command = [sys.executable, "-m", "trivet_deploy.cli", *map(str, arguments)]
-        done = subprocess.run(
-            command,
-            env=os.environ | self._variables(),
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=2 * TIMEOUT_S,
-        )
+        done = run_forked(*arguments, variables=self._variables(), timeout_s=2 * TIMEOUT_S)
         assert status in (None, done.returncode), done.stdout + done.stderr
         return done.stdout + done.stderr
 

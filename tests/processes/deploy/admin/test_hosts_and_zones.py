@@ -13,6 +13,7 @@ import pytest
 import trio
 
 from tests.support.cluster_processes import start_node
+from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, TRIVET, ServerProcess, wait_until
 from trivet_deploy.admin.cluster.formation import Layout, Member
 from trivet_deploy.admin.cluster.upkeep import Upkeep
@@ -27,7 +28,7 @@ OPTIONS = ("--cluster-node-timeout", "15000", "--repl-diskless-sync-delay", "0")
 
 
 def trivet(*arguments: str) -> str:
-    done = subprocess.run([*TRIVET, *arguments], capture_output=True, text=True, check=False, timeout=120)
+    done = run_forked(*arguments)
     assert done.returncode == 0, done.stdout + done.stderr
     return " ".join(done.stdout.split())
 
@@ -56,8 +57,7 @@ def hosts_of_shards(nodes: list[ServerProcess]) -> list[str]:
 
 
 def problems(node: ServerProcess) -> dict[str, str]:
-    command = [*TRIVET, "cluster", "check", *names([node]), "--json", "--ignore", "no-persistence"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    done = run_forked("cluster", "check", *names([node]), "--json", "--ignore", "no-persistence")
     return {each["rule"]: each["problem"] for each in json.loads(done.stdout)["findings"]}
 
 
@@ -152,7 +152,7 @@ def test_a_watching_form_takes_a_node_back_that_has_lost_its_files(tmp_path: Pat
     ],
 )
 def test_wrong_options_are_named(arguments: list[str], text: str) -> None:
-    done = subprocess.run([*TRIVET, *arguments], capture_output=True, text=True, check=False, timeout=60)
+    done = run_forked(*arguments)
     assert (done.returncode, text in done.stderr) == (2, True), done.stderr
 
 
@@ -173,6 +173,5 @@ async def resolve_only_loopback(resolve, host: str, *arguments, **options):
 
 def test_form_refuses_two_names_of_one_node(tmp_path: Path) -> None:
     with nodes_on(tmp_path, "a") as [node]:
-        command = [*TRIVET, "form", f"{HOST}:{node.port}", f"localhost:{node.port}"]
-        assert "are the same node" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
+        assert "are the same node" in run_forked("form", f"{HOST}:{node.port}", f"localhost:{node.port}").stderr
         assert not itself(node).slots

@@ -15,6 +15,7 @@ import pytest
 import redis
 
 from tests.support.commands import STARTING_COMMANDS, run_trivet
+from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, TRIVET, call, free_ports, wait_until
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.known import known_clusters
@@ -46,8 +47,8 @@ class Place:
         return [*TRIVET, "up", *shape, "--dir", str(self.folder), *options]
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        words = [*arguments, "--dir", str(self.folder)]
-        return started([*TRIVET, *words]) if arguments[0] in STARTING_COMMANDS else run_trivet(*words)
+        run = run_forked if arguments[0] in STARTING_COMMANDS else run_trivet
+        return run(*arguments, "--dir", self.folder)
 
     def pids(self) -> dict[str, int]:
         state = state_file.load(self.folder)
@@ -71,6 +72,10 @@ def place(tmp_path: Path) -> Iterator[Place]:
 
 
 def started(command: list[str]) -> subprocess.CompletedProcess[str]:
+    return run_forked(*command[len(TRIVET) :]) if command[: len(TRIVET)] == TRIVET else in_new_python(command)
+
+
+def in_new_python(command: list[str]) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
 
 
@@ -82,7 +87,7 @@ def output_when_ready(up: subprocess.Popen[str]) -> IO[str]:
 
 
 def test_a_detached_cluster_is_ready_shown_and_comes_back_with_its_data(place: Place) -> None:
-    first = started(place.up("--detach"))
+    first = in_new_python(place.up("--detach"))
     assert first.returncode == 0, first.stdout + first.stderr
     ready = re.search(r"ready in (\d+\.\d) s", first.stdout)
     assert ready is not None
@@ -335,7 +340,7 @@ def test_a_plain_primary_gets_tls_and_other_ports_with_its_data(place: Place) ->
 @pytest.mark.needs("redis-server")
 def test_a_plain_primary_with_a_password_on_free_ports(place: Place, tmp_path: Path) -> None:
     plain = [*TRIVET, "up", "--no-cluster", "--port", "0", "--sentinel-port", "0", "--dir", str(place.folder)]
-    result = started([*plain, "--password", "a 'secret", "--detach"])
+    result = in_new_python([*plain, "--password", "a 'secret", "--detach"])
     assert result.returncode == 0, result.stderr
     status = json.loads(place.run("status", "--json").stdout)
     assert [row["role"] for row in status["servers"]] == ["primary", "replica", "sentinel", "sentinel", "sentinel"]
