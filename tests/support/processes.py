@@ -288,14 +288,16 @@ def wait_until(condition: Callable[[], T], timeout_s: float, what: str) -> T:
     """Call `condition` every 20 ms until its result is true, and return that. Raises AssertionError after `timeout_s`.
 
     A ConnectionError counts as false, because sentinels close all connections of a server when they change its role.
+    An expensive condition, such as a command of `trivet`, is called less often, at least every 250 ms.
     """
     deadline = time.monotonic() + timeout_s
     while True:
+        started_cpu_s = time.thread_time()
         with contextlib.suppress(ConnectionError):
             if result := condition():
                 return result
         assert time.monotonic() < deadline, f"not within {timeout_s} s: {what}"
-        time.sleep(0.02)
+        time.sleep(min(max(0.02, 10 * (time.thread_time() - started_cpu_s)), 0.25))
 
 
 def run_program(source: str, *arguments: object) -> str:

@@ -36,7 +36,8 @@ class Writer:
 
     def _run(self) -> None:
         try:
-            while not self._ends.is_set():
+            # Without a pause, the thread and the server would fill a processor.
+            while not self._ends.wait(0.001):
                 self._write(f"list:{self._random.randrange(KEYS)}")
         except BaseException as error:
             self.failure = error

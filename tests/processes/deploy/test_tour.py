@@ -64,7 +64,8 @@ def test_the_simulation_finds_nothing(tmp_path):
 @pytest.mark.needs("redis-server")
 def test_a_command_can_be_added(tmp_path):
     for name in (*SOURCES, "docs", "tests"):
-        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
+        # Python's bytecode stays valid. pytest's has the old paths, and other workers may be writing some.
+        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("*-pytest-*.pyc", "*.pyc.*"))
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     handler, table, method, test = examples("docs/tour.md", "python", "7. Add a command")
     (entry,) = examples("docs/tour.md", "json", "7. Add a command")
