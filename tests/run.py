@@ -198,12 +198,11 @@ def long_tier(run: Run, seconds: int | None = None, only_tests: bool = False) ->
     if not run.has_passed(INSTALLATION):
         return
     # Nine containers need all processors, so their tests run one after the other.
-    if only_tests:
-        tests(run, Stage.CONTAINERS)
-        return
-    with run.in_background(lambda other: other.step("fuzzing", *FUZZ, seconds or 16)):
-        tests(run, Stage.CONTAINERS)
-    soak(run, seconds or 30)
+    tests(run, Stage.CONTAINERS)
+    if not only_tests:
+        # Each of the two uses one processor.
+        with run.in_background(lambda other: other.step("fuzzing", *FUZZ, seconds or 16)):
+            soak(run, seconds or 30)
 
 
 def release_tier(run: Run) -> None:
@@ -311,11 +310,20 @@ def lint(run: Run) -> None:
     run.step("layers", BIN / "lint-imports")
 
 
+def packages_of(extra: str) -> Iterator[str]:
+    """Yield the requirements of an extra, and of the extras that it includes, without Trivet itself."""
+    for requirement in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"][extra]:
+        if requirement.startswith("trivet["):
+            for included in requirement.removeprefix("trivet[").removesuffix("]").split(","):
+                yield from packages_of(included)
+        else:
+            yield requirement
+
+
 def install_site_builder(run: Run) -> bool:
     """Install what the site and its tests need. Return whether this system has it."""
     # Installing `.[docs]` would build Trivet again, perhaps while it is being compiled.
-    packages = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]["docs"]
-    is_installed = subprocess.run([BIN / "pip", *PIP_INSTALL, *packages], check=False).returncode == 0
+    is_installed = subprocess.run([BIN / "pip", *PIP_INSTALL, *packages_of("docs")], check=False).returncode == 0
     if not is_installed:
         run.missing("the site of the manual: pip could not install the extra `docs` on this system")
     return is_installed
@@ -354,6 +362,9 @@ def install_compiled_if_possible(run: Run) -> None:
 
 def install_compiled(run: Run) -> bool:
     """Compile Trivet, unless the last wheel is up to date, and install it into .venv-compiled. Return its success."""
+    # This takes one processor, so it comes first, while tests still use the others.
+    if not (COMPILED / "bin/pip").exists() and run.step("compiled environment", sys.executable, "-m", "venv", COMPILED):
+        run.step("packages of the compiled environment", COMPILED / "bin/pip", *PIP_INSTALL, *packages_of("test"))
     if not run.step("compilation", COMPILE, sys.executable):
         return False
     [wheel] = WHEELS.glob("trivet-*.whl")

@@ -59,10 +59,14 @@ class Stage(StrEnum):
     BENCHMARKS = "benchmarks"
 
 
+def _text_of(path: str) -> str:
+    return (Path(__file__).parent / path).read_text(encoding="utf-8")
+
+
 @functools.cache
 def file_markers(path: str) -> frozenset[str]:
     """Return the markers that all tests of a file have, without importing it."""
-    text = (Path(__file__).parent / path).read_text(encoding="utf-8")
+    text = _text_of(path)
     # A search of the text would also find the suites that the tests of the plugin keep in strings.
     body = ast.parse(text).body if "pytestmark" in text else []
     assignments = [each for each in body if isinstance(each, ast.Assign)]
@@ -104,7 +108,9 @@ def stages_of(path: str, markers: Set[str]) -> set[Stage]:
 
 def possible_stages(path: str) -> set[Stage]:
     """Return the stages that the tests of a file can have, whatever their decorators."""
-    choices = (itertools.combinations(MARKERS, count) for count in range(len(MARKERS) + 1))
+    # Few files name this marker, and without it the long stage has no use for the tests of compiled modules.
+    possible = [each for each in MARKERS if each != "interpreted" or each in _text_of(path)]
+    choices = (itertools.combinations(possible, count) for count in range(len(possible) + 1))
     return {
         stage
         for markers in itertools.chain.from_iterable(choices)
