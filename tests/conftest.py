@@ -44,6 +44,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "release: an expensive variant, which only `make test-release` runs")
     config.addinivalue_line("markers", "variants: after its first case, the long ones get the marker `release`")
+    config.addinivalue_line("markers", "sample(n): of its long cases, all but each nth get the marker `release`")
     config.addinivalue_line("markers", "quick: `make test` runs this file, although its directory is long")
     config.addinivalue_line("markers", "other_python: the release tier repeats this file on a newer Python")
     config.addinivalue_line("markers", "benchmark: it uses the fixture `time_limit`")
@@ -81,7 +82,7 @@ def pytest_make_collect_report(collector: pytest.Collector):
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Mark each test with its tier, keep those of the stage, and put the folders with slow files first."""
     stage = config.getoption("stage", None)
-    ranks, cases, varied = {}, Counter(), set()
+    ranks, cases, long_cases, varied = {}, Counter(), Counter(), set()
     for item in items:
         path = _name_of(item.path)
         given = {marker.name for marker in item.iter_markers()}
@@ -98,6 +99,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             if cases[path, item.originalname] % item.get_closest_marker("sweep").args[0]:
                 markers.add("long")
             cases[path, item.originalname] += 1
+        if "sample" in markers and "long" in markers and "release" not in markers:
+            if long_cases[path, item.originalname] % item.get_closest_marker("sample").args[0]:
+                markers.add("release")
+            long_cases[path, item.originalname] += 1
         for name in markers - given:
             item.add_marker(name)
         if "long" in markers and path.startswith(tiers.BESIDE_REDIS):

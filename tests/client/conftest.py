@@ -31,6 +31,10 @@ def pytest_generate_tests(metafunc):
 
 
 def pytest_itemcollected(item):
+    cases = item.callspec.params if hasattr(item, "callspec") else {}
+    # Both trio and Redis have a long case without the other.
+    if cases.get("shell") == "trio" and "redis" in map(cases.get, ("cluster", "own_cluster", "shared_server")):
+        item.add_marker(pytest.mark.release)
     run_in_shell(item)
 
 

@@ -12,6 +12,7 @@ def has_diverged(replica):
     return "master_link_error" in info(replica)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("in_transaction", [False, True])
 @pytest.mark.parametrize(
     "write", ["ARSET private 0 a", "VADD private VALUES 1 1 a", "XADD private IDMP producer 1 * a b"]

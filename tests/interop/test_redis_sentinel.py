@@ -163,6 +163,7 @@ def test_a_busy_primary_is_not_down(tmp_path: Path) -> None:
             assert "+sdown master" not in sentinel.log()
 
 
+@pytest.mark.variants
 @pytest.mark.parametrize("kinds", ["trr", "ttr"])
 def test_one_quorum_with_redis_sentinel(tmp_path: Path, kinds: str) -> None:
     with replicated(tmp_path) as servers, watched(tmp_path, servers[0], kinds) as sentinels:

@@ -97,6 +97,7 @@ def test_form_names_the_command_that_rebuilds_an_emptied_shard(simulate, shape):
     assert system.call(emptied[1], "GET", "b") == b"new"
 
 
+@pytest.mark.long
 def test_a_shard_that_is_not_lost_is_refused(simulate):
     system, tools = filled(
         simulate, Deployment(3, sentinels=0, mode="async", settings={"cluster-replica-no-failover": "yes"})

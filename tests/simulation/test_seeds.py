@@ -61,6 +61,7 @@ def test_a_system_keeps_its_promises(kind):
     check(outcome_of(seeds_of(kind)[0]))
 
 
+@pytest.mark.sample(2)
 @pytest.mark.long
 @pytest.mark.parametrize("seed", sorted(set(range(scaled(150))) - {seeds_of(kind)[0] for kind in KINDS}))
 def test_more_systems_keep_their_promises(seed):
@@ -120,6 +121,7 @@ def test_a_seed_gives_the_same_run_in_another_process():
     check_equal_runs([0, 1, 2], sys.executable, BUILD)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_seed_gives_the_same_run_interpreted_and_compiled(kind):

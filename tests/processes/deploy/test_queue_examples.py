@@ -9,6 +9,7 @@ from tests.support.manual import ROOT
 from tests.support.pytest_project import PytestProject
 
 
+@pytest.mark.variants
 @pytest.mark.long
 @pytest.mark.parametrize("seeds", [9, pytest.param(50, marks=pytest.mark.release)])
 @pytest.mark.parametrize("library", ["rq", "celery"])

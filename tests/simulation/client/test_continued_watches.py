@@ -55,6 +55,7 @@ async def check_that_only_a_change_aborts(shell, servers, fault, **options):
         assert not machine_of(client).jobs
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize(("fault", "protocol"), [(break_links, 2), (kill_primary, 3), (fail_over, 3)])
 async def test_behind_sentinels(shell, trivet_sentinels, fault, protocol):
@@ -142,6 +143,7 @@ async def test_a_watch_ends_beyond_the_backlog(shell, trivet_server):
             transaction.multi().set("b", 1)
 
 
+@pytest.mark.long
 @pytest.mark.trivet_cluster(sync=True)
 async def test_a_watch_ends_when_its_slot_moves(shell, trivet_cluster):
     async def move():

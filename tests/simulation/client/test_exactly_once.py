@@ -79,6 +79,7 @@ async def test_a_silent_primary_does_not_hide_its_successor(shell, trivet_sentin
     await application(shell, trivet_sentinels)
 
 
+@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_an_outage_beyond_the_deadline_ends_a_call_that_blocks_for_ever(shell, trivet_sentinels):

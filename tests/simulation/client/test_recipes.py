@@ -12,6 +12,7 @@ from trivet_deploy import LocalServer
 pytestmark = pytest.mark.variants
 
 
+@pytest.mark.long
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_all_with_sync_behind_sentinels(shell, trivet_sentinels):

@@ -34,6 +34,7 @@ def suspicions(system):
     return [str(line) for line in system.world.timeline if "+sdown" in line.text or "as failing" in line.text]
 
 
+@pytest.mark.sweep(5)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_busy_primary_is_not_suspected(simulate, shape):
     system = simulate(shape)
@@ -48,6 +49,7 @@ def test_a_busy_primary_is_not_suspected(simulate, shape):
     assert system.call(replica, "DBSIZE") == 1
 
 
+@pytest.mark.sample(3)
 @pytest.mark.sweep(5)
 @pytest.mark.parametrize("work", WORKS)
 @pytest.mark.parametrize("shape", [*SHAPES, WITHOUT_STOPWATCH], ids=str)
@@ -78,6 +80,7 @@ def test_sentinels_log_in_to_a_busy_node(simulate, mode):
     assert suspicions(system) == []
 
 
+@pytest.mark.sample(2)
 @pytest.mark.sweep(5)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_replica_takes_over_after_the_long_work_of_its_dead_primary(simulate, shape):

@@ -91,6 +91,8 @@ def rejoin(system):
     system.world.run(3000)
 
 
+@pytest.mark.long
+@pytest.mark.sample(5)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("load_ms", [4000, 25_000])
 @pytest.mark.parametrize("failure", ["kill", "lose_power"])

@@ -23,6 +23,7 @@ def kill(system, node):
     return node.start
 
 
+@pytest.mark.sweep(4)
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("stop", [pause, kill])
 def test_it_runs_no_write_that_is_lost(simulate, stop, seed):

@@ -46,6 +46,7 @@ def test_a_crash_after_a_failed_sync_counts_as_a_power_failure(stage: Stage) -> 
     stage.check()
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     ("fault", "command"),
     [

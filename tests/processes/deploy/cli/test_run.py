@@ -80,6 +80,7 @@ def test_the_example_of_the_manual(tmp_path):
     assert run_block(block * 2, tmp_path).count("Ran 1 test") == 2
 
 
+@pytest.mark.variants
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("options", "expression", "expected"),
@@ -138,6 +139,7 @@ def test_failures(words, status, text):
     assert text in done.stderr and "Traceback" not in done.stderr
 
 
+@pytest.mark.variants
 @pytest.mark.long
 @pytest.mark.parametrize("portable", ["", "1"])
 def test_signals_and_ctrl_c_arrive_once_while_the_servers_still_run(portable):
