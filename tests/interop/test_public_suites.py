@@ -7,7 +7,6 @@ import os
 import re
 import subprocess
 import sys
-import tarfile
 
 import pytest
 
@@ -34,8 +33,8 @@ def fetched(name, folder):
     command = [sys.executable, "-m", "pip", "download", "-q", "--no-deps", "--no-binary", name, "--require-hashes"]
     (folder / "wanted.txt").write_text(f"{name}=={version} --hash=sha256:{digest}\n")
     subprocess.run([*command, "-r", "wanted.txt"], cwd=folder, check=True, timeout=300)
-    with tarfile.open(folder / f"{name}-{version}.tar.gz") as archive:
-        archive.extractall(folder, filter="data")
+    # The filters of tarfile came after Debian 12's Python.
+    subprocess.run(["tar", "-xzf", f"{name}-{version}.tar.gz"], cwd=folder, check=True)
     return folder / f"{name}-{version}"
 
 
