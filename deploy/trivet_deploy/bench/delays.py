@@ -1,5 +1,6 @@
 """Measures how long large work takes, and the longest wait of another client that sends PINGs meanwhile."""
 
+import itertools
 import tempfile
 import threading
 import time
@@ -23,6 +24,9 @@ from trivet_wire.units import MS_PER_S
 
 _PING_PAUSE_S: Final = 0.001
 _STRINGS: Final = numbered("SET", "key:%012d", "value:%026d")
+# A growing server gets so many times the usual number of keys, in short pipelines.
+_GROWTH: Final = 6
+_PIPELINE: Final = 100
 
 # It prepares a server for a number of keys or arguments, and yields the work. The command and the folder are for a
 # second server.
@@ -64,6 +68,17 @@ def _request(words: bytes, element: bytes) -> Preparation:
 
 
 @contextmanager
+def _growth(server: Server, count: int, _command: Sequence[str], _folder: Path) -> Iterator[Callable[[], object]]:
+    def store() -> None:
+        requests = _STRINGS(_GROWTH * count)
+        while pipeline := b"".join(itertools.islice(requests, _PIPELINE)):
+            send_encoded(connection, pipeline, server.name)
+
+    with server.connect() as connection:
+        yield store
+
+
+@contextmanager
 def _snapshot(server: Server, count: int, _command: Sequence[str], _folder: Path) -> Iterator[Callable[[], object]]:
     def save() -> None:
         server.call("BGSAVE")
@@ -98,6 +113,7 @@ WORKS: Final = (
     Work("DEL of missing keys", _request(b"DEL", b"key:%d")),
     Work("MGET of missing keys", _request(b"MGET", b"key:%d")),
     Work("EVAL", _request(b"EVAL,return #ARGV,0", b"argument:%d")),
+    Work("SET of six times as many keys", _growth),
     Work("BGSAVE", _snapshot),
     Work("CLUSTER MIGRATESLOTS", _migration, "cluster", is_for_peers=False),
 )
