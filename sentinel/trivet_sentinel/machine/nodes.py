@@ -151,8 +151,8 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
             # The node has an earlier history, and may have restarted together with this sentinel.
             node.restarted_ms = sentinel.now_ms - MS_PER_S * _number(fields["uptime_in_seconds"])
         has_restarted = _update_run_id(sentinel, group, node, fields["run_id"])
-    _update_role(sentinel, group, node, fields["role"], has_restarted)
     node.has_role_by_failover = fields.get("last_switch") == "failover"
+    _update_role(sentinel, group, node, fields["role"], has_restarted)
     _update_history(node, fields)
     if node.was_demoted and successors.has_taken_role_back(group, node):
         node.was_demoted = False
@@ -204,7 +204,7 @@ def _update_role(sentinel: Sentinel, group: Group, node: Node, role: str, has_re
         if node.role:
             event = "+role-change" if role == expected else "-role-change"
             sentinel.announce_instance(event, group, node, f" new reported role is {role}")
-        node.was_promoted = node.role == "slave" and not has_restarted
+        node.was_promoted = node.role == "slave" and (node.has_role_by_failover or not has_restarted)
         node.role = role
         node.role_since_ms = sentinel.now_ms
         sentinel.request_review(group)

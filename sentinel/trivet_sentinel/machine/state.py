@@ -177,7 +177,7 @@ class Node(Instance):
     may_have_clients: bool = False
     # The time of that switch, until the clients that were on their way to the node have arrived.
     replaced_ms: int | None = None
-    # It has become a primary without a restart, so another leader or an operator has promoted it.
+    # It has become a primary, and not by a restart, so another leader or an operator has promoted it.
     was_promoted: bool = False
     # Its INFO says that FAILOVER has given it its role.
     has_role_by_failover: bool = False

@@ -636,6 +636,22 @@ def test_an_old_primary_that_comes_back_is_demoted_once_a_majority_confirms() ->
     assert "+convert-to-slave" in harness.event_names()
 
 
+@pytest.mark.parametrize(("fields", "is_demoted"), [({}, True), ({"last_switch": "failover"}, False)])
+def test_a_restarted_replica_that_is_a_primary_is_demoted_at_once_unless_by_failover(
+    fields: dict[str, str], is_demoted: bool
+) -> None:
+    """One INFO shows the restart and the new role, before the old primary or the leader has reported the failover."""
+    harness = healthy_harness()
+    harness.run(1000)
+    for run_id, host in PEER_HOSTS.items():
+        harness.command("PUBLISH", "__sentinel__:hello", hello(run_id, host, PRIMARY.host, 0))
+    harness.run(11_000)
+    harness.info[REPLICA.host] = {"run_id": "restarted", "role": "master", **fields}
+    while harness.group.replicas[REPLICA].role != "master":
+        harness.run(100)
+    assert ("+convert-to-slave" in harness.event_names()) == is_demoted
+
+
 @pytest.mark.parametrize(
     ("refusal", "aborts"), [("ERR REPLICAOF not allowed while failing over.", 1), ("ERR something else", 0)]
 )
