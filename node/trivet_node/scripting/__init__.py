@@ -8,8 +8,7 @@ lua_state.py     a Lua state with the sandbox
 bridge_loader.py  decides whether the optional files work on this machine
 bridge.c         optional: runs scripts and their commands without lupa's conversions
 library.c        optional: puts the C forms of libraries into the sandbox; library.h has their rules
-numbers.c        optional: faster conversions between numbers and texts
-pool.c           optional: keeps freed memory for Lua's next allocations
+allocator.c      optional: interrupts a script that allocates quickly
 lua_api.h        the functions of Lua that the C files use
 memory.py        the limit on its memory
 gateway.py       what the server provides for scripts

@@ -45,9 +45,8 @@ static PyObject *text_argument(const char *text, size_t size, int is_command)
 static PyObject *number_argument(double number)
 {
     char text[40], *end = text + sizeof text;
-    if (fabs(number) < 1e17 && (fabs(number) >= 0.001 || (number == 0 && !signbit(number)))) {
-        long long whole = (long long)number;
-        char *start = (double)whole == number ? write_integer(end, whole) : write_fraction(end, number);
+    if (fabs(number) < 1e17 && (double)(long long)number == number && (number != 0 || !signbit(number))) {
+        char *start = write_integer(end, (long long)number);
         return PyBytes_FromStringAndSize(start, end - start);
     }
     /* C prints the NaN that arithmetic produces as `-nan`. */

@@ -74,7 +74,6 @@ static void fill_library(lua_State *L, const char *name, void (*fill)(lua_State 
 static int fill_libraries(lua_State *L)
 {
     fill_base(L);
-    fill_numbers(L);
     fill_library(L, "cjson", fill_cjson);
     fill_library(L, "bit", fill_bit);
     fill_library(L, "cmsgpack", fill_cmsgpack);

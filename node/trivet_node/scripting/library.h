@@ -36,9 +36,6 @@ void fill_struct(lua_State *L);
 void fill_redis(lua_State *L);
 void fill_math(lua_State *L);
 
-/* Replaces tonumber() and tostring() in the table of the sandbox's libraries, which is on top of the stack. */
-void fill_numbers(lua_State *L);
-
 /* Replaces the wrappers of base.lua. The stack has just the table of the sandbox's libraries and `host`, which it pops. */
 void fill_base(lua_State *L);
 
@@ -131,10 +128,6 @@ static inline char *write_integer(char *end, long long number)
         *--end = '-';
     return end;
 }
-
-/* Writes a number with a fraction in front of `end`, exactly as `%.17g` does, and returns where it begins. The magnitude
-   must be at least 0.001. This is ten times faster than snprintf(). (numbers.c) */
-char *write_fraction(char *end, double number);
 
 /* Pushes a table such as {ok=text}. It gets its fields one by one, as in Redis: the order of pairs() depends on it. */
 static inline void push_tagged(lua_State *L, const char *name, const char *text, size_t size)

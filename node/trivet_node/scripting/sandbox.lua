@@ -85,7 +85,7 @@ local bridged, attach
 if host.bridge then
   bridged, watch, host.interruptible_after, host.checked_unpack, attach = package.loadlib(host.bridge, 'open_bridge')()
   watch_new = watch
-  package.loadlib(host.bridge, 'open_pool')()
+  package.loadlib(host.bridge, 'open_allocator')()
 else
   function watch() sethook(hook, '', INSTRUCTIONS) end
 
