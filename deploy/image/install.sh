@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 
 if ! deploy/wheels.sh python3 --check; then
     apt-get update -qq
-    apt-get install -qq --no-install-recommends gcc libc6-dev >/dev/null
+    apt-get install -qq --no-install-recommends gcc libc6-dev make >/dev/null
     python3 -m pip --version >/dev/null 2>&1 || apt-get install -qq --no-install-recommends python3-pip python3-dev >/dev/null
 fi
 deploy/wheels.sh python3

@@ -220,7 +220,8 @@ def test_make_tuned_compiles_with_the_profiles_of_the_node_and_the_proxy(folder,
         "trivet_proxy_only": ["sentinel/trivet_proxy/shell/wanted.py"],
     }
     # gcc puts a function into the section .text.hot only if a profile says so. The linker would merge the sections.
-    small = f"GROUPS = {groups}\nTRAINING += ['--scale', '0.02', 'scripts', 'proxy']\ntuned = "
+    small = f"GROUPS = {groups}\nTRAINING += ['--scale', '0.02', 'scripts', 'proxy']\n"
+    small += "USING_PROFILE += ['-ffat-lto-objects']\ntuned = "
     (clone / "setup.py").write_text((clone / "setup.py").read_text().replace("\ntuned = ", f"\n{small}"))
     assert "not tuned" not in run(clone, "make", "tuned", f"PYTHON={sys.executable}")
 
