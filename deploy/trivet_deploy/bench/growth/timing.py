@@ -50,8 +50,8 @@ class Script:
     def _pipelines(self, player: Player) -> float:
         """Return a low cost of some pipelines. The first has one operation, and sets the length of the next.
 
-        Other work adds to a cost. But on a virtual machine, the clock can also miss a whole pipeline. So the second
-        lowest cost counts, unless the budget has allowed only a few.
+        Other work adds to a cost. But on a virtual machine, the clock can also miss a pipeline, or a part of it. So a
+        cost of zero never counts, and the second lowest does, unless the budget has allowed only a few.
         """
         count = 1
         costs_ns: list[float] = []
@@ -59,14 +59,16 @@ class Script:
         spent_ns = 0
         for number in range(min(_PIPELINES_MAX, len(self._words))):
             run_ns, all_ns = self._pipeline(player, count)
-            costs_ns.append(max(run_ns, 1) / count)
-            with_steps_ns = min(with_steps_ns, max(all_ns, 1) / count)
+            if run_ns <= 0:
+                continue
+            costs_ns.append(run_ns / count)
+            with_steps_ns = min(with_steps_ns, all_ns / count)
             fitting = int(min(_PIPELINE_NS / min(costs_ns), _BUDGET_NS / with_steps_ns))
             count = max(1, min(len(self._words), self._case.pipeline or fitting))
             spent_ns += all_ns
             if number >= 1 and spent_ns > _BUDGET_NS:
                 break
-        return sorted(costs_ns)[1 if len(costs_ns) > 3 else 0]
+        return sorted(costs_ns)[1 if len(costs_ns) > 3 else 0] if costs_ns else 0
 
     def _pipeline(self, player: Player, count: int) -> tuple[int, int]:
         """Return the CPU time of `count` operations: of the measured step, and of all steps."""

@@ -3,6 +3,7 @@
 import json
 import re
 import sys
+from types import SimpleNamespace
 
 import attrs
 import pytest
@@ -14,6 +15,7 @@ from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.growth.case import Case
 from trivet_deploy.bench.growth.run import Part, all_parts, confirmed, measure_parts
 from trivet_deploy.bench.growth.scenes import VALUE_SCENES
+from trivet_deploy.bench.growth.timing import Script
 from trivet_deploy.bench.growth.verdict import Row
 from trivet_deploy.bench.servers import node_command
 from trivet_deploy.bench.tables import growth_table
@@ -96,3 +98,9 @@ def test_a_suspect_is_listed_only_if_further_measurements_agree():
     rows = confirmed(list(results), lambda cases: [results[case].pop(0) for case in cases])
     assert [(each.node_us, each.is_listed) for each in rows] == [((1, 1.1), False), ((1, 9), True), ((1.2, 1.1), False)]
     assert not any(results.values())
+
+
+def test_a_pipeline_that_the_clock_has_missed_does_not_count():
+    readings_ns = iter([0, 0, 0, 7_000_000])
+    player = SimpleNamespace(cpu_ns=lambda: next(readings_ns), send=lambda _: [b"PONG"])
+    assert Script(Case("PING", pipeline=1), [{}] * 6, 10, []).cost_us(player) == 7000
