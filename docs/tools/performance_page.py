@@ -1,6 +1,6 @@
 """Write the tables and the chart of docs/performance.md from the newest results in bench-results: see `make bench`.
 
-A table without a result stays as it is.
+The page is about a tuned build, so run `make tuned` first. A table without a result stays as it is.
 """
 
 import json
@@ -22,9 +22,9 @@ PAGE: Final = Path(__file__).parents[1] / "performance.md"
 _CAUSES: Final[list[dict[str, Any]]] = tomllib.loads(Path(__file__).with_name("growth_causes.toml").read_text())[
     "cause"
 ]
-_BUILDS: Final = ("compiled", "interpreted")
+_BUILDS: Final = ("tuned", "interpreted")
 _LEADING: Final = [case.name for case in leading_cases(1)]
-_COLORS: Final = {"compiled": "#1f6fb2", "interpreted": "#e08a1e"}
+_COLORS: Final = {"tuned": "#1f6fb2", "interpreted": "#e08a1e"}
 # The geometry of the chart, in pixels.
 _LEFT, _TOP, _ROW, _BAR, _RATIO_WIDTH = 130, 56, 30, 11, 360
 
@@ -41,7 +41,7 @@ class Results:
     def __init__(self, folder: Path) -> None:
         self._all = [json.loads(path.read_text()) for path in sorted(folder.glob("*.json"), reverse=True)]
 
-    def newest(self, is_wanted: Callable[[Result], object], build: str = "compiled") -> Result:
+    def newest(self, is_wanted: Callable[[Result], object], build: str = "tuned") -> Result:
         """Raises NoResult if there is none."""
         for result in self._all:
             if result["builds"].get("node") == build and is_wanted(result):
@@ -55,7 +55,7 @@ class Results:
                 return result[name]
         raise NoResult
 
-    def speed(self, part: str, build: str = "compiled") -> Result:
+    def speed(self, part: str, build: str = "tuned") -> Result:
         """Return the newest run of the "other" cases, or of all "leading" cases."""
 
         def is_wanted(result: Result) -> bool:
@@ -104,7 +104,7 @@ def leading(results: Results) -> str:
         for fast, slow in _leading_rows(results)
     ]
     means = [f"**{results.speed('leading', build)['geometric_mean']['leading']:.2f}**" for build in _BUILDS]
-    headings = ("CPU in µs: compiled / interpreted / peer", "p99 latency in ms: compiled / peer", "fastest peer")
+    headings = ("CPU in µs: tuned / interpreted / peer", "p99 latency in ms: tuned / peer", "fastest peer")
     return table(("case", *_BUILDS, *headings), [*rows, ("geometric mean", *means, "", "", "")])
 
 
@@ -116,8 +116,16 @@ def libraries(results: Results) -> str:
         times = (_number(median(row["cpu_us"][server])) for server in ("node", *peers))
         return row["load"], f"{row['ratio']['median']:.2f}", *times
 
-    mean = ("geometric mean", f"**{result['libraries_mean']:.2f}**", *[""] * (len(peers) + 1))
-    rows = [*map(cells, result["libraries"]), mean, *map(cells, result["handshakes"])]
+    def mean(label: str, name: str) -> tuple[str, ...]:
+        return label, f"**{result[name]:.2f}**", *[""] * (len(peers) + 1)
+
+    rows = [
+        *(cells(row) for row in result["libraries"] if row["load"] not in result["held_out"]),
+        *(cells(row) for row in result["libraries"] if row["load"] in result["held_out"]),
+        mean("geometric mean of the last three, which are not in the training", "held_out_mean"),
+        mean("geometric mean of all", "libraries_mean"),
+        *map(cells, result["handshakes"]),
+    ]
     return table(("load", "ratio", "CPU in µs: Trivet", *peers.values()), rows)
 
 

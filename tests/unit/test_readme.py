@@ -18,7 +18,7 @@ def test_the_lost_writes_are_those_of_the_table_of_drills():
 def test_speed_and_memory_are_those_of_the_page_of_performance():
     page = text_without_commas("docs/performance.md").replace("*", "")
     compiled, interpreted = re.search(r"\| geometric mean \| (\S+) \| (\S+)", page).groups()
-    libraries = re.search(r"<!-- libraries -->.*?\| geometric mean \| (\S+)", page)[1]
+    libraries = re.search(r"<!-- libraries -->.*?\| geometric mean of all \| (\S+)", page)[1]
     rows = ("string of 32 bytes", "string with TTL and LRU")
     plain, expiring = (re.search(rf"\| {row} \| (\S+)", page)[1] for row in rows)
     sentences = re.search(r"On the work of a cache.*?See \[Performance\]", text_without_commas("README.md"))[0]
