@@ -14,10 +14,20 @@ from typing import Final, NoReturn, final
 
 from trivet_node.values.progress import PROGRESS
 
+
+def _repeated(pattern: bytes) -> bytes:
+    """Return a pattern for as many matches as there are, without backtracking.
+
+    Before Python 3.11.5, as on Debian 12, `*+` keeps the bytes of an attempt that has failed midway. An alternative that
+    always fails returns to the beginning of the attempt.
+    """
+    return b"(?:%b|(?!))*+" % pattern
+
+
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
-_VALID_CHARACTERS: Final = (
-    rb'(?:[^"\\\x00-\x1f]++|\\["\\/bfnrt]|\\u(?![dD][89a-fA-F])[0-9a-fA-F]{4}'
-    rb"|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})*+"
+_VALID_CHARACTERS: Final = _repeated(
+    rb'[^"\\\x00-\x1f]++|\\["\\/bfnrt]|\\u(?![dD][89a-fA-F])[0-9a-fA-F]{4}'
+    rb"|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}"
 )
 _PLAIN: Final = re.compile(_VALID_CHARACTERS)
 _DIGITS: Final = re.compile(rb"[0-9]*")
@@ -50,10 +60,10 @@ def _run(is_object: bool) -> re.Pattern[bytes]:
     name = string + space + b":" + space
     value = scalar = string + rb"|-?(?:0|[1-9]\d{0,99})(?:\.\d++)?(?:[eE](?:-\d++|\+?\d\d?))?|true|false|null"
     for _ in range(_RUN_LEVELS):
-        array = rb"\[%b(?:(?>%b)%b(?:,%b(?!\])|(?=\])))*+\]" % (space, value, space, space)
-        members = rb"\{%b(?:%b(?>%b)%b(?:,%b(?!\})|(?=\})))*+\}" % (space, name, value, space, space)
-        value = b"|".join([scalar, array, members])
-    return re.compile(rb"(?:%b%b(?>%b)%b,)*+" % (space, name if is_object else b"", value, space))
+        elements = _repeated(rb"(?>%b)%b(?:,%b(?!\])|(?=\]))" % (value, space, space))
+        members = _repeated(rb"%b(?>%b)%b(?:,%b(?!\})|(?=\}))" % (name, value, space, space))
+        value = rb"%b|\[%b%b\]|\{%b%b\}" % (scalar, space, elements, space, members)
+    return re.compile(_repeated(rb"%b%b(?>%b)%b," % (space, name if is_object else b"", value, space)))
 
 
 @final
