@@ -18,8 +18,8 @@ from trivet_node.values.progress import PROGRESS
 def _repeated(pattern: bytes) -> bytes:
     """Return a pattern for as many matches as there are, without backtracking.
 
-    Before Python 3.11.5, as on Debian 12, `*+` keeps the bytes of an attempt that has failed midway. An alternative that
-    always fails returns to the beginning of the attempt.
+    Before Python 3.11.5, as on Debian 12, `*+` keeps the bytes of an attempt that has failed midway. An alternative
+    that always fails returns to the beginning of the attempt.
     """
     return b"(?:%b|(?!))*+" % pattern
 
