@@ -224,7 +224,7 @@ local function f() return 1 + f() end return f()
 return tostring(1e15) .. ' ' .. tostring(2^53) .. ' ' .. tostring(0.1)
 return 9007199254740993
 return -9223372036854775808
-return #tostring(table)
+return tostring(table):find([[^table: 0x%x+$]])
 return tostring(getmetatable(setmetatable({}, {__metatable = false})))
 return {xpcall(error, setmetatable({}, {__call = function() return 'called' end}))}
 return {xpcall(function() xpcall(error, type) error('x') end, function(e) return e .. '!' end)}
