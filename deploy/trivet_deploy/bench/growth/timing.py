@@ -57,7 +57,7 @@ class Script:
         costs_ns: list[float] = []
         with_steps_ns = math.inf
         spent_ns = 0
-        for number in range(min(_PIPELINES_MAX, len(self._words))):
+        for number in range(_PIPELINES_MAX):
             run_ns, all_ns = self._pipeline(player, count)
             if run_ns <= 0:
                 continue
@@ -66,9 +66,11 @@ class Script:
             fitting = int(min(_PIPELINE_NS / min(costs_ns), _BUDGET_NS / with_steps_ns))
             count = max(1, min(len(self._words), self._case.pipeline or fitting))
             spent_ns += all_ns
-            if number >= 1 and spent_ns > _BUDGET_NS:
+            if len(costs_ns) == len(self._words) or (number >= 1 and spent_ns > _BUDGET_NS):
                 break
-        return sorted(costs_ns)[1 if len(costs_ns) > 3 else 0] if costs_ns else 0
+        if not costs_ns:
+            raise BenchError(f"the CPU clock of {player.server.name} stood still during all of '{self._case.run}'")
+        return sorted(costs_ns)[1 if len(costs_ns) > 3 else 0]
 
     def _pipeline(self, player: Player, count: int) -> tuple[int, int]:
         """Return the CPU time of `count` operations: of the measured step, and of all steps."""

@@ -100,7 +100,14 @@ def test_a_suspect_is_listed_only_if_further_measurements_agree():
     assert not any(results.values())
 
 
-def test_a_pipeline_that_the_clock_has_missed_does_not_count():
+@pytest.mark.parametrize("operations", [1, 6])
+def test_a_pipeline_that_the_clock_has_missed_does_not_count(operations):
     readings_ns = iter([0, 0, 0, 7_000_000])
     player = SimpleNamespace(cpu_ns=lambda: next(readings_ns), send=lambda _: [b"PONG"])
-    assert Script(Case("PING", pipeline=1), [{}] * 6, 10, []).cost_us(player) == 7000
+    assert Script(Case("PING", pipeline=1), [{}] * operations, 10, []).cost_us(player) == 7000
+
+
+def test_a_clock_that_misses_every_pipeline_is_an_error():
+    player = SimpleNamespace(cpu_ns=lambda: 0, send=lambda _: [b"PONG"], server=SimpleNamespace(name="peer"))
+    with pytest.raises(BenchError, match="the CPU clock of peer stood still"):
+        Script(Case("PING", pipeline=1), [{}] * 6, 10, []).cost_us(player)
