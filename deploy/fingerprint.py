@@ -3,14 +3,16 @@
 import hashlib
 import sys
 import sysconfig
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGES = ("wire", "node", "sentinel", "cluster_client", "deploy")
 
 
 def sources() -> list[Path]:
-    found = (path for directory in PACKAGES for path in ROOT.glob(f"{directory}/trivet_*/**/*"))
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    directories = settings["tool"]["setuptools"]["packages"]["find"]["where"]
+    found = (path for directory in directories for path in ROOT.glob(f"{directory}/trivet_*/**/*"))
     files = sorted(path for path in found if path.is_file() and "__pycache__" not in path.parts)
     return [*files, ROOT / "pyproject.toml", ROOT / "setup.py"]
 
