@@ -120,9 +120,8 @@ def libraries(results: Results) -> str:
         return label, f"**{result[name]:.2f}**", *[""] * (len(peers) + 1)
 
     rows = [
-        *(cells(row) for row in result["libraries"] if row["load"] not in result["held_out"]),
-        *(cells(row) for row in result["libraries"] if row["load"] in result["held_out"]),
-        mean("geometric mean of the last three, which are not in the training", "held_out_mean"),
+        *map(cells, sorted(result["libraries"], key=lambda row: row["load"] in result["held_out"])),
+        mean(f"geometric mean of the last {len(result['held_out'])}, which are not in the training", "held_out_mean"),
         mean("geometric mean of all", "libraries_mean"),
         *map(cells, result["handshakes"]),
     ]
