@@ -6,7 +6,11 @@ import tomllib
 from tests.releases.versions import COMMITS
 from tests.support.commands import run_trivet
 from tests.support.manual import PAGES, ROOT
+from tests.support.sentinel_harness import SentinelHarness
 from trivet_node.version import TRIVET_VERSION
+from trivet_proxy.machine.proxy import Proxy
+from trivet_wire.build import is_tuned
+from trivet_wire.server_info import BUILD
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 DIRECTORIES = (".github", "wire", "node", "sentinel", "cluster_client", "deploy", "docs", "examples")
@@ -15,6 +19,11 @@ DIRECTORIES = (".github", "wire", "node", "sentinel", "cluster_client", "deploy"
 def test_the_programs_report_the_version():
     assert TRIVET_VERSION == VERSION, "the installation is stale: `make test` renews it"
     assert run_trivet("--version").stdout.startswith(f"trivet {VERSION} (")
+
+
+def test_the_sentinel_and_the_proxy_report_their_build():
+    for text in (SentinelHarness().command("INFO", "server"), Proxy(VERSION, "shop", 0).info().decode()):
+        assert f"trivet_build:{BUILD}\r\ntrivet_tuned:{'yes' if is_tuned() else 'no'}\r\n" in text
 
 
 def test_no_other_file_has_the_version():

@@ -3,6 +3,11 @@
 from collections.abc import Sequence
 from typing import Final
 
+from trivet_wire.build import IS_COMPILED, is_tuned
+
+BUILD: Final = "compiled" if IS_COMPILED else "interpreted"
+# The proxy reports these too.
+BUILD_FIELDS: Final = (("trivet_build", BUILD), ("trivet_tuned", "yes" if is_tuned() else "no"))
 # Redis reports such zeros if it was built without git, or by another compiler than GCC.
 SOURCE_FIELDS: Final = (("redis_git_sha1", "00000000"), ("redis_git_dirty", "0"), ("redis_build_id", "0"))
 COMPILER_FIELDS: Final = (("atomicvar_api", "none"), ("gcc_version", "0.0.0"))

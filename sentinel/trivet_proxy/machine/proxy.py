@@ -9,6 +9,7 @@ from trivet_proxy.machine.scripts import Scripts
 from trivet_wire import fallbacks
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import to_bytes
+from trivet_wire.server_info import BUILD_FIELDS
 from trivet_wire.units import MS_PER_S
 
 _SUSPECT_SILENCE_MS: Final = 500
@@ -81,6 +82,7 @@ class Proxy:
         """Return the text of PROXY INFO."""
         fields: dict[str, object] = {
             "proxy_version": self.version,
+            **dict(BUILD_FIELDS),
             "trivet_fallbacks": fallbacks.info_value(),
             "primary_name": self.primary_name,
             "primary_address": self.primary or "",

@@ -10,6 +10,7 @@ from trivet_proxy.config.settings import Config, ConfigError, defaults
 from trivet_proxy.shell.driver import VERSION, ProxyDriver
 from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire import fallbacks
+from trivet_wire.build import build_text
 from trivet_wire.host.sockets import ListenError
 from trivet_wire.host.tls import TlsError, client_context
 from trivet_wire.host.tls_sessions import ResumingContext
@@ -30,7 +31,7 @@ hold-timeout is in milliseconds, other times in seconds, and limits in bytes.
 
 Options, with their defaults:
 """ + "\n".join(f"  --{name:28}{value}".rstrip() for name, value in defaults().items())
-_VERSION: Final = f"Trivet proxy v={VERSION}"
+_VERSION: Final = f"Trivet proxy v={VERSION} {build_text()}"
 _INFORMATION: Final = {"-h": _HELP, "--help": _HELP, "-v": _VERSION, "--version": _VERSION}
 # For the log, the listeners and the pollers. Each sentinel takes two more, and so does each client.
 _RESERVED_FILES: Final = 32

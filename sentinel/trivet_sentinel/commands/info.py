@@ -9,7 +9,7 @@ from typing import Final
 from trivet_sentinel.commands.reports import Fields
 from trivet_sentinel.commands.state import Client, Command, Server, text
 from trivet_sentinel.machine.state import Group, Sentinel
-from trivet_wire.server_info import COMPILER_FIELDS, LRU_CLOCK_SIZE, SOURCE_FIELDS
+from trivet_wire.server_info import BUILD_FIELDS, COMPILER_FIELDS, LRU_CLOCK_SIZE, SOURCE_FIELDS
 from trivet_wire.units import MS_PER_S, US_PER_MS, US_PER_S
 from trivet_wire.version import MULTIPLEXING_API, REDIS_VERSION
 
@@ -44,6 +44,7 @@ def _server_section(server: Server) -> Fields:
     return {
         "redis_version": REDIS_VERSION,
         "trivet_version": version("trivet"),
+        **dict(BUILD_FIELDS),
         **dict(SOURCE_FIELDS),
         "redis_mode": "sentinel",
         "os": f"{system.system} {system.release} {system.machine}",

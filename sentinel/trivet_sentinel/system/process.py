@@ -12,6 +12,7 @@ from trivet_sentinel.config.process_options import Config, ConfigError
 from trivet_sentinel.shell.driver import SentinelDriver
 from trivet_sentinel.shell.startup import SavedSentinel, listen_without_tls, read_sentinel
 from trivet_sentinel.system.scripts import Scripts
+from trivet_wire.build import build_text
 from trivet_wire.host.sockets import ListenError
 from trivet_wire.host.tls import TlsError, client_context
 from trivet_wire.process import linux, log
@@ -23,7 +24,7 @@ from trivet_wire.process.title import listen_address, show_title
 from trivet_wire.version import REDIS_VERSION
 
 USAGE: Final = "usage: trivet sentinel /path/to/sentinel.conf [--option value ...]"
-_VERSION: Final = f"Trivet sentinel v={version('trivet')}, compatible with Redis {REDIS_VERSION}"
+_VERSION: Final = f"Trivet sentinel v={version('trivet')} {build_text()}, compatible with Redis {REDIS_VERSION}"
 _INFORMATION: Final = {"-h": USAGE, "--help": USAGE, "-v": _VERSION, "--version": _VERSION}
 
 

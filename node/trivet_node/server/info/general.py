@@ -6,10 +6,10 @@ from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.info.fields import Fields, flag
 from trivet_node.server.modules import module_versions
 from trivet_node.server.state import Server
-from trivet_node.version import BUILD, EXECUTABLE, IS_TUNED, OPERATING_SYSTEM, TRIVET_VERSION
+from trivet_node.version import EXECUTABLE, OPERATING_SYSTEM, TRIVET_VERSION
 from trivet_wire import fallbacks
 from trivet_wire.places import published_name
-from trivet_wire.server_info import COMPILER_FIELDS, LRU_CLOCK_SIZE, SOURCE_FIELDS, listener_fields
+from trivet_wire.server_info import BUILD_FIELDS, COMPILER_FIELDS, LRU_CLOCK_SIZE, SOURCE_FIELDS, listener_fields
 from trivet_wire.units import MS_PER_S, US_PER_S
 from trivet_wire.version import MULTIPLEXING_API
 
@@ -25,8 +25,7 @@ def server_info(server: Server) -> Fields:
     fields = [
         ("redis_version", config.advertised_version),
         ("trivet_version", TRIVET_VERSION),
-        ("trivet_build", BUILD),
-        ("trivet_tuned", "yes" if IS_TUNED else "no"),
+        *BUILD_FIELDS,
         ("trivet_fallbacks", fallbacks.info_value()),
         *SOURCE_FIELDS,
         ("redis_mode", "cluster" if config.cluster_enabled else "standalone"),

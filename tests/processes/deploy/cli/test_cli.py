@@ -9,6 +9,7 @@ from importlib.util import find_spec
 import pytest
 
 from tests.support.commands import run_trivet
+from tests.support.forked_commands import run_forked
 from tests.support.processes import TRIVET
 from trivet_deploy.cli import main
 from trivet_deploy.cli.up import up
@@ -98,3 +99,8 @@ def test_the_version_says_if_checksums_are_slow() -> None:
     assert version == usual.splitlines()[0]
     assert "crcmod has no C extension" in warning
     assert (warning in usual) == (find_spec("crcmod._crcfunext") is None)
+
+
+@pytest.mark.parametrize("server", ["node", "sentinel", "proxy"])
+def test_each_server_prints_its_build(server):
+    assert re.search(r" v=\S+ \((compiled|interpreted)\)", run_forked(server, "--version").stdout)
