@@ -63,6 +63,8 @@ def test_the_simulation_finds_nothing(tmp_path):
 
 @pytest.mark.needs("redis-server")
 def test_a_command_can_be_added(tmp_path):
+    if "SHOUT key" in (ROOT / "docs/commands.md").read_text():
+        pytest.skip("a reader of the tour has added the command to this checkout")
     for name in (*SOURCES, "docs", "tests"):
         # Python's bytecode stays valid. pytest's has the old paths, and other workers may be writing some.
         shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("*-pytest-*.pyc", "*.pyc.*"))
