@@ -98,7 +98,7 @@ def folder(tmp_path_factory):
 
 def install(folder, *requirements, python=sys.executable):
     run(folder, python, "-m", "venv", "--without-pip", "venv")
-    run(folder, sys.executable, "-m", "pip", "--python", folder / "venv", "install", "--no-compile", *requirements)
+    run(folder, python, "-m", "pip", "--python", folder / "venv", "install", "--no-compile", *requirements)
 
 
 def check_first_steps(folder):
