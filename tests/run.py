@@ -83,7 +83,7 @@ class Run:
             return False
         print(f"\n=== {name}", file=self._output, flush=True)
         started_s, started_cpu_s = time.monotonic(), timing.machine_cpu_s()
-        arguments = [*(["nice"] if self._output else []), *map(str, command)]
+        arguments = list(map(str, command))
         output = {"stdout": self._output, "stderr": self._output}
         with subprocess.Popen(arguments, cwd=ROOT, env=self.environment | extra, **output) as self._process:
             has_passed = self._process.wait() == 0
@@ -95,7 +95,8 @@ class Run:
     def in_background(self, steps: Callable[["Run"], object]) -> Iterator[None]:
         """Run steps while the body of the `with` runs, and print their output after the body's.
 
-        They have a low priority, so they use the time in which the tests of the body wait.
+        They have the usual priority. With a lower one, they would hardly advance beside the tests, and then run alone
+        on one processor.
         """
         with tempfile.TemporaryFile("a+") as output, ThreadPoolExecutor(1) as thread:
             other = Run(self.environment, output)

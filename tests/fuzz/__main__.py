@@ -23,7 +23,7 @@ import atheris
 FOLDER: Final = Path("build/fuzz")
 TARGETS: Final = ("requests", "restore", "snapshots", "append-only", "json", "queries", "indexes", "aggregations")
 _IN_CI: Final = os.environ.get("CI") == "true"
-# This is elapsed time, and tests/run.py gives the fuzzer a low priority.
+# This is elapsed time, and tests/run.py runs the fuzzer beside the soak test.
 _INPUT_SECONDS: Final = 120
 _MEMORY_MB: Final = 2000
 
