@@ -15,7 +15,7 @@ from tests import tiers, timing
 from tests.support import programs
 from tests.support.amount import COMPARED_COMMANDS
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server
-from trivet_wire.server_info import BUILD
+from trivet_wire.build import BUILD
 
 _TESTS: Final = Path(__file__).parent
 # Folders with slow files. They run first, so that the test processes end at about the same time.

@@ -19,8 +19,8 @@ from trivet_deploy.selftest.excuses import Reason
 from trivet_deploy.selftest.load.receipts import NOT_RUN, RECOVERED
 from trivet_deploy.selftest.seeds.plan import RECEIPTS, THEMES, plan_of, plan_without_sessions
 from trivet_deploy.selftest.seeds.run import run_plan
+from trivet_wire.build import BUILD
 from trivet_wire.host.steps import declared_steps
-from trivet_wire.server_info import BUILD
 
 SEEDS = range(30)
 KINDS = [
@@ -104,7 +104,7 @@ def check_equal_runs(seeds, python, build):
     program = (
         "from trivet_deploy.selftest.seeds.plan import plan_of\n"
         "from trivet_deploy.selftest.seeds.run import run_plan\n"
-        "from trivet_wire.server_info import BUILD\n"
+        "from trivet_wire.build import BUILD\n"
         "print(BUILD)\n"
         f"for seed in {seeds[::-1]}: print(run_plan(plan_of(seed)).digest())"
     )

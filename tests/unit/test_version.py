@@ -9,8 +9,7 @@ from tests.support.manual import PAGES, ROOT
 from tests.support.sentinel_harness import SentinelHarness
 from trivet_node.version import TRIVET_VERSION
 from trivet_proxy.machine.proxy import Proxy
-from trivet_wire.build import is_tuned
-from trivet_wire.server_info import BUILD
+from trivet_wire.build import BUILD, is_tuned
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 DIRECTORIES = (".github", "wire", "node", "sentinel", "cluster_client", "deploy", "docs", "examples")

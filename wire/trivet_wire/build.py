@@ -5,6 +5,7 @@ from typing import Final
 
 # A compiled module is a shared library.
 IS_COMPILED: Final = not __file__.endswith(".py")
+BUILD: Final = "compiled" if IS_COMPILED else "interpreted"
 
 
 def is_tuned() -> bool:
@@ -14,6 +15,4 @@ def is_tuned() -> bool:
 
 def build_text() -> str:
     """Return the build as `--version` shows it. Programs look for "(compiled)", so a tuned build has that, too."""
-    if not IS_COMPILED:
-        return "(interpreted)"
-    return "(compiled), tuned" if is_tuned() else "(compiled)"
+    return f"({BUILD}), tuned" if is_tuned() else f"({BUILD})"

@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from typing import Final
 
-from trivet_wire.build import IS_COMPILED, is_tuned
+from trivet_wire.build import BUILD, is_tuned
 
-BUILD: Final = "compiled" if IS_COMPILED else "interpreted"
 # The proxy reports these too.
 BUILD_FIELDS: Final = (("trivet_build", BUILD), ("trivet_tuned", "yes" if is_tuned() else "no"))
 # Redis reports such zeros if it was built without git, or by another compiler than GCC.

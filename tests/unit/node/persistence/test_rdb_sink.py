@@ -3,7 +3,7 @@
 import pytest
 
 from trivet_node.persistence.rdb_sink import RdbSink
-from trivet_wire.server_info import BUILD
+from trivet_wire.build import BUILD
 
 
 @pytest.mark.parametrize(("size", "is_compressed"), [(256 * 1024, True), (256 * 1024 + 1, BUILD == "compiled")])
