@@ -92,11 +92,11 @@ def machine(tmp_path):
 
 @pytest.mark.needs("gcc")
 def test_with_the_newest_python_and_redis_8_but_no_apt(machine):
+    if not Path("/usr/include/libstemmer.h").exists():
+        tools.give_up("needs libstemmer-dev, because PyStemmer has no wheel for the newest Python")
     machine.link_programs(without="^apt")
     machine.install(*tools.NEWEST_PYTHON, "python3")
     machine.install(*tools.NEWER_SERVERS["redis-8"], "redis-*")
-    if not Path("/usr/include/libstemmer.h").exists():
-        tools.give_up("needs libstemmer-dev, because PyStemmer has no wheel for the newest Python")
     [variable] = re.findall(r"`(PYSTEMMER_\w+=1)`", (tools.ROOT / "docs/install.md").read_text())
     machine.run(f"{variable} make .venv/test-installed")
     assert "2 passed" in machine.run(".venv/bin/pytest tests/processes/node/test_fallbacks.py -k each_lupa")
