@@ -68,5 +68,6 @@ elif [ "$tuned" = 1 ]; then
     echo "Tuning needs Linux with gcc 10 or later. This build is compiled, but not tuned." >&2
 fi
 # The image has no pip: it installs the other wheels with pip's wheel.
-"$python" -m pip wheel --quiet --wheel-dir $wheels "$(ls $wheels/trivet-*.whl)[search]" pip
+# crcmod comes as source. Without --use-pep517, an older pip builds it only where the package `wheel` is installed.
+"$python" -m pip wheel --quiet --use-pep517 --wheel-dir $wheels "$(ls $wheels/trivet-*.whl)[search]" pip
 echo "$fingerprint" >$wheels/complete

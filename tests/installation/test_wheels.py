@@ -1,4 +1,4 @@
-"""When deploy/wheels.sh compiles again, and whether the release workflow can test its wheels."""
+"""When deploy/wheels.sh compiles again, which pip it works with, and whether the release workflow can test its wheels."""
 
 import os
 import shutil
@@ -12,6 +12,20 @@ import pytest
 from tests.support.tools import ROOT
 
 SOURCE = "node/trivet_node/module.py"
+WITHOUT_CODE = """
+[build-system]
+requires = ["setuptools"]
+build-backend = "setuptools.build_meta"
+
+[project]
+name = "trivet"
+version = "0"
+dependencies = ["crcmod"]
+optional-dependencies.search = []
+
+[tool.setuptools.packages.find]
+where = ["node"]
+"""
 
 
 @pytest.fixture
@@ -63,6 +77,23 @@ def test_only_tuned_wheels_serve_a_tuned_build(built):
     (built / "build/wheels/tuned").touch()
     assert is_current(built, tuned="1")
     assert is_current(built)
+
+
+@pytest.mark.release
+@pytest.mark.needs("gcc")
+@pytest.mark.timeout(900)
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the pip of Debian 12 does not run on this Python")
+def test_the_pip_of_debian_12_builds_the_dependencies_without_a_cache(built):
+    for name in ("deploy/compiled.sh", "deploy/has-compiler.sh"):
+        shutil.copy(ROOT / name, built / name)
+    (built / "pyproject.toml").write_text(WITHOUT_CODE)
+    (built / "setup.py").write_text("import setuptools\nsetuptools.setup()\n")
+    venv.create(built / ".venv-compiled", with_pip=True)
+    python = built / ".venv-compiled/bin/python"
+    subprocess.run([python, "-m", "pip", "install", "--quiet", "pip==23.0.1"], check=True)
+    subprocess.run([built / "deploy/compiled.sh", python], env=os.environ | {"PIP_NO_CACHE_DIR": "1"}, check=True)
+    assert len(list(built.glob("build/wheels/crcmod-*.whl"))) == 1
+    subprocess.run([python, "-c", "import crcmod"], check=True)
 
 
 @pytest.mark.release
