@@ -39,8 +39,10 @@ from trivet_node.cluster.messages import NodeRecord
 from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, same_shard
 from trivet_node.cluster.state import ClusterState, Link
 
-# The other nodes are asked again after this time.
+# The least time between two rounds of requests. It grows with the cluster, because all primaries ask at once after a
+# pause of their machine. If their requests overloaded it, they would be absent again, and never stop asking.
 _REPEAT_MS: Final = 100
+_REPEAT_MS_PER_NODE: Final = 10
 # How long to wait for a replica that refuses connections or has failed. Others get the node timeout.
 _DOWN_REPLICA_PATIENCE_MS: Final = 500
 # How far a renewed claim is above all known epochs. A replica that sentinels promote gets their epoch. That one is
@@ -51,7 +53,7 @@ _RENEWAL_STEP: Final = 1000
 def require_confirmation(state: ClusterState) -> None:
     """Mark the claim as unconfirmed from now on. Requests that were sent earlier no longer count."""
     state.unconfirmed_since_ms = state.now_ms
-    state.claim_request_at_ms = state.now_ms
+    state.claim_request_at_ms = max(state.claim_request_at_ms, state.now_ms)
 
 
 def tick(state: ClusterState) -> None:
@@ -67,6 +69,15 @@ def tick(state: ClusterState) -> None:
             take_epoch(state, EpochCause.RENEWAL, greatest_epoch(state) + _RENEWAL_STEP)
 
 
+def _next_round_ms(state: ClusterState) -> int:
+    return state.now_ms + max(_REPEAT_MS, min(_REPEAT_MS_PER_NODE * len(state.nodes), _validity_ms(state)))
+
+
+def _validity_ms(state: ClusterState) -> int:
+    """Return for how long after a request its confirmation counts."""
+    return state.options.node_timeout_ms // 2
+
+
 def _check_hearers(state: ClusterState) -> None:
     voters = state.voters()
     others = [node for node in voters if node is not state.myself]
@@ -76,7 +87,7 @@ def _check_hearers(state: ClusterState) -> None:
         return
     sending.ping_idle(state, silent)
     if state.unconfirmed_since_ms == NEVER and state.now_ms >= state.claim_request_at_ms:
-        state.claim_request_at_ms = state.now_ms + _REPEAT_MS
+        state.claim_request_at_ms = _next_round_ms(state)
         _ask_over_incoming_links(state)
 
 
@@ -102,7 +113,7 @@ def _check_answers(state: ClusterState) -> None:
         if any(replica.claim_confirmed_ms < valid_from_ms for replica in _replicas(state)):
             state.renews_claim = True
     elif state.now_ms >= state.claim_request_at_ms:
-        state.claim_request_at_ms = state.now_ms + _REPEAT_MS
+        state.claim_request_at_ms = _next_round_ms(state)
         for node in state.other_nodes():
             if node.link_is_up and node.claim_confirmed_ms < valid_from_ms:
                 send_request(state, node)
@@ -213,7 +224,7 @@ def _silent_replicas(state: ClusterState) -> list[ClusterNode]:
 
 def _valid_from_ms(state: ClusterState, silent: list[ClusterNode]) -> int:
     """Return when the oldest request was sent whose confirmation still counts."""
-    valid_from_ms = max(state.unconfirmed_since_ms, state.now_ms - state.options.node_timeout_ms // 2)
+    valid_from_ms = max(state.unconfirmed_since_ms, state.now_ms - _validity_ms(state))
     ended_ms = [_wait_ends_ms(state, replica) for replica in silent]
     return max([valid_from_ms, *[end_ms for end_ms in ended_ms if end_ms <= state.now_ms]])
 

@@ -6,6 +6,7 @@ from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, Mach
 from trivet_node.cluster import messages
 from trivet_node.cluster.effects import Received
 from trivet_node.cluster.nodes import FAIL
+from trivet_node.cluster.slot_migration import ask_about_claim
 
 PAUSE_MS = 600
 
@@ -129,3 +130,37 @@ def test_a_node_that_was_paused_suspects_no_other_because_of_it() -> None:
         node.resume()
         cluster.run(300)
         assert not any(other.is_failing() for other in node.state.other_nodes())
+
+
+def requests(node: MachineNode) -> int:
+    return node.state.message_counts.sent.get("claim-req", 0)
+
+
+@pytest.fixture
+def large():
+    """Primaries whose machine is overloaded, so that each message waits."""
+    cluster = MachineCluster(30)
+    cluster.delays_ms = (120, 120)
+    return cluster
+
+
+def test_slow_answers_do_not_multiply_the_requests_of_a_large_cluster(large) -> None:
+    for node in large.nodes:
+        node.pause()
+    large.run(PAUSE_MS)
+    for node in large.nodes:
+        node.resume()
+    assert not any(node.write() for node in large.nodes)
+    large.run_until(lambda: all(node.write() for node in large.nodes), 300, every_ms=10)
+    assert {requests(node) for node in large.nodes} == {29}
+
+
+def test_a_new_doubt_waits_for_the_next_round_and_needs_new_answers(large) -> None:
+    primary = large.nodes[0]
+    for _ in range(5):
+        primary.command(ask_about_claim)
+        large.run(10)
+    assert requests(primary) == 29
+    large.run(250)
+    assert (confirmations(primary), primary.write()) == (29, False)
+    large.run_until(primary.write, 300, every_ms=10)
