@@ -17,7 +17,7 @@ class Load:
 
 @attrs.define
 class Figures:
-    """A figure is None if it was not measured. `remark` says why a measurement has ended early.
+    """A figure is None if it was not measured. `remark` says why a measurement has ended early, or is doubtful.
 
     `ready_cpu_s` is the CPU time of all servers until the cluster is ready. A failover lasts from the kill of a primary
     until its replica accepts a write. `third_lost_s` is the same for the last of a third of the primaries.

@@ -1,6 +1,5 @@
 """Measures a cluster of `trivet up` on this machine."""
 
-import itertools
 import re
 import shutil
 import subprocess
@@ -21,9 +20,9 @@ from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.state import ClusterState
 from trivet_deploy.local.supervisor.processes import kill_all
 from trivet_wire.reply_reader import ErrorReply
-from trivet_wire.slots import key_slot
 
 _SETTLING_SHARE: Final = 0.3
+_KEY_OF_SLOT_0: Final = "3560"
 _SOCKET: Final = re.compile(r"pid=(\d+),.*\n\s(.*)")
 _BYTES: Final = re.compile(r"bytes_(?:sent|received):(\d+)")
 
@@ -64,17 +63,28 @@ def _measure_running(figures: Figures, state: ClusterState, idle_s: float, inter
     # The sentinels ask the first node for the shards. So its loss is the hardest one.
     first = state.plan.nodes[0]
     replica = next(by_name[each.name] for each in state.plan.nodes if each.primary == first.name)
-    key = next(key for key in (b"%d" % number for number in itertools.count()) if key_slot(key) == 0)
-    nodes[0].call("SET", key, "before")
+    measure_failover(figures, nodes[0], replica)
+
+
+def measure_failover(figures: Figures, primary: Server, replica: Server) -> None:
+    """Kill the primary of the shard with slot 0. The two nodes may have changed roles. Raises BenchError or OSError."""
+    wait_for(lambda: _is_whole(primary, replica) or _is_whole(replica, primary), "the first shard")
+    if primary.info("replication")["role"] == "slave":
+        primary, replica = replica, primary
+        figures.remark = "the first shard had failed over without a fault, so this machine may be overloaded"
     killed_s = time.monotonic()
-    psutil.Process(nodes[0].pid).kill()
-    wait_for(lambda: _accepts_write(replica, key), "the failover")
+    psutil.Process(primary.pid).kill()
+    wait_for(lambda: _accepts_write(replica), "the failover")
     figures.failover_s = time.monotonic() - killed_s
 
 
-def _accepts_write(node: Server, key: bytes) -> bool:
+def _is_whole(primary: Server, replica: Server) -> bool:
+    return _accepts_write(primary) and replica.info("replication").get("master_link_status") == "up"
+
+
+def _accepts_write(node: Server) -> bool:
     try:
-        node.call("SET", key, "after")
+        node.call("SET", _KEY_OF_SLOT_0, "value")
     except ErrorReply:
         return False
     return True
