@@ -1,4 +1,4 @@
-"""When deploy/wheels.sh compiles again, which pip it works with, and whether the release workflow can test its wheels."""
+"""When and with which pip deploy/wheels.sh compiles, and whether the release workflow can test its wheels."""
 
 import os
 import shutil

@@ -36,7 +36,7 @@ from trivet_node.cluster.claims import missed_moves, successors
 from trivet_node.cluster.epochs import EpochCause, greatest_epoch, may_take_epoch, take_epoch
 from trivet_node.cluster.failure import mark_returned
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, same_shard
+from trivet_node.cluster.nodes import FAIL, NEVER, ClusterNode, earliest, same_shard
 from trivet_node.cluster.state import ClusterState, Link
 
 # The least time between two rounds of requests. It grows with the cluster, because all primaries ask at once after a
@@ -114,8 +114,10 @@ def _check_answers(state: ClusterState) -> None:
             state.renews_claim = True
     elif state.now_ms >= state.claim_request_at_ms:
         state.claim_request_at_ms = _next_round_ms(state)
+        # An answer that expires before the next round could never count together with the missing ones.
+        lasting_from_ms = max(valid_from_ms, state.claim_request_at_ms - _validity_ms(state))
         for node in state.other_nodes():
-            if node.link_is_up and node.claim_confirmed_ms < valid_from_ms:
+            if node.link_is_up and node.claim_confirmed_ms < lasting_from_ms:
                 send_request(state, node)
         _ask_over_incoming_links(state)
 
@@ -159,7 +161,7 @@ def awaits_other_replica(state: ClusterState, replica: ClusterNode) -> bool:
 
 def due_ms(state: ClusterState) -> int:
     """Return when to call tick(), or NEVER."""
-    return state.claim_request_at_ms if is_under_way(state) else missed_moves.due_ms(state)
+    return earliest(state.claim_request_at_ms if is_under_way(state) else NEVER, missed_moves.due_ms(state))
 
 
 def is_under_way(state: ClusterState) -> bool:

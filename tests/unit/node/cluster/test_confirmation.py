@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, MachineNode
+from tests.support.cluster_machines import NODE_TIMEOUT_MS, MachineCluster, MachineNode, cluster_options
 from trivet_node.cluster import messages
+from trivet_node.cluster.administration import apply_options
 from trivet_node.cluster.effects import Received
 from trivet_node.cluster.nodes import FAIL
 from trivet_node.cluster.slot_migration import ask_about_claim
@@ -136,6 +137,11 @@ def requests(node: MachineNode) -> int:
     return node.state.message_counts.sent.get("claim-req", 0)
 
 
+def set_node_timeout(cluster: MachineCluster, timeout_ms: int) -> None:
+    for node in cluster.nodes:
+        node.command(lambda state: apply_options(state, cluster_options(timeout_ms, replica_no_failover=True)))
+
+
 @pytest.fixture
 def large():
     """Primaries whose machine is overloaded, so that each message waits."""
@@ -164,3 +170,31 @@ def test_a_new_doubt_waits_for_the_next_round_and_needs_new_answers(large) -> No
     large.run(250)
     assert (confirmations(primary), primary.write()) == (29, False)
     large.run_until(primary.write, 300, every_ms=10)
+
+
+def test_answers_of_different_rounds_add_up_if_a_round_lasts_as_long_as_an_answer(large) -> None:
+    primary, *others = large.nodes
+    large.delays_ms = (10, 10)
+    set_node_timeout(large, 600)
+    for node in others[10:]:
+        node.state.dropped_kind = messages.CLAIM_REQUEST
+    primary.command(ask_about_claim)
+    large.run(100)
+    assert not primary.write()
+    for node in others[10:20]:
+        node.state.dropped_kind = ""
+    large.run_until(primary.write, 300, every_ms=10)
+
+
+def test_between_rounds_a_primary_that_may_have_to_defend_a_slot_hears_its_replica() -> None:
+    cluster = MachineCluster(16, 1)
+    set_node_timeout(cluster, 60_000)
+    primary, replica, claimant = cluster.nodes[0], cluster.nodes[16], cluster.nodes[-1]
+    claimant.pause()
+    for node in cluster.nodes[1:]:
+        node.state.dropped_kind = messages.CLAIM_REQUEST
+    cluster.view(primary, claimant).missed_slots = 1
+    primary.command(ask_about_claim)
+    for _ in range(100):
+        cluster.run(10)
+        assert cluster.now_ms - cluster.view(primary, replica).answered_ping_ms <= 200
