@@ -47,6 +47,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "sample(n): of its long cases, all but each nth get the marker `release`")
     config.addinivalue_line("markers", "quick: `make test` runs this file, although its directory is long")
     config.addinivalue_line("markers", "other_python: the release tier repeats this file on a newer Python")
+    config.addinivalue_line("markers", "heavy: this file of the release tier saturates the machine, so it runs alone")
     config.addinivalue_line("markers", "benchmark: it uses the fixture `time_limit`")
     config.pluginmanager.register(programs.PLUGIN)
     if not hasattr(config, "workerinput"):

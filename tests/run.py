@@ -216,6 +216,7 @@ def release_tier(run: Run) -> None:
     compiled_tests(run, Stage.RELEASE_COMPILED, TRIVET_PART="1")
     other_python_tests(run)
     tests(run, Stage.MACHINES)
+    tests(run, Stage.HEAVY)
     tests(run, Stage.BENCHMARKS)
     if not run.has_passed(INSTALLATION):
         return

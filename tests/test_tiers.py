@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import re
 import subprocess
 import sys
 from collections import defaultdict
@@ -47,11 +48,14 @@ def test_each_test_has_a_stage_of_its_tier_whatever_its_markers():
         assert bool(stages & GATE) == ("release" not in markers), (path, markers)
 
 
-def test_the_tiers_run_each_stage_once(monkeypatch):
-    started = []
+@pytest.fixture
+def started(monkeypatch):
+    """The stages that all tiers have started so far, each with its command. Nothing runs."""
+    commands = []
 
     def step(self, name, *command, **variables):
-        started.extend(str(word).removeprefix("--stage=") for word in command if str(word).startswith("--stage="))
+        text = " ".join(map(str, command))
+        commands.extend((stage, text) for stage in re.findall(r"--stage=(\S+)", text))
         self.results.append(run.Result(name, True, 0, 0))
         return True
 
@@ -60,12 +64,20 @@ def test_the_tiers_run_each_stage_once(monkeypatch):
     for name in ("install_site_builder", "build_image", "promtool.find_promtool", "tools.install_from_conda"):
         monkeypatch.setattr(f"tests.run.{name}", lambda *_: True)
     monkeypatch.setattr("tests.support.kubernetes.kubernetes_problem", lambda: None)
-    run.quick_tier(run.Run({}))
-    assert started == [Stage.QUICK]
-    run.long_tier(run.Run({}))
-    assert sorted(started) == sorted(GATE)
+    return commands
+
+
+def test_the_tiers_run_each_stage_once(started):
+    for tier, expected in ((run.quick_tier, [Stage.QUICK]), (run.long_tier, GATE), (run.release_tier, Stage)):
+        tier(run.Run({}))
+        assert sorted(stage for stage, _ in started) == sorted(expected)
+
+
+def test_the_stage_of_the_heavy_work_has_no_parallel_workers(started):
+    path = "operation/test_heavy_work.py"
+    [stage] = tiers.stages_of(path, tiers.file_markers(path))
     run.release_tier(run.Run({}))
-    assert sorted(started) == sorted(Stage)
+    assert "--numprocesses" not in dict(started)[stage]
 
 
 def test_a_failed_step_fails_the_run_also_in_the_background(monkeypatch, tmp_path, capsys):

@@ -39,7 +39,7 @@ COMPILED: Final = (
     "unit/node/",
     "unit/wire/",
 )
-# The markers of single tests that decide their stages. `quick` and `other_python` are only for whole files.
+# The markers of single tests that decide their stages. `quick`, `other_python` and `heavy` are only for whole files.
 MARKERS: Final = ("long", "release", "interpreted", "benchmark")
 
 
@@ -56,6 +56,7 @@ class Stage(StrEnum):
     OTHER_PYTHON = "other-python"
     KUBERNETES = "kubernetes"
     MACHINES = "machines"
+    HEAVY = "heavy"
     BENCHMARKS = "benchmarks"
 
 
@@ -83,6 +84,10 @@ def stages_of(path: str, markers: Set[str]) -> set[Stage]:
         return {Stage.KUBERNETES}
     if path.startswith("machines/"):
         return {Stage.MACHINES}
+    # Each node calls setsid(), so Linux's autogroup scheduling gives it as much CPU time as all workers of pytest
+    # together. A few busy nodes would starve the other tests of their stage.
+    if "heavy" in markers:
+        return {Stage.HEAVY}
     if path.startswith("docker/"):
         return {Stage.RELEASE_CONTAINERS if is_release else Stage.CONTAINERS}
     stages = {Stage.BENCHMARKS} if "benchmark" in markers else set()
