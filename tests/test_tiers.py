@@ -8,10 +8,11 @@ import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from tests import run, tiers
+from tests import run, tiers, timing
 from tests.tiers import Stage
 
 TESTS = Path(__file__).parent
@@ -89,6 +90,16 @@ def test_a_failed_step_fails_the_run_also_in_the_background(monkeypatch, tmp_pat
     assert "=== bad\nthe reason\n" in capsys.readouterr().out
     names = [line.split("\t")[2] for line in (tmp_path / "part-steps.tsv").read_text().splitlines()]
     assert names == ["name", "good", "bad (in the background)", "in all"]
+
+
+def test_a_call_that_runs_no_test_keeps_the_times_of_its_stage(monkeypatch, tmp_path):
+    monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
+    times = timing.Times(Stage.QUICK)
+    times.pytest_runtest_logreport(SimpleNamespace(nodeid="a.py::test", fspath="a.py", duration=2, cpu_s=1))
+    times.pytest_terminal_summary(None)
+    timing.Times(Stage.QUICK).pytest_terminal_summary(None)
+    assert (tmp_path / "quick-files.tsv").read_text().splitlines()[1:] == ["2.00\t1.00\ta.py"]
+    assert (tmp_path / "quick-tests.tsv").read_text().splitlines()[1:] == ["2.00\t1.00\ta.py::test"]
 
 
 def test_a_file_has_its_own_markers_and_those_of_its_directory():

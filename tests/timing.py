@@ -66,6 +66,7 @@ class Times:
         for elapsed_s, used_s, name in files:
             if elapsed_s >= _SLOW_FILE_S:
                 terminalreporter.write_line(f"{elapsed_s:6.1f} s  {used_s:6.1f} s of CPU  {name}")
-        if self._stage:
+        # `--collect-only` runs no test, and must not erase the tables of the last run.
+        if self._stage and rows:
             write_table(f"{self._stage}-files", files)
             write_table(f"{self._stage}-tests", (row for row in rows if "::" in row[2]))
