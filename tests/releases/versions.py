@@ -20,7 +20,14 @@ from tests.support.tools import give_up
 
 ROOT = Path(__file__).resolve().parents[2]
 # All earlier releases, oldest first, each with its commit.
-COMMITS = {"0.1": "8ca9730c", "0.2": "84a7eea3", "0.3": "d166d455", "0.4": "3dde4942", "0.5": "bbe72956"}
+COMMITS = {
+    "0.1": "8ca9730c",
+    "0.2": "84a7eea3",
+    "0.3": "d166d455",
+    "0.4": "3dde4942",
+    "0.5": "bbe72956",
+    "0.6": "6f954c9d",
+}
 RELEASES = tuple(COMMITS)
 # git ignores this directory.
 _INSTALLED = ROOT / ".venv-releases"
