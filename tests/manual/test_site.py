@@ -17,6 +17,10 @@ Back to the [start](../README.md#run-it), or to the [policy](../SECURITY.md).
 flowchart LR
     primary --> replica
 ```
+
+| page |
+| - |
+| [Details](security/tls.md) |
 """
 
 
@@ -27,6 +31,7 @@ def project(tmp_path):
         "SECURITY.md": "# Policy\n",
         "docs/README.md": "# Index\n\n## Guides\n\n| a |\n| - |\n| [Short](security.md) |\n| [P](../SECURITY.md) |\n",
         "docs/security.md": GUIDE,
+        "docs/security/tls.md": "# TLS\n",
         "examples/shop.py": "print('<script>')\n",
     }
     for name, text in files.items():
@@ -42,6 +47,7 @@ def test_the_site_has_all_that_its_pages_link_to_and_load(project):
     assert 'href="index.html#run-it"' in guide
     assert "[Code](stays.md)" in guide
     assert re.search(r'caption-text">Guides<.*>Short</a>', guide, re.S)
+    assert re.search(r'toctree-l2"><a [^>]*href="security/tls.html">Details<', guide)
     pictures = re.findall(r'<img [^>]*src="(.+?)"', guide)
     assert ["replica" in (site / name).read_text() for name in pictures] == [True, True]
     assert "&lt;script&gt;" in (site / "files/examples.html").read_text()

@@ -1,4 +1,4 @@
-"""docs/specification.md agrees with itself, and with the messages in the source."""
+"""The specification agrees with itself, and with the messages in the source."""
 
 import re
 
@@ -10,7 +10,7 @@ from trivet_node.cluster import messages as bus
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
 from trivet_wire.record.messages import Ballot, Member, Record, Report, Request, Vote
 
-PAGE = (ROOT / "docs/specification.md").read_text()
+PAGE = "".join(page.read_text() for page in [ROOT / "docs/specification.md", *ROOT.glob("docs/specification/*.md")])
 
 
 def test_each_rule_that_is_mentioned_is_stated_once():

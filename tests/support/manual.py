@@ -10,7 +10,7 @@ from typing import NamedTuple
 from tests.support.processes import free_ports
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("docs/api/*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
 _HEADING_OR_BLOCK = re.compile(r"^#+ ([^\n]*)$|^( *)```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _PORT_IN_PAGE = re.compile(r"\b(7[01]\d\d|8000|2?6379|6380)\b")
 # A bare number could be a slot or a pid.

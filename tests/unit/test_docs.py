@@ -94,8 +94,9 @@ def test_links_lead_somewhere(page):
 
 def test_the_index_lists_each_page_once_in_four_groups():
     assert re.findall(r"^## (.*)", INDEX.read_text(), re.M) == ["Start", "Guides", "Reference", "Design"]
-    # The sidebar of the site has the links that begin a row.
-    listed = [(INDEX.parent / name).resolve() for name in re.findall(r"^\| \[.+?\]\((.+?)\)", INDEX.read_text(), re.M)]
+    # The sidebar of the site has the links that begin a row. The specification lists its own pages.
+    rows = INDEX.read_text() + (ROOT / "docs/specification.md").read_text()
+    listed = [(INDEX.parent / name).resolve() for name in re.findall(r"^\| \[.+?\]\((.+?)\)", rows, re.M)]
     assert sorted([*listed, INDEX, ROOT / "README.md"]) == PAGES
 
 

@@ -2,6 +2,7 @@
 
 README.md                      is the front page
 docs/README.md                 gives the sidebar its groups and their pages
+docs/NAME.md beside docs/NAME/ lists the pages of that directory, which the sidebar shows below it
 a Mermaid block                becomes a picture for the light theme, and one for the dark
 a link to another file         leads to a page that shows the file, so the site needs no repository beside it
 """
@@ -51,16 +52,14 @@ class _Sources:
                 text += self._sidebar()
             elif page == self._root / _INDEX:
                 text = _HIDDEN_PAGE + text
+            elif page.with_suffix("").is_dir():
+                text += _table_of_contents(text)
             _write(copy, text)
 
     def _sidebar(self) -> str:
-        """Return a table of contents for each section of the index, with the links that begin its rows."""
-        lines = []
-        for section in re.split(r"(?m)^## ", self._converted(self._root / _INDEX))[1:]:
-            lines += ["", "```{toctree}", ":hidden:", f":caption: {section.splitlines()[0]}", ""]
-            lines += [f"{title} <{path}>" for title, path in re.findall(r"(?m)^\| \[(.+?)\]\((.+?)\)", section)]
-            lines += ["```", ""]
-        return "\n".join(lines)
+        """Return a table of contents for each section of the index."""
+        sections = re.split(r"(?m)^## ", self._converted(self._root / _INDEX))[1:]
+        return "".join(_table_of_contents(section, f":caption: {section.splitlines()[0]}") for section in sections)
 
     def _converted(self, page: Path) -> str:
         text = page.read_text()
@@ -112,6 +111,12 @@ class _Sources:
             parts += [f"- [`{each.name}/`]({self._link(path, each)})" for each in entries if each.is_dir()]
             parts += [f"## `{each.name}`\n\n{_listing(each)}" for each in entries if each.is_file()]
         _write(self._copies[path], "\n\n".join(parts) + "\n")
+
+
+def _table_of_contents(text: str, *options: str) -> str:
+    """Return entries of the sidebar for the links that begin the rows of the tables in `text`."""
+    entries = [f"{title} <{path}>" for title, path in re.findall(r"(?m)^\| \[(.+?)\]\((.+?)\)", text)]
+    return "\n".join(["", "```{toctree}", ":hidden:", *options, "", *entries, "```", ""])
 
 
 def _listing(file: Path) -> str:
