@@ -54,4 +54,4 @@ def test_only_one_table_has_the_commits_of_releases():
         for line in page.read_text().splitlines()
         if any(commit in line for commit in COMMITS.values())
     ]
-    assert found == [("upgrading.md", [f" {name} ", f" `{commit}` "]) for name, commit in COMMITS.items()]
+    assert found == [("releases.md", [f" {name} ", f" `{commit}` "]) for name, commit in COMMITS.items()]
