@@ -65,7 +65,7 @@ GROUPS = {
         *(f"node/trivet_node/search/indexes/{name}.py" for name in ("base", "numbers", "places", "t*", "vectors")),
         *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "parser", "t*")),
     ],
-    "trivet_relay": [
+    "trivet_tunnel": [
         "sentinel/trivet_proxy/machine/[!_]*.py",
         "sentinel/trivet_proxy/shell/peer.py",
         "sentinel/trivet_proxy/shell/reactor.py",

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.relays import UNKNOWN as OUTCOME_UNKNOWN
 from tests.support.scripted_server import UNKNOWN, scripted
+from tests.support.tunnels import UNKNOWN as OUTCOME_UNKNOWN
 from trivet_client import ConnectionLost
 
 

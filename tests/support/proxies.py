@@ -8,7 +8,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from tests.support.processes import HOST, ServerProcess, free_port, start_sentinel
-from tests.support.relays import encoded
+from tests.support.tunnels import encoded
 from trivet_deploy.calls import replies_from
 from trivet_wire.reply_parsing import info_fields
 

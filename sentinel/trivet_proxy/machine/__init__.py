@@ -1,7 +1,7 @@
 """The decisions of a proxy, without I/O.
 
-relay.py         the events of one client and of its connection to the primary, the link
-state.py         the state of a relay, and the three queues of its requests
+tunnel.py         the events of one client and of its connection to the primary, the link
+state.py         the state of a tunnel, and the three queues of its requests
 sending.py       which request is sent when, and which the proxy answers itself
 incoming.py      sorts the frames of the link
 delivery.py      gives the client its replies
@@ -10,9 +10,9 @@ own_replies.py   the replies to those steps
 breaks.py        what a broken link does to the requests in flight
 outdated.py      the requests that get an error after a break, such as WAIT
 notifications.py tells a client that its reply is late
-draining.py      how a relay ends when the proxy shuts down
+draining.py      how a tunnel ends when the proxy shuts down
 hold.py          how long a client has waited for a primary
-proxy.py         what all relays share: the primary's address, limits and counters
+proxy.py         what all tunnels share: the primary's address, limits and counters
 primary.py       which primary the reports of the sentinels name
 session.py       the numbers of requests, and receipts
 bookmarks.py     from where subscriptions continue

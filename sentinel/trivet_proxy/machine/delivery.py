@@ -7,114 +7,114 @@ from trivet_proxy.machine.bookmarks import OF_IDS, OF_WATCH, text_in
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.replies import ERROR, PUSH
 from trivet_proxy.machine.requests import Batch
-from trivet_proxy.machine.state import UP, RelayState
+from trivet_proxy.machine.state import UP, TunnelState
 
 
-def deliver(relay: RelayState, frames: bytes, count: i64) -> None:
+def deliver(tunnel: TunnelState, frames: bytes, count: i64) -> None:
     """Handle `count` whole frames, of which none is a push or a message. No request of the proxy is in flight."""
-    scanner = relay.scanner
+    scanner = tunnel.scanner
     position: i64 = 0
-    while count > 0 and relay.link == UP:
-        batch: Batch | None = relay.in_flight[0] if relay.in_flight else None
+    while count > 0 and tunnel.link == UP:
+        batch: Batch | None = tunnel.in_flight[0] if tunnel.in_flight else None
         start = position
-        if batch is not None and batch.kind == PLAIN and not relay.state.is_monitor:
+        if batch is not None and batch.kind == PLAIN and not tunnel.state.is_monitor:
             taken = batch.count - batch.answered
             if count <= taken:
-                _take_plain(relay, batch, frames[start:] if start != 0 else frames, count)
+                _take_plain(tunnel, batch, frames[start:] if start != 0 else frames, count)
                 return
             position = scanner.end_of(frames, start, taken)
             count -= taken
-            _take_plain(relay, batch, frames[start:position], taken)
+            _take_plain(tunnel, batch, frames[start:position], taken)
         else:
             position = scanner.end_of(frames, start, 1)
             count -= 1
-            deliver_frame(relay, frames[start:position])
+            deliver_frame(tunnel, frames[start:position])
 
 
-def deliver_frame(relay: RelayState, frame: bytes) -> None:
+def deliver_frame(tunnel: TunnelState, frame: bytes) -> None:
     """Handle any frame that is no reply to a request of the proxy."""
-    batch: Batch | None = relay.in_flight[0] if relay.in_flight else None
+    batch: Batch | None = tunnel.in_flight[0] if tunnel.in_flight else None
     if frame.startswith(OF_WATCH):
-        if not relay.transaction.is_behind:
-            relay.transaction.bookmark = text_in(frame, OF_WATCH)
+        if not tunnel.transaction.is_behind:
+            tunnel.transaction.bookmark = text_in(frame, OF_WATCH)
     elif frame.startswith(OF_IDS):
         if batch is not None and batch.wait is not None:
             batch.wait.fix_ids(text_in(frame, OF_IDS))
-    elif relay.state.is_unasked(frame):
-        relay.to_client.append(frame)
+    elif tunnel.state.is_unasked(frame):
+        tunnel.to_client.append(frame)
     elif batch is None:
         # A refusal of the connection, or a push that only looks like a confirmation.
-        relay.to_client.append(frame)
+        tunnel.to_client.append(frame)
         if frame[0] != PUSH:
-            relay.close()
+            tunnel.close()
     elif batch.kind == commands.SUBSCRIPTION and frame[0] != ERROR:
-        _take_confirmation(relay, batch, frame)
+        _take_confirmation(tunnel, batch, frame)
     elif frame[0] == PUSH:
-        relay.to_client.append(frame)
+        tunnel.to_client.append(frame)
     elif batch.kind == PLAIN:
-        _take_plain(relay, batch, frame, 1)
+        _take_plain(tunnel, batch, frame, 1)
     else:
-        _take_special(relay, batch, frame)
+        _take_special(tunnel, batch, frame)
 
 
-def _take_plain(relay: RelayState, batch: Batch, frames: bytes, count: i64) -> None:
-    relay.reply(batch, frames)
+def _take_plain(tunnel: TunnelState, batch: Batch, frames: bytes, count: i64) -> None:
+    tunnel.reply(batch, frames)
     if batch.arguments:
-        relay.proxy.scripts.note_eval(relay.state.user, batch.arguments[1], frames, relay.bookmarks.are_sent)
-    transaction = relay.transaction
+        tunnel.proxy.scripts.note_eval(tunnel.state.user, batch.arguments[1], frames, tunnel.bookmarks.are_sent)
+    transaction = tunnel.transaction
     if transaction.is_open:
         transaction.note_plain(len(frames), count)
     else:
-        relay.caching = None
-    if relay.count_replies(batch, count) and transaction.is_open:
+        tunnel.caching = None
+    if tunnel.count_replies(batch, count) and transaction.is_open:
         transaction.add(batch)
 
 
-def _take_confirmation(relay: RelayState, batch: Batch, frame: bytes) -> None:
-    relay.confirmations.append(frame)
-    if len(relay.confirmations) >= relay.state.confirmations(batch.arguments):
-        relay.end_announcement()
-        relay.to_client += relay.confirmations
-        relay.confirmations = []
-        relay.count_replies(batch, 1)
-        _apply(relay, batch, frame)
+def _take_confirmation(tunnel: TunnelState, batch: Batch, frame: bytes) -> None:
+    tunnel.confirmations.append(frame)
+    if len(tunnel.confirmations) >= tunnel.state.confirmations(batch.arguments):
+        tunnel.end_announcement()
+        tunnel.to_client += tunnel.confirmations
+        tunnel.confirmations = []
+        tunnel.count_replies(batch, 1)
+        _apply(tunnel, batch, frame)
 
 
-def _take_special(relay: RelayState, batch: Batch, reply: bytes) -> None:
-    transaction = relay.transaction
-    relay.reply(batch, batch.substitute or reply)
-    relay.count_replies(batch, 1)
+def _take_special(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
+    transaction = tunnel.transaction
+    tunnel.reply(batch, batch.substitute or reply)
+    tunnel.count_replies(batch, 1)
     if batch.kind == commands.EXEC and any(queued.kind != PLAIN for queued in transaction.queued):
-        _apply_queued(relay, reply)
+        _apply_queued(tunnel, reply)
     elif batch.kind >= commands.SETTING and not transaction.is_open:
-        _apply(relay, batch, reply)
+        _apply(tunnel, batch, reply)
     if batch.kind >= commands.SETTING and not transaction.is_open:
-        notifications.note_hello(relay, batch, reply)
-    transaction.note(batch, reply, relay.state.database)
+        notifications.note_hello(tunnel, batch, reply)
+    transaction.note(batch, reply, tunnel.state.database)
     if not transaction.is_open and batch.kind != commands.CACHING:
-        relay.caching = None
+        tunnel.caching = None
 
 
-def _apply_queued(relay: RelayState, reply: bytes) -> None:
+def _apply_queued(tunnel: TunnelState, reply: bytes) -> None:
     """Note the requests of a transaction that have changed the connection. `reply` is that of EXEC."""
-    replies = relay.scanner.elements(reply)
+    replies = tunnel.scanner.elements(reply)
     index = 0
-    for batch in relay.transaction.queued:
+    for batch in tunnel.transaction.queued:
         if batch.kind >= commands.SETTING and index < len(replies):
-            _apply(relay, batch, replies[index])
+            _apply(tunnel, batch, replies[index])
         index += batch.count
 
 
-def _apply(relay: RelayState, batch: Batch, reply: bytes) -> None:
+def _apply(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
     if reply[0] == ERROR:
         return
-    relay.is_admitted = True
-    relay.state.apply(batch.arguments)
-    relay.proxy.scripts.apply(relay.state.user, batch.arguments)
-    relay.proxy.events.apply(relay.id, relay.state.user, relay.bookmarks.process, batch.arguments)
-    outdated.note_id(relay, batch.arguments, reply)
+    tunnel.is_admitted = True
+    tunnel.state.apply(batch.arguments)
+    tunnel.proxy.scripts.apply(tunnel.state.user, batch.arguments)
+    tunnel.proxy.events.apply(tunnel.id, tunnel.state.user, tunnel.bookmarks.process, batch.arguments)
+    outdated.note_id(tunnel, batch.arguments, reply)
     if batch.kind == commands.CACHING:
-        relay.caching = batch
+        tunnel.caching = batch
     elif batch.kind == commands.LOGIN:
-        relay.session.forget()
-        relay.is_ready = relay.has_set_events = relay.has_waited = False
+        tunnel.session.forget()
+        tunnel.is_ready = tunnel.has_set_events = tunnel.has_waited = False

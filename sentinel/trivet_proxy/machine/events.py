@@ -17,18 +17,18 @@ class EventsSetting:
     def __init__(self) -> None:
         # The latest process that has got the value.
         self.process: bytes = b""
-        # The relay that has set it. It needs a link even while idle, because subscribers may be other users.
-        self.relay_id: int = 0
+        # The tunnel that has set it. It needs a link even while idle, because subscribers may be other users.
+        self.tunnel_id: int = 0
         self._user: bytes | None = None
         self._value: bytes = b""
 
-    def apply(self, relay_id: int, user: bytes, process: bytes, arguments: list[bytes]) -> None:
+    def apply(self, tunnel_id: int, user: bytes, process: bytes, arguments: list[bytes]) -> None:
         """Note a request that has succeeded."""
         if len(arguments) < 4 or arguments[0].lower() != b"config" or arguments[1].lower() != b"set":
             return
         for at in range(2, len(arguments) - 1, 2):
             if arguments[at].lower() == _NAME:
-                self.relay_id, self._user, self.process, self._value = relay_id, user, process, arguments[at + 1]
+                self.tunnel_id, self._user, self.process, self._value = tunnel_id, user, process, arguments[at + 1]
 
     def question(self, user: bytes, process: bytes) -> Batch | None:
         """Return the request that a link of `user` must send to `process`, if any."""

@@ -17,179 +17,179 @@ from mypy_extensions import i64
 from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.breaks import NO_BOOKMARKS, invalidate_keys
 from trivet_proxy.machine.requests import batch_of
-from trivet_proxy.machine.state import DOWN, STRANGER_MAX_BYTES, UP, WANTED, RelayState
+from trivet_proxy.machine.state import DOWN, UNAUTHENTICATED_MAX_BYTES, UP, WANTED, TunnelState
 
 SUBSCRIBERS_FIRST_MS: Final = 300
 # A longer pipeline is not searched for writes.
 _READS_MAX: Final = 1000
 
 
-def begin(relay: RelayState) -> None:
+def begin(tunnel: TunnelState) -> None:
     """Take steps 1 and 2."""
-    relay.link = UP
-    relay.generation = relay.proxy.scripts.generation
-    if relay.is_outsider:
-        relay.send_own(batch_of(commands.OWN_PROBE, [b"PING"]))
-    relay.send_own(relay.bookmarks.ask())
-    for batch in relay.state.restoration():
-        relay.send_own(batch)
+    tunnel.link = UP
+    tunnel.generation = tunnel.proxy.scripts.generation
+    if tunnel.is_remote:
+        tunnel.send_own(batch_of(commands.OWN_PROBE, [b"PING"]))
+    tunnel.send_own(tunnel.bookmarks.ask())
+    for batch in tunnel.state.restoration():
+        tunnel.send_own(batch)
 
 
-def prepare(relay: RelayState) -> bool:
+def prepare(tunnel: TunnelState) -> bool:
     """Take the next step, with nothing in flight. Return whether the first unsent request may be sent."""
-    if relay.link != UP:
-        _ask_for_link(relay)
+    if tunnel.link != UP:
+        _ask_for_link(tunnel)
         return False
-    if not _set_events(relay) or not _subscribe_again(relay):
+    if not _set_events(tunnel) or not _subscribe_again(tunnel):
         return False
-    session = relay.session
-    uses_data = _uses_data(relay)
-    if (uses_data or len(session.id) != 0) and not _attach_session(relay):
+    session = tunnel.session
+    uses_data = _uses_data(tunnel)
+    if (uses_data or len(session.id) != 0) and not _attach_session(tunnel):
         return False
-    if uses_data and not _prepare_for_data(relay):
+    if uses_data and not _prepare_for_data(tunnel):
         return False
-    if relay.hold.failures != 0:
+    if tunnel.hold.failures != 0:
         # The client may have cached replies from receipts.
-        invalidate_keys(relay)
-    relay.hold.failures = 0
-    relay.hold.end()
-    relay.is_ready = uses_data and relay.is_admitted and not session.is_deferred
-    if relay.unsent:
+        invalidate_keys(tunnel)
+    tunnel.hold.failures = 0
+    tunnel.hold.end()
+    tunnel.is_ready = uses_data and tunnel.is_admitted and not session.is_deferred
+    if tunnel.unsent:
         session.is_deferred = False
-    if uses_data and not relay.is_admitted:
+    if uses_data and not tunnel.is_admitted:
         # The primary may stop demanding a password, so the next request asks for a session again.
         session.is_declined = False
-        if not relay.unsent and relay.splitter.partial_bytes > STRANGER_MAX_BYTES:
-            relay.refuse(answers.NOT_AUTHENTICATED)
+        if not tunnel.unsent and tunnel.splitter.partial_bytes > UNAUTHENTICATED_MAX_BYTES:
+            tunnel.refuse(answers.NOT_AUTHENTICATED)
     return True
 
 
-def ends_session(relay: RelayState, kind: i64) -> bool:
+def ends_session(tunnel: TunnelState, kind: i64) -> bool:
     """A session belongs to one user. And a connection that only listens could not resume it."""
-    if relay.transaction.is_open:
+    if tunnel.transaction.is_open:
         return False
-    return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not relay.state.is_resp3)
+    return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not tunnel.state.is_resp3)
 
 
-def _ask_for_link(relay: RelayState) -> None:
-    proxy = relay.proxy
+def _ask_for_link(tunnel: TunnelState) -> None:
+    proxy = tunnel.proxy
     # A bookmark leaves the backlog after a while, so a watch does not wait for the client's next request.
-    needs_link = relay.state.listens() or _has_watch(relay) or relay.id == proxy.events.relay_id
-    if not (relay.unsent or relay.in_doubt or needs_link or relay.size() > STRANGER_MAX_BYTES):
-        relay.hold.end()
+    needs_link = tunnel.state.listens() or _has_watch(tunnel) or tunnel.id == proxy.events.tunnel_id
+    if not (tunnel.unsent or tunnel.in_doubt or needs_link or tunnel.size() > UNAUTHENTICATED_MAX_BYTES):
+        tunnel.hold.end()
         return
-    relay.hold.begin()
-    if relay.state.is_subscribed or _reads_from_end(relay):
-        proxy.resubscribing.add(relay.id)
-    if relay.link == DOWN and proxy.primary is not None and proxy.now_ms >= relay.hold.retry_at_ms:
-        relay.link = WANTED
+    tunnel.hold.begin()
+    if tunnel.state.is_subscribed or _reads_from_end(tunnel):
+        proxy.resubscribing.add(tunnel.id)
+    if tunnel.link == DOWN and proxy.primary is not None and proxy.now_ms >= tunnel.hold.retry_at_ms:
+        tunnel.link = WANTED
 
 
-def _has_watch(relay: RelayState) -> bool:
-    return len(relay.transaction.watches) != 0 and not relay.transaction.has_lost_watch
+def _has_watch(tunnel: TunnelState) -> bool:
+    return len(tunnel.transaction.watches) != 0 and not tunnel.transaction.has_lost_watch
 
 
-def _reads_from_end(relay: RelayState) -> bool:
+def _reads_from_end(tunnel: TunnelState) -> bool:
     """Return whether the next request is an XREAD that would miss the entries that others add before it arrives."""
-    first = relay.first_waiting()
+    first = tunnel.first_waiting()
     return first is not None and first.wait is not None and first.wait.reads_from_end()
 
 
-def _set_events(relay: RelayState) -> bool:
+def _set_events(tunnel: TunnelState) -> bool:
     """Take step 3. Return whether it has ended."""
-    batch = None if relay.has_set_events else relay.proxy.events.question(relay.state.user, relay.bookmarks.process)
-    relay.has_set_events = True
+    batch = None if tunnel.has_set_events else tunnel.proxy.events.question(tunnel.state.user, tunnel.bookmarks.process)
+    tunnel.has_set_events = True
     if batch is not None:
-        relay.send_own(batch)
+        tunnel.send_own(batch)
     return batch is None
 
 
-def _subscribe_again(relay: RelayState) -> bool:
+def _subscribe_again(tunnel: TunnelState) -> bool:
     """Take step 4. Return whether it has ended."""
-    if not relay.bookmarks.is_behind:
-        if not _reads_from_end(relay):
-            relay.proxy.resubscribing.discard(relay.id)
+    if not tunnel.bookmarks.is_behind:
+        if not _reads_from_end(tunnel):
+            tunnel.proxy.resubscribing.discard(tunnel.id)
         return True
-    for batch in relay.state.resubscription():
-        relay.send_own(batch)
-    relay.send_own(relay.bookmarks.ask_for_missed())
+    for batch in tunnel.state.resubscription():
+        tunnel.send_own(batch)
+    tunnel.send_own(tunnel.bookmarks.ask_for_missed())
     return False
 
 
-def _attach_session(relay: RelayState) -> bool:
+def _attach_session(tunnel: TunnelState) -> bool:
     """Take step 5. Return whether it has ended."""
-    session = relay.session
+    session = tunnel.session
     if session.is_attached or session.is_declined:
         return True
-    may_defer = relay.bookmarks.are_sent and _needs_no_receipt(relay)
+    may_defer = tunnel.bookmarks.are_sent and _needs_no_receipt(tunnel)
     if may_defer and session.is_deferred:
         return True
     session.is_deferred = False
-    relay.send_own(session.attachment(may_defer))
+    tunnel.send_own(session.attachment(may_defer))
     return False
 
 
-def _needs_no_receipt(relay: RelayState) -> bool:
-    if relay.in_doubt or relay.transaction.is_open or relay.caching is not None:
+def _needs_no_receipt(tunnel: TunnelState) -> bool:
+    if tunnel.in_doubt or tunnel.transaction.is_open or tunnel.caching is not None:
         return False
-    if not relay.unsent:
+    if not tunnel.unsent:
         return True
-    batch = relay.unsent[0]
+    batch = tunnel.unsent[0]
     if batch.kind == commands.PLAIN:
         return batch.count <= _READS_MAX and commands.READS.issuperset(batch.names())
     return batch.kind not in (commands.MULTI, commands.CACHING)
 
 
-def _uses_data(relay: RelayState) -> bool:
-    if relay.state.only_listens() or (relay.unsent and ends_session(relay, relay.unsent[0].kind)):
+def _uses_data(tunnel: TunnelState) -> bool:
+    if tunnel.state.only_listens() or (tunnel.unsent and ends_session(tunnel, tunnel.unsent[0].kind)):
         return False
-    if relay.transaction.is_open or relay.caching is not None or _has_watch(relay):
+    if tunnel.transaction.is_open or tunnel.caching is not None or _has_watch(tunnel):
         return True
-    if not relay.unsent:
-        return relay.splitter.partial_bytes > STRANGER_MAX_BYTES
-    kind = relay.unsent[0].kind
+    if not tunnel.unsent:
+        return tunnel.splitter.partial_bytes > UNAUTHENTICATED_MAX_BYTES
+    kind = tunnel.unsent[0].kind
     return kind <= commands.UNWATCH or kind in (commands.SCRIPT, commands.CACHING)
 
 
-def _prepare_for_data(relay: RelayState) -> bool:
-    if not relay.has_waited and relay.is_admitted and not _wait_for_others(relay):
+def _prepare_for_data(tunnel: TunnelState) -> bool:
+    if not tunnel.has_waited and tunnel.is_admitted and not _wait_for_others(tunnel):
         return False
-    if not relay.has_replayed:
-        relay.has_replayed = True
-        if _has_watch(relay):
-            _watch_again(relay)
-        if relay.hold.failures != 0 and relay.caching is not None:
-            relay.send_own(batch_of(commands.OWN_REPLAY, relay.caching.arguments))
-        if relay.transaction.is_open:
+    if not tunnel.has_replayed:
+        tunnel.has_replayed = True
+        if _has_watch(tunnel):
+            _watch_again(tunnel)
+        if tunnel.hold.failures != 0 and tunnel.caching is not None:
+            tunnel.send_own(batch_of(commands.OWN_REPLAY, tunnel.caching.arguments))
+        if tunnel.transaction.is_open:
             # The queued requests wait for this reply. If the primary refused MULTI, they would run at once.
-            relay.send_own(batch_of(commands.OWN_MULTI, [b"MULTI"]))
-    return not relay.is_alone
+            tunnel.send_own(batch_of(commands.OWN_MULTI, [b"MULTI"]))
+    return not tunnel.is_alone
 
 
-def _watch_again(relay: RelayState) -> None:
-    transaction = relay.transaction
-    if not relay.bookmarks.are_sent or not transaction.bookmark:
-        relay.lose_watch(NO_BOOKMARKS)
+def _watch_again(tunnel: TunnelState) -> None:
+    transaction = tunnel.transaction
+    if not tunnel.bookmarks.are_sent or not transaction.bookmark:
+        tunnel.lose_watch(NO_BOOKMARKS)
         return
     transaction.is_behind = True
-    for batch in transaction.watch_again(relay.state.database):
-        relay.send_own(batch)
+    for batch in transaction.watch_again(tunnel.state.database):
+        tunnel.send_own(batch)
 
 
-def _wait_for_others(relay: RelayState) -> bool:
+def _wait_for_others(tunnel: TunnelState) -> bool:
     """Take step 6. Return whether it has ended."""
-    proxy, user = relay.proxy, relay.state.user
-    if relay.waits_until_ms is None:
-        relay.waits_until_ms = proxy.now_ms + SUBSCRIBERS_FIRST_MS
+    proxy, user = tunnel.proxy, tunnel.state.user
+    if tunnel.waits_until_ms is None:
+        tunnel.waits_until_ms = proxy.now_ms + SUBSCRIBERS_FIRST_MS
     scripts = proxy.scripts
-    if not scripts.are_loaded(user, relay.generation) and user not in scripts.loading:
-        batch = scripts.begin_loading(user, relay.bookmarks.are_sent)
+    if not scripts.are_loaded(user, tunnel.generation) and user not in scripts.loading:
+        batch = scripts.begin_loading(user, tunnel.bookmarks.are_sent)
         if batch is not None:
-            relay.generation = scripts.generation
-            relay.send_own(batch)
-    is_next = not proxy.resubscribing or relay.id in proxy.resubscribing or proxy.now_ms >= relay.waits_until_ms
-    if is_next and scripts.are_loaded(user, relay.generation):
-        relay.has_waited = True
+            tunnel.generation = scripts.generation
+            tunnel.send_own(batch)
+    is_next = not proxy.resubscribing or tunnel.id in proxy.resubscribing or proxy.now_ms >= tunnel.waits_until_ms
+    if is_next and scripts.are_loaded(user, tunnel.generation):
+        tunnel.has_waited = True
         return True
-    relay.hold.begin()
+    tunnel.hold.begin()
     return False

@@ -10,15 +10,15 @@ _RETRY_MAX_MS: Final = 100
 
 @final
 class Hold:
-    """It keeps the ID of its relay in the sets of Proxy: `held`, `resubscribing` and `timed`."""
+    """It keeps the ID of its tunnel in the sets of Proxy: `held`, `resubscribing` and `timed`."""
 
-    def __init__(self, proxy: Proxy, relay_id: int) -> None:
+    def __init__(self, proxy: Proxy, tunnel_id: int) -> None:
         self.is_on: bool = False
         # The links that have failed since the client was last served.
         self.failures: int = 0
         self.retry_at_ms: int = 0
         self._proxy: Proxy = proxy
-        self._id: int = relay_id
+        self._id: int = tunnel_id
         self._since_ms: int = 0
         self._keeps_ticking: bool = False
 
@@ -33,7 +33,7 @@ class Hold:
         """Note that the client is served, or has nothing to wait for."""
         self.is_on = False
         self._proxy.held.discard(self._id)
-        self._proxy.held_strangers.pop(self._id, None)
+        self._proxy.held_unauthenticated.pop(self._id, None)
         self._proxy.resubscribing.discard(self._id)
         if not self._keeps_ticking:
             self._proxy.timed.pop(self._id, None)

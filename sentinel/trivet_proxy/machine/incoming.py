@@ -5,45 +5,45 @@ from mypy_extensions import i64
 from trivet_proxy.machine import own_replies
 from trivet_proxy.machine.bookmarks import OF_MESSAGES, text_in
 from trivet_proxy.machine.delivery import deliver, deliver_frame
-from trivet_proxy.machine.state import UP, RelayState
+from trivet_proxy.machine.state import UP, TunnelState
 
 
-def receive(relay: RelayState, frames: bytes, count: i64, has_push: bool) -> None:
+def receive(tunnel: TunnelState, frames: bytes, count: i64, has_push: bool) -> None:
     """Handle `count` whole frames."""
-    if not (has_push or relay.is_alone or relay.state.is_subscribed):
-        deliver(relay, frames, count)
+    if not (has_push or tunnel.is_alone or tunnel.state.is_subscribed):
+        deliver(tunnel, frames, count)
         return
-    bookmarks = relay.bookmarks
+    bookmarks = tunnel.bookmarks
     position: i64 = 0
-    while count > 0 and relay.link == UP:
+    while count > 0 and tunnel.link == UP:
         start = position
-        position = relay.scanner.end_of(frames, start, 1)
+        position = tunnel.scanner.end_of(frames, start, 1)
         count -= 1
         frame = frames[start:position]
-        if bookmarks.are_sent and relay.state.is_message(frame):
+        if bookmarks.are_sent and tunnel.state.is_message(frame):
             if not bookmarks.is_behind:
                 bookmarks.hold(frame)
         elif frame.startswith(OF_MESSAGES):
             if not bookmarks.is_behind:
-                _release(relay, text_in(frame, OF_MESSAGES))
+                _release(tunnel, text_in(frame, OF_MESSAGES))
         elif bookmarks.held:
             bookmarks.hold(frame)
         else:
-            _take(relay, frame)
+            _take(tunnel, frame)
 
 
-def _release(relay: RelayState, bookmark: bytes) -> None:
-    relay.bookmarks.text = bookmark
-    for frame in relay.bookmarks.take_held():
+def _release(tunnel: TunnelState, bookmark: bytes) -> None:
+    tunnel.bookmarks.text = bookmark
+    for frame in tunnel.bookmarks.take_held():
         # A reply can break the link. The bookmark covers the messages after it, too.
-        if relay.state.is_message(frame):
-            relay.to_client.append(frame)
-        elif relay.link == UP:
-            _take(relay, frame)
+        if tunnel.state.is_message(frame):
+            tunnel.to_client.append(frame)
+        elif tunnel.link == UP:
+            _take(tunnel, frame)
 
 
-def _take(relay: RelayState, frame: bytes) -> None:
-    if relay.awaits_own_replies() and not relay.state.is_unasked(frame):
-        own_replies.take_reply(relay, relay.in_flight[0], frame)
+def _take(tunnel: TunnelState, frame: bytes) -> None:
+    if tunnel.awaits_own_replies() and not tunnel.state.is_unasked(frame):
+        own_replies.take_reply(tunnel, tunnel.in_flight[0], frame)
     else:
-        deliver_frame(relay, frame)
+        deliver_frame(tunnel, frame)

@@ -19,7 +19,7 @@ from typing import Final
 from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.replies import ERROR
 from trivet_proxy.machine.requests import Batch
-from trivet_proxy.machine.state import RelayState
+from trivet_proxy.machine.state import TunnelState
 
 # The driver calls check() so often.
 CHECK_MS: Final = 250
@@ -32,88 +32,88 @@ _HELLOS_MAX: Final = 1000
 _ID_FIELD: Final = re.compile(rb"\$2\r\nid\r\n:[0-9]+")
 
 
-def switch(relay: RelayState, arguments: list[bytes]) -> bytes:
+def switch(tunnel: TunnelState, arguments: list[bytes]) -> bytes:
     """Return the reply to CLIENT MAINT_NOTIFICATIONS. Its options concern servers that move, and a proxy does not."""
     mode = _mode_of(arguments)
     if mode not in (b"on", b"off"):
         return answers.error(b"ERR syntax error")
-    if mode == b"on" and not relay.state.is_resp3:
+    if mode == b"on" and not tunnel.state.is_resp3:
         return answers.error(b"ERR Maintenance notifications need RESP3: send HELLO 3 first")
-    relay.state.wants_notifications = mode == b"on"
+    tunnel.state.wants_notifications = mode == b"on"
     return answers.OK
 
 
-def check(relay: RelayState) -> None:
+def check(tunnel: TunnelState) -> None:
     """Begin, renew or end the announcement."""
-    first = None if relay.has_left else relay.first_waiting()
-    proxy = relay.proxy
-    if first is not None and relay.waited_ms(first) >= _HELLO_LATE_MS:
-        _answer_hello(relay, first)
-    if first is None or not _needs_announcement(relay, first) or not _is_wanted(relay, first):
-        relay.end_announcement()
-    elif relay.announced == 0 or proxy.now_ms - relay.announced_at_ms >= RENEWAL_MS:
-        relay.end_announcement()
+    first = None if tunnel.has_left else tunnel.first_waiting()
+    proxy = tunnel.proxy
+    if first is not None and tunnel.waited_ms(first) >= _HELLO_LATE_MS:
+        _answer_hello(tunnel, first)
+    if first is None or not _needs_announcement(tunnel, first) or not _is_wanted(tunnel, first):
+        tunnel.end_announcement()
+    elif tunnel.announced == 0 or proxy.now_ms - tunnel.announced_at_ms >= RENEWAL_MS:
+        tunnel.end_announcement()
         proxy.notifications += 1
-        relay.announced, relay.announced_at_ms = proxy.notifications, proxy.now_ms
-        relay.to_client.append(answers.failing_over(relay.announced))
+        tunnel.announced, tunnel.announced_at_ms = proxy.notifications, proxy.now_ms
+        tunnel.to_client.append(answers.failing_over(tunnel.announced))
 
 
-def may_time_out_early(relay: RelayState) -> bool:
+def may_time_out_early(tunnel: TunnelState) -> bool:
     """Return whether the client is blocked, and needs pushes even before its request is late.
 
     After FAILED_OVER, redis-py uses the timeout with which its pool was created, for good. A worker of rq has raised
     its timeout later, and blocks for minutes.
     """
-    first = relay.first_waiting()
+    first = tunnel.first_waiting()
     wait = None if first is None else first.wait
-    return relay.announced_at_ms != 0 and wait is not None and not 0 < wait.timeout_ms <= _LONG_WAIT_MS
+    return tunnel.announced_at_ms != 0 and wait is not None and not 0 < wait.timeout_ms <= _LONG_WAIT_MS
 
 
-def note_hello(relay: RelayState, batch: Batch, reply: bytes) -> None:
+def note_hello(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
     """Note the primary's reply to a request that may be HELLO."""
     if not _is_hello(batch):
         return
-    hellos = relay.proxy.hellos
+    hellos = tunnel.proxy.hellos
     hellos.pop(_digest(batch), None)
     if reply[0] != ERROR:
         hellos[_digest(batch)] = reply
         if len(hellos) > _HELLOS_MAX:
             del hellos[next(iter(hellos))]
     elif batch.is_answered_in_advance:
-        relay.warn("the primary refuses its HELLO, which the proxy has answered in advance")
-        relay.fail(reply[1:-2])
+        tunnel.warn("the primary refuses its HELLO, which the proxy has answered in advance")
+        tunnel.fail(reply[1:-2])
 
 
-def _needs_announcement(relay: RelayState, first: Batch) -> bool:
-    waited_ms = late_ms = relay.waited_ms(first)
+def _needs_announcement(tunnel: TunnelState, first: Batch) -> bool:
+    waited_ms = late_ms = tunnel.waited_ms(first)
     if first.wait is not None:
         late_ms = waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else 0
-    proxy = relay.proxy
+    proxy = tunnel.proxy
     if late_ms >= LATE_MS:
         proxy.note_silence(late_ms)
-        return relay.hold.is_on or late_ms < proxy.hold_timeout_ms
+        return tunnel.hold.is_on or late_ms < proxy.hold_timeout_ms
     if first.wait is None:
         return False
     # It may have taken an element, which would be lost if the client gave up.
-    return relay.hold.is_on or proxy.suspects_primary() or (waited_ms >= _BLOCKED_MS and may_time_out_early(relay))
+    return tunnel.hold.is_on or proxy.suspects_primary() or (waited_ms >= _BLOCKED_MS and may_time_out_early(tunnel))
 
 
-def _is_wanted(relay: RelayState, first: Batch) -> bool:
+def _is_wanted(tunnel: TunnelState, first: Batch) -> bool:
     """The request for notifications can itself wait behind others."""
-    if not relay.state.is_resp3 and not first.is_answered_in_advance:
+    if not tunnel.state.is_resp3 and not first.is_answered_in_advance:
         return False
-    return relay.state.wants_notifications or any(
-        batch.kind == commands.NOTIFICATIONS and _mode_of(batch.arguments) == b"on" for batch in relay.unsent
+    return tunnel.state.wants_notifications or any(
+        batch.kind == commands.NOTIFICATIONS and _mode_of(batch.arguments) == b"on" for batch in tunnel.unsent
     )
 
 
-def _answer_hello(relay: RelayState, batch: Batch) -> None:
-    if batch.is_muted or relay.replies_are_off or relay.skips_reply or relay.transaction.is_open:
+def _answer_hello(tunnel: TunnelState, batch: Batch) -> None:
+    if batch.is_muted or tunnel.replies_are_off or tunnel.skips_reply or tunnel.transaction.is_open:
         return
-    reply = relay.proxy.hellos.get(_digest(batch)) if _is_hello(batch) else None
-    if reply is not None and (batch.kind == commands.LOGIN or not relay.is_outsider):
+    reply = tunnel.proxy.hellos.get(_digest(batch)) if _is_hello(batch) else None
+    if reply is not None and (batch.kind == commands.LOGIN or not tunnel.is_remote):
         # No connection has the ID 0.
-        relay.reply(batch, _ID_FIELD.sub(b"$2\r\nid\r\n:0", reply))
+        tunnel.reply(batch, _ID_FIELD.sub(b"$2\r\nid\r\n:0", reply))
         batch.is_muted = batch.is_answered_in_advance = True
 
 

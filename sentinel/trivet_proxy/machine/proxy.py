@@ -1,4 +1,4 @@
-"""What all relays of a proxy share: the time, the limits, the primary's address, scripts and counters."""
+"""What all tunnels of a proxy share: the time, the limits, the primary's address, scripts and counters."""
 
 from typing import Final, final
 
@@ -18,7 +18,7 @@ _SUSPICION_MS: Final = 1500
 
 @final
 class Proxy:
-    """The driver sets `now_ms`, a monotonic time, before it calls a relay. It logs and removes the `warnings`."""
+    """The driver sets `now_ms`, a monotonic time, before it calls a tunnel. It logs and removes the `warnings`."""
 
     def __init__(self, version: str, primary_name: str, now_ms: int) -> None:
         self.version: str = version
@@ -36,15 +36,15 @@ class Proxy:
         self.events: EventsSetting = EventsSetting()
         # The replies to the latest requests HELLO 3, by the digests of the requests.
         self.hellos: dict[bytes, bytes] = {}
-        # The results of CLIENT ID that name a replaced link, by the IDs of their relays.
+        # The results of CLIENT ID that name a replaced link, by the IDs of their tunnels.
         self.outdated_ids: dict[int, bytes] = {}
-        # The IDs of the relays that need Relay.tick(), of those that wait for a primary, and of the subscribers among
+        # The IDs of the tunnels that need Tunnel.tick(), of those that wait for a primary, and of the subscribers among
         # these.
         self.timed: dict[int, None] = {}
         self.held: set[int] = set()
         self.resubscribing: set[int] = set()
-        # The bytes of the held relays that are not admitted yet and exceed STRANGER_MAX_BYTES, by their IDs.
-        self.held_strangers: dict[int, int] = {}
+        # The bytes of the held tunnels that are not admitted yet and exceed UNAUTHENTICATED_MAX_BYTES, by their IDs.
+        self.held_unauthenticated: dict[int, int] = {}
         self.warnings: list[str] = []
         # For draining.py: when the shutdown has begun, and when any client has last sent bytes.
         self.stopping_since_ms: int | None = None
@@ -63,7 +63,7 @@ class Proxy:
         self.notifications: int = 0
 
     def follow(self, primary: Address) -> None:
-        """Use another primary. The driver then calls Relay.primary_changed() for each client."""
+        """Use another primary. The driver then calls Tunnel.primary_changed() for each client."""
         if self.primary is not None:
             self.failovers += 1
         self.primary = primary

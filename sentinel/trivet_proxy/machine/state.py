@@ -1,4 +1,4 @@
-"""The state of a relay, and the small changes of which the other modules compose their work.
+"""The state of a tunnel, and the small changes of which the other modules compose their work.
 
 A request is in one of three queues until the client has its reply:
 
@@ -39,13 +39,13 @@ FINISHING: Final = 2
 LINGERING: Final = 3
 
 # The proxy reads so much of a client before the primary has admitted it, unless the client has to wait.
-STRANGER_MAX_BYTES: Final = 256 * 1024
+UNAUTHENTICATED_MAX_BYTES: Final = 256 * 1024
 # An error is larger than a small request, so only the first requests get one before the connection ends.
 _ERRORS_MAX: Final = 10_000
 
 
-class RelayState:
-    def __init__(self, proxy: Proxy, name: str, is_outsider: bool) -> None:
+class TunnelState:
+    def __init__(self, proxy: Proxy, name: str, is_remote: bool) -> None:
         proxy.clients += 1
         proxy.connections_received += 1
         self.proxy: Proxy = proxy
@@ -56,7 +56,7 @@ class RelayState:
         # The client.
         self.to_client: list[bytes] = []
         self.is_closed: bool = False
-        self.is_outsider: bool = is_outsider
+        self.is_remote: bool = is_remote
         # Whether the primary knows who the client is, or needs no login.
         self.is_admitted: bool = False
         self.has_left: bool = False
@@ -114,16 +114,16 @@ class RelayState:
         """Return the bytes of all requests that the proxy keeps for this client."""
         return self.kept_bytes + self.splitter.partial_bytes + self.transaction.queued_bytes
 
-    def is_flying(self) -> bool:
+    def has_request_in_flight(self) -> bool:
         """Return whether a request of the client is on the link."""
         return len(self.in_flight) != 0 and self.in_flight[0].kind < commands.OWN_PROBE
 
     def awaits_own_replies(self) -> bool:
-        return self.is_alone and not self.is_flying()
+        return self.is_alone and not self.has_request_in_flight()
 
     def sent(self) -> deque[Batch]:
         """Return the client's unanswered requests that were sent, on this link or on a broken one."""
-        return self.in_flight if self.is_flying() else self.in_doubt
+        return self.in_flight if self.has_request_in_flight() else self.in_doubt
 
     def first_waiting(self) -> Batch | None:
         """Return the client's requests that are answered next."""
@@ -196,14 +196,14 @@ class RelayState:
         return not self.state.only_listens() and not can_repeat(self.sent(), self.transaction, has_receipts)
 
     def refuse(self, error: bytes) -> None:
-        """Send no further request. The relay fails with `error` once the requests in flight have their replies."""
+        """Send no further request. The tunnel fails with `error` once the requests in flight have their replies."""
         self.refusal = self.refusal or error
         self.ending_since_ms = self.proxy.now_ms
         self.hold.keep_ticking()
 
     def fail(self, error: bytes) -> None:
         """Answer the waiting requests with an error, if none can have run, and close the client's connection."""
-        if self.is_flying() or self.may_have_run(has_receipts=False):
+        if self.has_request_in_flight() or self.may_have_run(has_receipts=False):
             self.give_up()
             return
         self._close_with(error)

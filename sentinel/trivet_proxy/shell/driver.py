@@ -163,7 +163,7 @@ class ProxyDriver:
     async def _connect(self) -> socket.socket | None:
         """Return a connection to the primary, or None if that fails or the sentinels name another meanwhile."""
         primary = self.proxy.primary
-        assert primary is not None, "relays want links only while there is a primary"
+        assert primary is not None, "tunnels want links only while there is a primary"
         sock, problem = None, "no answer in time"
         scope = self._host.cancel_scope(_CONNECT_TIMEOUT_S)
         self._connecting.append(scope)

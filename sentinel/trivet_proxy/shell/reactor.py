@@ -3,7 +3,7 @@
 As in a node, one poller watches all sockets, and there is no task for a client. A burst reads each socket that is
 ready, and then writes.
 
-Back-pressure: the reactor stops reading one side of a relay while the other has a window of unsent output. Subscribers
+Back-pressure: the reactor stops reading one side of a tunnel while the other has a window of unsent output. Subscribers
 are the exception. The node would close the link of a slow one, and the proxy would hide that messages are lost.
 """
 
@@ -19,8 +19,8 @@ from trivet_proxy.machine.answers import error
 from trivet_proxy.machine.draining import has_settled
 from trivet_proxy.machine.notifications import may_time_out_early
 from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.machine.relay import Relay
 from trivet_proxy.machine.state import CONNECTING, WANTED
+from trivet_proxy.machine.tunnel import Tunnel
 from trivet_proxy.shell.peer import Peer
 from trivet_proxy.shell.wanted import WantedLinks, line_of
 from trivet_wire import errors
@@ -41,10 +41,10 @@ _READ_EVENTS: Final = READABLE | BROKEN
 
 @final
 class Pair:
-    """A relay and its sockets. `attempt` changes whenever the relay gives up a link, or the wish for one."""
+    """A tunnel and its sockets. `attempt` changes whenever the tunnel gives up a link, or the wish for one."""
 
-    def __init__(self, relay: Relay, client: Peer) -> None:
-        self.relay: Relay = relay
+    def __init__(self, tunnel: Tunnel, client: Peer) -> None:
+        self.tunnel: Tunnel = tunnel
         self.client: Peer = client
         self.link: Peer | None = None
         self.attempt: int = 0
@@ -80,8 +80,8 @@ class Reactor:
         for listener in self._listeners.values():
             listener.close()
         for pair in list(self._by_id.values()):
-            pair.relay.end()
-            pair.client.send(pair.relay.to_client)
+            pair.tunnel.end()
+            pair.client.send(pair.tunnel.to_client)
             self._abandon(pair)
         self.poller.close()
 
@@ -97,27 +97,27 @@ class Reactor:
 
     def tick(self) -> None:
         self._set_time()
-        for relay_id in list(self._proxy.timed):
-            pair = self._by_id[relay_id]
-            pair.relay.tick()
+        for tunnel_id in list(self._proxy.timed):
+            pair = self._by_id[tunnel_id]
+            pair.tunnel.tick()
             self._flush(pair)
         self._report()
 
     def check_lateness(self) -> None:
         self._set_time()
-        for pair in [pair for pair in self._by_id.values() if pair.relay.check_lateness()]:
+        for pair in [pair for pair in self._by_id.values() if pair.tunnel.check_lateness()]:
             self._flush(pair)
         self._report()
 
     def notifies_blocked_client(self) -> bool:
-        return any(may_time_out_early(pair.relay) for pair in self._by_id.values())
+        return any(may_time_out_early(pair.tunnel) for pair in self._by_id.values())
 
     def settle(self) -> None:
         """Begin the shutdown: hand out no more elements, and serve all else."""
         self._set_time()
         self._proxy.stopping_since_ms = self._proxy.now_ms
         for pair in self._by_id.values():
-            pair.relay.settle()
+            pair.tunnel.settle()
         self._report()
 
     def has_settled(self) -> bool:
@@ -125,14 +125,14 @@ class Reactor:
         return has_settled(self._proxy)
 
     def drain(self) -> None:
-        """Accept no more clients, and let the relays end."""
+        """Accept no more clients, and let the tunnels end."""
         self._set_time()
         for fd, listener in self._listeners.items():
             self.poller.unregister(fd)
             listener.close()
         self._listeners.clear()
         for pair in list(self._by_id.values()):
-            pair.relay.shut_down()
+            pair.tunnel.shut_down()
             self._flush(pair)
         self._report()
 
@@ -147,7 +147,7 @@ class Reactor:
             if pair.link is not None:
                 # The kernel must not deliver old requests when a partition heals.
                 set_reset_on_close(pair.link.sock, True)
-            pair.relay.primary_changed()
+            pair.tunnel.primary_changed()
             self._flush(pair)
         self._report()
 
@@ -159,13 +159,13 @@ class Reactor:
             return
         self._set_time()
         if sock is None:
-            pair.relay.broken()
+            pair.tunnel.broken()
         else:
             with contextlib.suppress(OSError):
                 set_keepalive(sock, self._config.tcp_keepalive)
             pair.link = Peer(sock, self.poller)
             self._by_fd[sock.fileno()] = pair
-            pair.relay.connected()
+            pair.tunnel.connected()
         self._flush(pair)
         self._report()
 
@@ -193,88 +193,88 @@ class Reactor:
                 try:
                     self._read(pair, fd)
                 except HandshakeError as failure:
-                    pair.relay.warn(f"TLS has failed ({failure})")
-                    pair.relay.close()
+                    pair.tunnel.warn(f"TLS has failed ({failure})")
+                    pair.tunnel.close()
                 except Exception:
-                    self._host.log_exception(f"Closing the connection of client {pair.relay.name} after an error")
-                    pair.relay.close()
+                    self._host.log_exception(f"Closing the connection of client {pair.tunnel.name} after an error")
+                    pair.tunnel.close()
             touched.append(pair)
         for pair in touched:
             self._flush(pair)
         return len(events) != 0
 
     def _read(self, pair: Pair, fd: int) -> None:
-        relay = pair.relay
+        tunnel = pair.tunnel
         link = pair.link
         if fd == pair.client.fd:
             self._read_client(pair)
             return
-        if relay.hold.is_on:
-            # The link's next reply may end the hold. By then the relay must know whether its client has left.
+        if tunnel.hold.is_on:
+            # The link's next reply may end the hold. By then the tunnel must know whether its client has left.
             for _ in range(_BACKLOG_READS):
                 if not self._read_client(pair):
                     break
-        if link is not None and not relay.drops_link:
+        if link is not None and not tunnel.drops_link:
             data = link.receive()
             if data:
-                relay.from_primary(data)
+                tunnel.from_primary(data)
             elif data is not None:
-                relay.broken()
+                tunnel.broken()
 
     def _read_client(self, pair: Pair) -> bool:
         """Return whether there were bytes."""
-        data = pair.client.receive() if pair.relay.reads_client() else None
+        data = pair.client.receive() if pair.tunnel.reads_client() else None
         if data:
-            pair.relay.from_client(data)
+            pair.tunnel.from_client(data)
             return True
         if data is not None:
-            pair.relay.client_left()
+            pair.tunnel.client_left()
         return False
 
     def _flush(self, pair: Pair) -> None:
-        """Carry out what the relay asks for, in the order that Relay describes."""
-        relay, client, link = pair.relay, pair.client, pair.link
+        """Carry out what the tunnel asks for, in the order that Tunnel describes."""
+        tunnel, client, link = pair.tunnel, pair.client, pair.link
         if client.fd < 0:
             return
-        has_requests = link is not None and (len(relay.to_primary) != 0 or link.unsent_bytes != 0)
-        if link is not None and has_requests and not link.send(relay.to_primary) and not relay.drops_link:
-            relay.broken()
-        if (relay.to_client or client.unsent_bytes != 0) and not client.send(relay.to_client):
+        has_requests = link is not None and (len(tunnel.to_primary) != 0 or link.unsent_bytes != 0)
+        if link is not None and has_requests and not link.send(tunnel.to_primary) and not tunnel.drops_link:
+            tunnel.broken()
+        if (tunnel.to_client or client.unsent_bytes != 0) and not client.send(tunnel.to_client):
             self._abandon(pair)
             return
-        if relay.drops_link:
+        if tunnel.drops_link:
             self._drop_link(pair)
-        if relay.link == WANTED:
-            relay.link = CONNECTING
-            self.wanted.add(line_of(relay), (pair, pair.attempt))
-        if relay.is_closed and client.unsent_bytes == 0:
+        if tunnel.link == WANTED:
+            tunnel.link = CONNECTING
+            self.wanted.add(line_of(tunnel), (pair, pair.attempt))
+        if tunnel.is_closed and client.unsent_bytes == 0:
             self._abandon(pair)
         else:
             self._watch(pair)
 
     def _watch(self, pair: Pair) -> None:
-        relay, client, link = pair.relay, pair.client, pair.link
+        tunnel, client, link = pair.tunnel, pair.client, pair.link
         has_room = link is None or link.unsent_bytes < _WINDOW_BYTES
         # Otherwise a client that is collected for a shutdown would seem quiet.
-        reads_client = relay.reads_client() and (has_room or not relay.reads_link())
+        reads_client = tunnel.reads_client() and (has_room or not tunnel.reads_link())
         reads_link = True
         if client.unsent_bytes >= _WINDOW_BYTES:
-            reads_link = relay.state.is_subscribed or relay.state.is_monitor
+            reads_link = tunnel.state.is_subscribed or tunnel.state.is_monitor
             limit = self._subscriber_max_bytes if reads_link else self._proxy.reply_max_bytes + 2 * _WINDOW_BYTES
             if client.unsent_bytes > limit:
-                relay.warn(f"its unread output exceeds {'subscriber' if reads_link else 'reply'}-buffer-limit")
+                tunnel.warn(f"its unread output exceeds {'subscriber' if reads_link else 'reply'}-buffer-limit")
                 self._abandon(pair)
                 return
-            # The replies to the proxy's own requests end a hold, and other relays may wait for them.
-            reads_link = reads_link or relay.awaits_own_replies()
+            # The replies to the proxy's own requests end a hold, and other tunnels may wait for them.
+            reads_link = reads_link or tunnel.awaits_own_replies()
             # Many clients write a whole pipeline before they read, so only a stranger's own output stops it.
-            reads_client = reads_client and relay.is_admitted
+            reads_client = reads_client and tunnel.is_admitted
         client.watch(READABLE if reads_client else 0)
         if link is not None:
-            link.watch(READABLE if reads_link and relay.reads_link() else 0)
+            link.watch(READABLE if reads_link and tunnel.reads_link() else 0)
 
     def _drop_link(self, pair: Pair) -> None:
-        pair.relay.drops_link = False
+        pair.tunnel.drops_link = False
         pair.attempt += 1
         if pair.link is not None:
             del self._by_fd[pair.link.fd]
@@ -283,13 +283,13 @@ class Reactor:
 
     def _abandon(self, pair: Pair) -> None:
         """Close both sockets now."""
-        relay, client = pair.relay, pair.client
-        relay.close()
+        tunnel, client = pair.tunnel, pair.client
+        tunnel.close()
         if pair.link is not None:
-            pair.link.send(relay.to_primary)
+            pair.link.send(tunnel.to_primary)
         self._drop_link(pair)
         del self._by_fd[client.fd]
-        del self._by_id[relay.id]
+        del self._by_id[tunnel.id]
         client.sock.close()
         client.fd = -1
 
@@ -320,7 +320,7 @@ class Reactor:
             return
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         set_keepalive(sock, config.tcp_keepalive)
-        relay = Relay(self._proxy, str(address), config.protected_mode and not is_loopback(address.host))
-        pair = Pair(relay, Peer(sock, self.poller))
-        self._by_fd[pair.client.fd] = self._by_id[relay.id] = pair
+        tunnel = Tunnel(self._proxy, str(address), config.protected_mode and not is_loopback(address.host))
+        pair = Pair(tunnel, Peer(sock, self.poller))
+        self._by_fd[pair.client.fd] = self._by_id[tunnel.id] = pair
         pair.client.watch(READABLE)

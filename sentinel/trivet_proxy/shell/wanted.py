@@ -1,6 +1,6 @@
-"""The order in which relays get new links.
+"""The order in which tunnels get new links.
 
-After a failover all relays want a link at once, and with TLS each costs milliseconds. There are three lines:
+After a failover all tunnels want a link at once, and with TLS each costs milliseconds. There are three lines:
 
     active     an application waits for a reply
     listening  subscribers and other idle clients, which may miss something the longer they wait
@@ -12,7 +12,7 @@ The lines take turns in the proportion 4 : 2 : 1, so none starves.
 from collections import deque
 from typing import Final, Generic, TypeVar
 
-from trivet_proxy.machine.state import RelayState
+from trivet_proxy.machine.state import TunnelState
 
 ACTIVE: Final = 0
 LISTENING: Final = 1
@@ -22,9 +22,9 @@ _TURNS: Final[tuple[int, ...]] = (LISTENING, ACTIVE, ACTIVE, LISTENING, ACTIVE, 
 T = TypeVar("T")
 
 
-def line_of(relay: RelayState) -> int:
-    first = relay.first_waiting()
-    if relay.state.is_subscribed or first is None:
+def line_of(tunnel: TunnelState) -> int:
+    first = tunnel.first_waiting()
+    if tunnel.state.is_subscribed or first is None:
         return LISTENING
     return ACTIVE if first.wait is None else BLOCKED
 

@@ -18,7 +18,7 @@ from tests.support.processes import (
     wait_until,
 )
 from tests.support.proxies import start_proxy, start_sentinel_of
-from tests.support.relays import UNKNOWN
+from tests.support.tunnels import UNKNOWN
 from trivet_deploy import LocalSentinels
 
 pytestmark = pytest.mark.long

@@ -10,7 +10,7 @@ import redis
 
 from tests.support.processes import free_port, start_trivet_node, wait_until
 from tests.support.proxies import start_proxy, start_sentinel_of
-from tests.support.relays import encoded
+from tests.support.tunnels import encoded
 from trivet_wire.reply_parsing import info_fields
 
 pytestmark = pytest.mark.long

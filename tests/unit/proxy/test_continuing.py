@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.relays import NO_RECEIPTS, Scene
+from tests.support.tunnels import NO_RECEIPTS, Scene
 
 
 def replicated(**settings):
@@ -44,7 +44,7 @@ def test_a_subscription_that_may_have_missed_messages_ends(errors):
     scene.fail_over()
     scene.node.call("PUBLISH", "a", "x" * 20_000)
     scene.recover()
-    assert (client.read(), client.relay.is_closed, scene.proxy.lost_subscriptions) == ([], True, 1)
+    assert (client.read(), client.tunnel.is_closed, scene.proxy.lost_subscriptions) == ([], True, 1)
 
 
 @pytest.mark.parametrize("request_", ["BRPOP l 4", "BZMPOP 4.0 1 z MIN", "XREAD BLOCK 4000 STREAMS x 0"])
@@ -72,7 +72,7 @@ def test_xread_gets_the_entries_of_the_outage_or_ends(errors):
     scene.node.run("XADD x 2-1 f new")
     scene.recover()
     expected = [] if errors else [[[b"x", [[b"2-1", [b"f", b"new"]]]]]]
-    assert (client.read(), client.relay.is_closed) == (expected, bool(errors))
+    assert (client.read(), client.tunnel.is_closed) == (expected, bool(errors))
 
 
 def test_a_held_xread_goes_before_the_writers_of_the_same_proxy():
@@ -104,7 +104,7 @@ def test_a_lost_event_ends_the_subscription_and_the_next_one_gets_events():
     scene.fail_over()
     scene.node.run("SET k 1")
     scene.recover()
-    assert client.relay.is_closed
+    assert client.tunnel.is_closed
     again = scene.connect()
     again.send("SUBSCRIBE __keyevent@0__:set")
     scene.node.run("SET k 2")
@@ -253,5 +253,5 @@ def test_a_subscription_ends_at_once_if_the_missed_messages_exceed_the_output_li
     for _ in range(3):
         scene.node.call("PUBLISH", "a", "x" * 40_000)
     scene.recover()
-    assert (client.read(), client.relay.is_closed) == ([], True)
+    assert (client.read(), client.tunnel.is_closed) == ([], True)
     assert "exceed client-output-buffer-limit" in scene.proxy.warnings[-1]

@@ -1,6 +1,6 @@
 """A client of the proxy cannot tell that a break has happened, or it gets an error.
 
-A random conversation runs on a direct connection, and then through a relay, with a break in each of its steps. A step
+A random conversation runs on a direct connection, and then through a tunnel, with a break in each of its steps. A step
 is a pipeline of the client, requests of another client, or time. An outage lasts until the client or the clock moves.
 """
 
@@ -10,8 +10,8 @@ import random
 import pytest
 
 from tests.support.node import parse_replies
-from tests.support.relays import NO_RECEIPTS, Scene, encoded
 from tests.support.replication import ReplicationNode
+from tests.support.tunnels import NO_RECEIPTS, Scene, encoded
 
 SCRIPT = "return redis.call('INCR', 'n')"
 SHA = hashlib.sha1(SCRIPT.encode()).hexdigest()
@@ -135,7 +135,7 @@ def test_within_the_limits_a_break_changes_nothing(seed):
         scene = Scene()
         for client, received, number in replay(steps, scene, *fault):
             assert received == seen[number], (fault, steps[: number + 1], scene.proxy.warnings)
-            assert not client.relay.is_closed, (fault, steps[: number + 1], scene.proxy.warnings)
+            assert not client.tunnel.is_closed, (fault, steps[: number + 1], scene.proxy.warnings)
         assert scene.node.run("GET n") == count, (fault, steps)
 
 
@@ -153,5 +153,5 @@ def test_beyond_the_limits_the_first_difference_is_an_error(seed, limit):
             for got, expected in zip(received, seen[number], strict=True):
                 wrong = next((mine for at, mine in enumerate(got) if [mine] != expected[at : at + 1]), "")
                 assert isinstance(wrong, str), (fault, steps[: number + 1])
-            assert client.relay.is_closed or any("cannot tell" in str(reply) for reply in received[0]), fault
+            assert client.tunnel.is_closed or any("cannot tell" in str(reply) for reply in received[0]), fault
             break

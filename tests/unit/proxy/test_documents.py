@@ -1,8 +1,8 @@
-"""JSON and search behind a relay: reads are repeated, writes run once, and a cursor never skips rows."""
+"""JSON and search behind a tunnel: reads are repeated, writes run once, and a cursor never skips rows."""
 
 import pytest
 
-from tests.support.relays import NO_RECEIPTS, UNKNOWN, Scene, lose_reply
+from tests.support.tunnels import NO_RECEIPTS, UNKNOWN, Scene, lose_reply
 from trivet_node.server.search import upkeep
 
 OFFERS = pytest.mark.parametrize("errors", [{}, NO_RECEIPTS], ids=["receipts", "no receipts"])

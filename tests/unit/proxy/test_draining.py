@@ -2,20 +2,20 @@
 
 import pytest
 
-from tests.support.relays import NO_RECEIPTS, UNKNOWN, Scene, encoded
+from tests.support.tunnels import NO_RECEIPTS, UNKNOWN, Scene, encoded
 from trivet_proxy.machine.draining import COLLECTING_MAX_MS, QUIET_MS, SETTLING_MAX_MS, SETTLING_MIN_MS, has_settled
 
 TICK_MS = 20
 
 
 def settle(client):
-    client.relay.proxy.stopping_since_ms = client.relay.proxy.now_ms
-    client.relay.settle()
+    client.tunnel.proxy.stopping_since_ms = client.tunnel.proxy.now_ms
+    client.tunnel.settle()
 
 
 def shut_down(client):
     settle(client)
-    client.relay.shut_down()
+    client.tunnel.shut_down()
 
 
 def until_closed(scene, client, each_tick=lambda: None):
@@ -23,7 +23,7 @@ def until_closed(scene, client, each_tick=lambda: None):
     for _ in range(200):
         scene.wait(TICK_MS)
         replies += client.read()
-        if client.relay.is_closed:
+        if client.tunnel.is_closed:
             return replies
         each_tick()
     raise AssertionError(replies)
@@ -46,10 +46,10 @@ def test_a_pipeline_that_arrives_in_parts_runs_whole():
     scene = Scene()
     client = scene.connect()
     pipeline = encoded("INCR n") * 3
-    client.relay.from_client(pipeline[:30])
+    client.tunnel.from_client(pipeline[:30])
     shut_down(client)
     scene.wait(2 * QUIET_MS)
-    client.relay.from_client(pipeline[30:])
+    client.tunnel.from_client(pipeline[30:])
     assert until_closed(scene, client) == [1, 2, 3]
 
 
@@ -73,9 +73,9 @@ def test_an_element_reaches_its_worker_or_stays_in_the_list(push_at_ms):
         if now_ms == push_at_ms:
             scene.node.run("LPUSH l job")
         scene.proxy.now_ms += TICK_MS
-        worker.relay.tick()
+        worker.tunnel.tick()
         replies += worker.read()
-    assert worker.relay.is_closed
+    assert worker.tunnel.is_closed
     assert [reply[1] for reply in replies] + scene.node.run("LRANGE l 0 -1") == [b"job"]
 
 
@@ -93,7 +93,7 @@ def test_a_request_in_doubt_gets_its_receipt_from_the_next_primary():
     client = scene.connect()
     client.send("PING")
     client.write("INCR n")
-    client.link.send(b"".join(client.relay.to_primary))
+    client.link.send(b"".join(client.tunnel.to_primary))
     scene.fail_over()
     shut_down(client)
     for _ in range(50):
@@ -119,7 +119,7 @@ def test_while_the_proxy_settles_workers_finish_their_jobs_and_get_no_new_ones()
     scene.wait(QUIET_MS)
     assert busy.send("SET result 1") + busy.send("BRPOP l 0") + producer.send("LPUSH l second") == [b"OK", 1]
     for client in scene.clients:
-        client.relay.shut_down()
+        client.tunnel.shut_down()
     assert [until_closed(scene, client) for client in scene.clients] == [[], [], []]
     assert scene.node.run("LRANGE l 0 -1") == [b"second"]
 
@@ -143,5 +143,5 @@ def test_at_the_end_of_the_shutdown_a_write_in_doubt_gets_an_error(request_, rep
     client.send("PING")
     client.write(request_)
     scene.interrupt()
-    client.relay.end()
-    assert (client.read(), client.relay.is_closed) == (replies, True)
+    client.tunnel.end()
+    assert (client.read(), client.tunnel.is_closed) == (replies, True)

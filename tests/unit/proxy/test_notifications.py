@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.relays import Scene
+from tests.support.tunnels import Scene
 from trivet_proxy.machine.notifications import CHECK_MS, RENEWAL_MS
 
 ON = "HELLO 3;CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none"
@@ -113,7 +113,7 @@ def test_a_new_connection_gets_its_hello_in_advance(password, result):
     scene.node.run(f"CONFIG SET requirepass {password}")
     scene.recover()
     replies = [each.split()[0] if isinstance(each, str) else each for each in names(client.read())]
-    assert (replies[: len(result)], client.relay.is_closed) == (result, password != "pw")
+    assert (replies[: len(result)], client.tunnel.is_closed) == (result, password != "pw")
 
 
 def test_after_an_announcement_a_long_blocked_request_keeps_its_client_waiting():

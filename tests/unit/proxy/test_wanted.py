@@ -1,19 +1,19 @@
 """The order in which clients get their links after a break."""
 
-from tests.support.relays import Scene, encoded
-from trivet_proxy.machine.relay import Relay
+from tests.support.tunnels import Scene, encoded
+from trivet_proxy.machine.tunnel import Tunnel
 from trivet_proxy.shell.wanted import ACTIVE, BLOCKED, LISTENING, WantedLinks, line_of
 
 
 def line_after_a_break(earlier, waiting=""):
     scene = Scene()
     client = scene.connect()
-    client.relay.from_client(encoded(earlier))
+    client.tunnel.from_client(encoded(earlier))
     scene.settle()
-    client.relay.broken()
+    client.tunnel.broken()
     if waiting:
-        client.relay.from_client(encoded(waiting))
-    return line_of(client.relay)
+        client.tunnel.from_client(encoded(waiting))
+    return line_of(client.tunnel)
 
 
 def test_the_line_depends_on_what_the_client_waits_for():
@@ -25,9 +25,9 @@ def test_the_line_depends_on_what_the_client_waits_for():
 
 
 def test_a_new_client_is_active():
-    relay = Relay(Scene().proxy, "client", False)
-    relay.from_client(encoded("GET key"))
-    assert line_of(relay) == ACTIVE
+    tunnel = Tunnel(Scene().proxy, "client", False)
+    tunnel.from_client(encoded("GET key"))
+    assert line_of(tunnel) == ACTIVE
 
 
 def crowded(*lines):

@@ -1,11 +1,11 @@
-"""The relays of a proxy before a real engine, without sockets and in virtual time."""
+"""The tunnels of a proxy before a real engine, without sockets and in virtual time."""
 
 from tests.support.node import parse_replies
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.server import output
 from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.machine.relay import Relay
 from trivet_proxy.machine.state import UP, WANTED
+from trivet_proxy.machine.tunnel import Tunnel
 from trivet_wire.addresses import Address
 from trivet_wire.quoting import split_words
 from trivet_wire.replies import encode_command
@@ -35,14 +35,14 @@ class Scene:
         self.proxy.follow(Address("127.0.0.1", 1))
         self.clients = []
 
-    def connect(self, is_outsider=False):
-        self.clients.append(Client(self, Relay(self.proxy, "client", is_outsider)))
+    def connect(self, is_remote=False):
+        self.clients.append(Client(self, Tunnel(self.proxy, "client", is_remote)))
         return self.clients[-1]
 
     def break_links(self):
         for client in self.clients:
-            if client.relay.link == UP:
-                client.relay.broken()
+            if client.tunnel.link == UP:
+                client.tunnel.broken()
 
     def add_replica(self):
         """From now on, the nodes claim to be synchronous, and no output leaves before a replica has the writes."""
@@ -67,8 +67,8 @@ class Scene:
     def recover(self):
         self.proxy.follow(Address("127.0.0.1", ord(self.node.name)))
         for client in self.clients:
-            if not client.relay.is_closed:
-                client.relay.primary_changed()
+            if not client.tunnel.is_closed:
+                client.tunnel.primary_changed()
         self.settle()
 
     def end_burst(self):
@@ -84,9 +84,9 @@ class Scene:
         if self.replication is not None:
             self.replication.replica.advance(milliseconds)
         for client in self.clients:
-            client.relay.check_lateness()
-            if client.relay.id in self.proxy.timed:
-                client.relay.tick()
+            client.tunnel.check_lateness()
+            if client.tunnel.id in self.proxy.timed:
+                client.tunnel.tick()
         self.settle()
 
     def settle(self):
@@ -106,12 +106,12 @@ class Scene:
 
 
 class Client:
-    def __init__(self, scene, relay):
-        self.scene, self.relay, self.link = scene, relay, None
+    def __init__(self, scene, tunnel):
+        self.scene, self.tunnel, self.link = scene, tunnel, None
 
     def write(self, lines):
-        """Give the relay requests, but let nothing pass its link yet."""
-        self.relay.from_client(encoded(lines))
+        """Give the tunnel requests, but let nothing pass its link yet."""
+        self.tunnel.from_client(encoded(lines))
 
     def send(self, lines):
         self.write(lines)
@@ -120,39 +120,39 @@ class Client:
     def read(self):
         """Return what the client has received once nothing moves any more."""
         self.scene.settle()
-        data = b"".join(self.relay.to_client)
-        self.relay.to_client.clear()
+        data = b"".join(self.tunnel.to_client)
+        self.tunnel.to_client.clear()
         return parse_replies(data)
 
     def exchange(self):
-        """Carry out what the relay asks for. Return whether anything has happened."""
-        relay, scene = self.relay, self.scene
-        if relay.drops_link:
-            relay.drops_link = False
+        """Carry out what the tunnel asks for. Return whether anything has happened."""
+        tunnel, scene = self.tunnel, self.scene
+        if tunnel.drops_link:
+            tunnel.drops_link = False
             if self.link is not None:
                 self._forward()
                 self.link.engine.server.remove_client(self.link.client)
             self.link = None
-        if relay.link == WANTED:
+        if tunnel.link == WANTED:
             self.link = scene.node.connect()
-            relay.connected()
+            tunnel.connected()
             return True
-        if relay.link != UP or scene.is_frozen or not relay.reads_link():
+        if tunnel.link != UP or scene.is_frozen or not tunnel.reads_link():
             return False
-        has_requests = bool(relay.to_primary)
+        has_requests = bool(tunnel.to_primary)
         replies = self.link.read_bytes() + self._forward()
         scene.end_burst()
         if scene.is_synchronous:
             replies = replies.replace(b"$5\r\nasync\r\n", b"$4\r\nsync\r\n")
         replies = scene.passed(replies + self.link.read_bytes())
         if replies:
-            relay.from_primary(replies)
+            tunnel.from_primary(replies)
         return has_requests or bool(replies)
 
     def _forward(self):
         parser = RequestParser()
-        parser.feed(b"" if self.scene.is_frozen else self.scene.passed(b"".join(self.relay.to_primary)))
-        self.relay.to_primary.clear()
+        parser.feed(b"" if self.scene.is_frozen else self.scene.passed(b"".join(self.tunnel.to_primary)))
+        self.tunnel.to_primary.clear()
         errors = self.scene.errors
         return b"".join(
             errors.get(each[0]) or errors.get(b" ".join(each[:2])) or self.link.send_request(*each)
@@ -163,5 +163,5 @@ class Client:
 def lose_reply(client, request):
     """Let the primary run a request, and break the link before the reply."""
     client.write(request)
-    client.link.send(b"".join(client.relay.to_primary))
+    client.link.send(b"".join(client.tunnel.to_primary))
     client.scene.break_links()

@@ -19,9 +19,9 @@ from trivet_proxy.machine.state import (
     DOWN,
     FINISHING,
     LINGERING,
-    STRANGER_MAX_BYTES,
+    UNAUTHENTICATED_MAX_BYTES,
     UP,
-    RelayState,
+    TunnelState,
 )
 
 # A client that leaves within the first time has not waited. The link for its requests may take the second.
@@ -34,7 +34,7 @@ ENDING_MS: Final = 5000
 
 
 @final
-class Relay(RelayState):
+class Tunnel(TunnelState):
     """After each call, the driver does these things, in this order:
 
     1. It sends and clears `to_primary` and `to_client`.
@@ -42,11 +42,11 @@ class Relay(RelayState):
     3. If `link` is WANTED, it connects, and then calls connected() or broken().
     4. If `is_closed` is set, it closes the client's connection after the output.
 
-    `is_outsider`: protected mode applies to the client.
+    `is_remote`: protected mode applies to the client.
     """
 
-    def __init__(self, proxy: Proxy, name: str, is_outsider: bool) -> None:
-        super().__init__(proxy, name, is_outsider)
+    def __init__(self, proxy: Proxy, name: str, is_remote: bool) -> None:
+        super().__init__(proxy, name, is_remote)
         self._heard_at_ms: int = proxy.now_ms
 
     def from_client(self, data: bytes) -> None:
@@ -144,7 +144,7 @@ class Relay(RelayState):
         """Return whether the driver should read more of the client."""
         if self.is_closed or self.has_left:
             return False
-        if self.is_admitted or len(self.refusal) != 0 or self.size() <= STRANGER_MAX_BYTES:
+        if self.is_admitted or len(self.refusal) != 0 or self.size() <= UNAUTHENTICATED_MAX_BYTES:
             return True
         # A client that waits may leave, and the end of its connection comes behind all its requests.
         return self.hold.duration_ms() >= AT_ONCE_MS
@@ -152,17 +152,17 @@ class Relay(RelayState):
     def _counted_bytes(self) -> int:
         """Return what counts towards the buffer limit. Held strangers share one, because they may have no password."""
         size = self.size()
-        if self.is_admitted or size <= STRANGER_MAX_BYTES or not self.hold.is_on:
+        if self.is_admitted or size <= UNAUTHENTICATED_MAX_BYTES or not self.hold.is_on:
             return size
-        self.proxy.held_strangers[self.id] = size
-        return sum(self.proxy.held_strangers.values())
+        self.proxy.held_unauthenticated[self.id] = size
+        return sum(self.proxy.held_unauthenticated.values())
 
     def _advance(self) -> None:
         if self.has_left and not self.refusal and self.hold.duration_ms() >= QUICK_LINK_MS:
             self.refuse(answers.CLIENT_LEFT)
         if self.refusal:
             is_quiet = self.has_left or self.proxy.now_ms - self._heard_at_ms >= QUIET_MS
-            if is_quiet and not self.is_closed and not self.is_flying():
+            if is_quiet and not self.is_closed and not self.has_request_in_flight():
                 self.fail(self.refusal)
             return
         if self.draining not in (COLLECTING, LINGERING):

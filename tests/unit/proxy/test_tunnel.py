@@ -1,11 +1,11 @@
-"""A relay before a real engine: what a client sees of a broken link."""
+"""A tunnel before a real engine: what a client sees of a broken link."""
 
 import hashlib
 import itertools
 
 import pytest
 
-from tests.support.relays import NO_BOOKMARKS, NO_RECEIPTS, UNKNOWN, Scene, lose_reply
+from tests.support.tunnels import NO_BOOKMARKS, NO_RECEIPTS, UNKNOWN, Scene, lose_reply
 from trivet_proxy.machine.breaks import BREAKS_MAX
 from trivet_proxy.machine.scripts import SCRIPTS_MAX
 
@@ -42,8 +42,8 @@ def test_a_break_at_any_byte_changes_no_reply(work, errors, step):
         client = scene.connect()
         replies = without_id(client.send(work))
         replies = list(itertools.takewhile(lambda reply: reply != UNKNOWN, replies))
-        assert errors or not client.relay.is_closed, budget
-        assert replies == (expected[: len(replies)] if client.relay.is_closed else expected), budget
+        assert errors or not client.tunnel.is_closed, budget
+        assert replies == (expected[: len(replies)] if client.tunnel.is_closed else expected), budget
         assert scene.node.keyspace.dirty <= whole.node.keyspace.dirty, budget
 
 
@@ -55,7 +55,7 @@ def test_without_receipts_only_reads_are_repeated(work, is_closed):
     client.write(work)
     scene.break_links()
     assert client.read() == ([UNKNOWN] * len(work.split(";")) if is_closed else [None])
-    assert (client.relay.is_closed, scene.proxy.unknown_outcomes) == (is_closed, is_closed)
+    assert (client.tunnel.is_closed, scene.proxy.unknown_outcomes) == (is_closed, is_closed)
 
 
 @pytest.mark.parametrize("errors", [{}, NO_RECEIPTS], ids=["timeout", "no-receipts"])
@@ -66,7 +66,7 @@ def test_a_transaction_with_a_write_stays_in_doubt_wherever_its_replies_end(answ
     client.send("PING")
     replies = [b"OK", b"QUEUED", b"QUEUED"][:answered]
     client.write("MULTI;INCR n;GET n;EXEC")
-    scene.budget = len(b"".join(client.relay.to_primary)) + sum(len(reply) + 3 for reply in replies)
+    scene.budget = len(b"".join(client.tunnel.to_primary)) + sum(len(reply) + 3 for reply in replies)
     if not errors:
         scene.proxy.primary = None
     received = client.read()
@@ -138,7 +138,7 @@ def test_a_command_that_can_act_without_a_receipt_is_never_repeated(request_, is
     client.send(f"MULTI;{request_}" if is_queued else "PING")
     client.write("EXEC" if is_queued else request_)
     scene.break_links()
-    assert (client.read(), client.relay.is_closed) == ([UNKNOWN], True)
+    assert (client.read(), client.tunnel.is_closed) == ([UNKNOWN], True)
 
 
 @pytest.mark.parametrize("prefix", ["", "S"])
@@ -156,11 +156,11 @@ def test_a_request_that_always_breaks_the_link_fails():
     client = scene.connect()
     client.write("INCR n")
     for _ in range(BREAKS_MAX):
-        while not client.relay.is_flying():
+        while not client.tunnel.has_request_in_flight():
             client.exchange()
         scene.break_links()
-    client.relay.tick()
-    while not client.relay.is_closed:
+    client.tunnel.tick()
+    while not client.tunnel.is_closed:
         client.exchange()
     assert client.read()[0].startswith("ERR The primary closes the connection at this request")
 
@@ -172,14 +172,14 @@ def test_a_login_that_the_new_primary_refuses_ends_the_connection():
     scene.break_links()
     scene.node.run("ACL SETUSER ann resetpass >other")
     assert client.send("INCR n")[0].startswith("WRONGPASS")
-    assert (client.relay.is_closed, scene.node.run("GET n")) == (True, b"1")
+    assert (client.tunnel.is_closed, scene.node.run("GET n")) == (True, b"1")
 
 
 def test_an_outsider_is_served_only_if_the_primary_has_a_password():
     scene = Scene()
-    assert scene.connect(is_outsider=True).send("GET n")[0].startswith("DENIED")
+    assert scene.connect(is_remote=True).send("GET n")[0].startswith("DENIED")
     scene.node.run("CONFIG SET requirepass pw")
-    replies = scene.connect(is_outsider=True).send("INCR n;AUTH pw;INCR n")
+    replies = scene.connect(is_remote=True).send("INCR n;AUTH pw;INCR n")
     assert replies == ["NOAUTH Authentication required.", b"OK", 1]
 
 
@@ -277,8 +277,8 @@ def test_redirected_tracking_ends_with_its_link():
     assert client.send(f"CLIENT TRACKING ON REDIRECT {listener_id};GET n;INCR n") == [b"OK", None, 1]
     assert listener.read() == [[b"message", b"__redis__:invalidate", [b"n"]]]
     scene.break_links()
-    assert listener.relay.is_closed
-    assert client.relay.is_closed
+    assert listener.tunnel.is_closed
+    assert client.tunnel.is_closed
 
 
 def test_a_monitor_ends_with_its_link():
@@ -288,7 +288,7 @@ def test_a_monitor_ends_with_its_link():
     assert scene.connect().send("INCR n") == [2]
     assert monitor.read()[-1].endswith(b'"INCR" "n"')
     scene.break_links()
-    assert monitor.relay.is_closed
+    assert monitor.tunnel.is_closed
 
 
 @pytest.mark.parametrize("before", ["WATCH k", "HELLO 3;CLIENT TRACKING ON OPTIN;CLIENT CACHING YES"])
