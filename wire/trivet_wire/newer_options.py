@@ -29,7 +29,6 @@ _NAMES_BY_REASON: Final = {
     "a damaged file is never loaded": "aof-load-corrupt-tail-max-size",
     "unknown versions are always refused": "rdb-version-check",
     "the log has the format of Redis": "log-format log-timestamp-format",
-    "CONFIG SET reloads certificates": "tls-auto-reload-interval",
     "there is no RDMA or MPTCP": "rdma-bind rdma-completion-vector rdma-port rdma-rx-size mptcp repl-mptcp",
     "the sandbox of scripts is fixed": "lua-enable-deprecated-api lua-enable-insecure-api",
     "all nodes scan keys in the same order": "hash-seed",

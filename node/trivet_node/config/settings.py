@@ -171,6 +171,7 @@ class Config:
     tls_ciphers: str = setting(_TEXT, "")
     tls_ciphersuites: str = setting(_TEXT, "", no_effect_reason="OpenSSL chooses the ciphers of TLS 1.3")
     tls_prefer_server_ciphers: bool = setting(_YES_NO, False)
+    tls_auto_reload_interval: int = setting(_NATURAL, 5)
     tls_session_caching: bool = setting(_YES_NO, True, no_effect_reason=_NO_SESSIONS)
     tls_session_cache_size: int = setting(_NATURAL, 20480, no_effect_reason=_NO_SESSIONS)
     tls_session_cache_timeout: int = setting(_NATURAL, 300, no_effect_reason=_NO_SESSIONS)

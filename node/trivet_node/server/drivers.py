@@ -159,6 +159,10 @@ class ConfigControl:
         """
         raise NotImplementedError
 
+    def tls_fields(self) -> list[tuple[str, str]]:
+        """Return the fields of INFO about the loaded certificates. A node without TLS has none."""
+        return []
+
     def read_acl_file(self) -> bytes:
         """Return the text of the ACL file. Raises OSError."""
         raise NotImplementedError

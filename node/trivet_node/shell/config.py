@@ -39,6 +39,9 @@ class NodeConfig(ConfigControl):
             return error.strerror or str(error)
         return ""
 
+    def tls_fields(self) -> list[tuple[str, str]]:
+        return list(self._tls.contexts.info(self._host).items())
+
     def read_acl_file(self) -> bytes:
         return self._disk.read(Path(self._config.aclfile))
 

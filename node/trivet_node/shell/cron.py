@@ -9,6 +9,7 @@ from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.process import NodeProcess
 from trivet_node.shell.reactor import Reactor
+from trivet_wire.host.tls_contexts import TlsContexts
 
 # Wake-ups are most of the processor time of an idle node.
 _IDLE_TICK_S: Final = 0.25
@@ -16,7 +17,7 @@ _LEASE_TICK_S: Final = 0.1
 
 
 class Cron:
-    """Runs the engine's ticks, and closes idle clients and connections."""
+    """Runs the engine's ticks, closes idle clients and connections, and loads renewed certificates."""
 
     def __init__(
         self,
@@ -25,7 +26,10 @@ class Cron:
         reactor: Reactor,
         migrate: MigrateConnections,
         background: BackgroundWork,
+        *,
+        tls: TlsContexts,
     ) -> None:
+        self._tls = tls
         self._background = background
         self._process = process
         self._host = process.host
@@ -55,6 +59,7 @@ class Cron:
             if not self._reactor.lingers:
                 self._background.finished()
             self._reactor.lingers = True
+            self._tls.reload_if_due(self._host)
             ticks_per_second = self._server.config.hz
             if ticks % ticks_per_second == 0 and not self._server.debug.cron_paused:
                 self._migrate.close_unused()

@@ -27,6 +27,6 @@ def open_tcp_listeners(host: Host, config: Config, tls: NodeTls) -> list[socket.
             for listener in host.listen(config.bind, port, config.tcp_backlog)
         ]
         for listener in host.listen(config.bind, config.tls_port, config.tcp_backlog):
-            sockets.append(stack.enter_context(tls.listener(listener)))
+            sockets.append(stack.enter_context(tls.contexts.listener(listener)))
         stack.pop_all()
     return sockets

@@ -4,52 +4,40 @@ import socket
 import ssl
 
 from trivet_node.config.settings import Config
-from trivet_wire.host.tls import TlsListener, TlsSettings, accept_with, bus_context, client_context, server_context
+from trivet_wire.host.tls import TlsSettings, accept_with, bus_context, client_context, server_context
+from trivet_wire.host.tls_contexts import MakeContext, TlsContexts
 
 
 class NodeTls:
-    """The contexts for accepted connections and for links to other nodes. They are None while TLS is off."""
+    """Chooses the context for each kind of connection."""
 
     def __init__(self, config: Config) -> None:
         self._config = config
-        self._server: ssl.SSLContext | None = None
-        self._client: ssl.SSLContext | None = None
-        self._bus: ssl.SSLContext | None = None
-        self._listeners: list[TlsListener] = []
+        self.contexts = TlsContexts()
 
     def load(self) -> None:
         """Read the files again. New connections use them. Raises TlsError, and then changes nothing."""
         config = self._config
-        if not (config.tls_port or config.tls_replication or config.tls_cluster):
-            return
-        settings = _settings(config)
-        bus = bus_context(settings) if config.tls_cluster else None
-        self._server, self._client, self._bus = server_context(settings), client_context(settings), bus
-        self._listeners = [listener for listener in self._listeners if listener.fileno() >= 0]
-        for listener in self._listeners:
-            listener.context = self._server
-
-    def listener(self, sock: socket.socket) -> socket.socket:
-        """Return a listening socket in place of `sock` that accepts TLS connections."""
-        assert self._server is not None, "load() comes first"
-        listener = TlsListener(sock, self._server)
-        self._listeners.append(listener)
-        return listener
+        makers: list[MakeContext] = [bus_context] if config.tls_cluster else []
+        if config.tls_port or config.tls_replication or config.tls_cluster:
+            makers += [server_context, client_context]
+        self.contexts.load(_settings(config), makers)
 
     def for_replication(self) -> ssl.SSLContext | None:
         """Return the context for the link to the primary, or None if it does not use TLS."""
-        return self._client if self._config.tls_replication else None
+        return self.contexts.get(client_context) if self._config.tls_replication else None
 
     def for_cluster(self) -> ssl.SSLContext | None:
         """Return the context for links to other nodes of the cluster, or None if they do not use TLS."""
-        return self._client if self._config.tls_cluster else None
+        return self.contexts.get(client_context) if self._config.tls_cluster else None
 
     def accepted_from_cluster(self, sock: socket.socket) -> socket.socket:
         """Return the socket for a connection that the cluster bus has accepted. Raises OSError."""
         if not self._config.tls_cluster:
             return sock
-        assert self._bus is not None, "load() follows each change of tls-cluster"
-        return accept_with(sock, self._bus)
+        context = self.contexts.get(bus_context)
+        assert context is not None, "load() follows each change of tls-cluster"
+        return accept_with(sock, context)
 
 
 def _settings(config: Config) -> TlsSettings:
@@ -67,4 +55,5 @@ def _settings(config: Config) -> TlsSettings:
         protocols=config.tls_protocols,
         ciphers=config.tls_ciphers,
         prefer_server_ciphers=config.tls_prefer_server_ciphers,
+        auto_reload_interval=config.tls_auto_reload_interval,
     )

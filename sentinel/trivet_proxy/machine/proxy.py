@@ -1,5 +1,6 @@
 """What all tunnels of a proxy share: the time, the limits, the primary's address, scripts and counters."""
 
+from collections.abc import Callable
 from typing import Final, final
 
 from mypy_extensions import i64
@@ -26,6 +27,7 @@ class Proxy:
         self.primary: Address | None = None
         # The result of PrimaryChoice.info(), which the driver keeps current.
         self.sentinel_fields: dict[str, str] = {}
+        self.tls_fields: Callable[[], dict[str, str]] = dict
         self.now_ms: int = now_ms
         self._started_ms: int = now_ms
         self._suspected_until_ms: int = now_ms
@@ -101,4 +103,5 @@ class Proxy:
             "uptime_in_seconds": (self.now_ms - self._started_ms) // MS_PER_S,
         }
         fields.update(self.sentinel_fields)
+        fields.update(self.tls_fields())
         return to_bytes("# Proxy\r\n" + "".join([f"{name}:{value}\r\n" for name, value in fields.items()]))

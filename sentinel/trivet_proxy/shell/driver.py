@@ -2,7 +2,6 @@
 
 import contextlib
 import socket
-import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from importlib.metadata import version
 from typing import Final
@@ -16,6 +15,7 @@ from trivet_proxy.shell.sentinels import SentinelWatcher
 from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import CancelScope, Nursery
+from trivet_wire.host.tls import LinkContext
 from trivet_wire.units import MS_PER_S
 
 VERSION: Final = version("trivet")
@@ -45,9 +45,9 @@ async def run_proxy(
 
 
 class ProxyDriver:
-    """One proxy. Its connections to nodes and sentinels use TLS unless `tls` is None."""
+    """One proxy. Its connections to nodes and sentinels use TLS unless `tls` returns None."""
 
-    def __init__(self, host: Host, config: Config, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, host: Host, config: Config, tls: LinkContext = lambda: None) -> None:
         self._host = host
         self._config = config
         self._tls = tls
@@ -60,7 +60,7 @@ class ProxyDriver:
         self._reactor = Reactor(host, self.proxy, config, self._wake)
         self._needs_ticks = host.event()
         self._connectors = 0
-        self._connectors_max = _CONNECTORS_MAX if tls is None else _TLS_CONNECTORS_MAX
+        self._connectors_max = _CONNECTORS_MAX if tls() is None else _TLS_CONNECTORS_MAX
         self._connecting: list[CancelScope] = []
         self._is_unreachable = False
         self._is_draining = False
@@ -170,7 +170,7 @@ class ProxyDriver:
         with scope, contextlib.ExitStack() as stack:
             stack.callback(self._connecting.remove, scope)
             try:
-                sock = await self._host.connect(primary.host, primary.port, self._tls)
+                sock = await self._host.connect(primary.host, primary.port, self._tls())
             except OSError as error:
                 problem = str(error)
         if primary == self.proxy.primary:

@@ -13,7 +13,7 @@ from trivet_wire.failures import unwrap_group
 from trivet_wire.host.host import Host
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
-from trivet_wire.host.tls import HandshakeError
+from trivet_wire.host.tls import HandshakeError, LinkContext
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, checked
 
@@ -43,7 +43,7 @@ class SentinelWatcher:
         self,
         host: Host,
         config: Config,
-        tls: ssl.SSLContext | None,
+        tls: LinkContext,
         address: Address,
         *,
         choice: PrimaryChoice,
@@ -91,7 +91,7 @@ class SentinelWatcher:
 
     async def _connect(self) -> Stream:
         with self._host.fail_after(_TIMEOUT_S):
-            sock = await self._host.connect(self._address.host, self._address.port, self._tls)
+            sock = await self._host.connect(self._address.host, self._address.port, self._tls())
         return Stream(self._host, sock)
 
     async def _log_in(self, stream: Stream) -> Connection:

@@ -12,15 +12,15 @@ from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire import fallbacks
 from trivet_wire.build import build_text
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError, client_context
-from trivet_wire.host.tls_sessions import ResumingContext
+from trivet_wire.host.tls import TlsError
+from trivet_wire.host.tls_sessions import resuming_context
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.process.pid_file import pid_file
 from trivet_wire.process.quick import slow_sockets_notice
-from trivet_wire.process.serving import listen_with_tls, log_failed_start, serve_until_signal
+from trivet_wire.process.serving import load_tls, log_failed_start, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title
 
 USAGE: Final = 'usage: trivet proxy [/path/to/proxy.conf] --sentinels "host:port ..." [--option value ...]'
@@ -62,19 +62,19 @@ def _run_process(config: Config) -> int:
     # In the background the process has a new ID.
     host = SystemHost()
     try:
-        driver = ProxyDriver(
-            host, config, client_context(config.tls, ResumingContext) if config.tls_replication else None
-        )
+        tls = load_tls(config.tls, config.tls_port, resuming_context if config.tls_replication else None)
+        driver = ProxyDriver(host, config, lambda: tls.get(resuming_context))
         sockets = listen_without_tls(host, config)
-        sockets += listen_with_tls(host, config.bind, config.tls_port, config.tcp_backlog, config.tls)
+        sockets += map(tls.listener, host.listen(config.bind, config.tls_port, config.tcp_backlog))
     except (TlsError, ListenError) as error:
         log_failed_start(error, config.port)
         return 1
+    driver.proxy.tls_fields = lambda: tls.info(host)
     log.log("notice", f"Running mode=proxy, port={config.port or config.tls_port}, pid={host.pid}.")
     # The modules stay for ever, so the garbage collector need not visit them.
     gc.freeze()
     with pid_file(config.pidfile):
-        trio.run(serve_until_signal, driver, sockets, supervisor)
+        trio.run(serve_until_signal, host, driver, sockets, tls, supervisor)
     return 0
 
 

@@ -24,6 +24,8 @@ def _info(server: Server, client: Client, arguments: list[bytes]) -> None:
     """Reply the named sections, or all of them if none is named."""
     wanted = {text(argument).lower() for argument in arguments[1:]}
     chosen = [name for name in _SECTIONS if not wanted or wanted & _ALL or name in wanted]
+    if "tls" in chosen and not server.tls_fields():
+        chosen.remove("tls")
     parts = [
         f"# {_TITLES.get(name, name.capitalize())}\r\n"
         + "".join(f"{key}:{value}\r\n" for key, value in _SECTIONS[name](server).items())
@@ -170,12 +172,13 @@ def _summary(sentinel: Sentinel, group: Group) -> str:
 
 _SECTIONS: Final[dict[str, Callable[[Server], Fields]]] = {
     "server": _server_section,
+    "tls": lambda server: {**server.tls_fields()},
     "clients": _clients_section,
     "stats": _stats_section,
     "cpu": _cpu_section,
     "sentinel": _sentinel_section,
 }
-_TITLES: Final = {"cpu": "CPU"}
+_TITLES: Final = {"cpu": "CPU", "tls": "TLS"}
 
 COMMANDS: Final = (
     Command(

@@ -89,6 +89,8 @@ class Server:
     reply_after_save: Callable[[bool], None] | None = None
     # Returns the fields of INFO cpu. Only a real process has any.
     cpu_seconds: Callable[[], dict[str, float]] = dict
+    # Returns the fields of INFO tls. A sentinel without TLS has none.
+    tls_fields: Callable[[], dict[str, str]] = dict
     # Only a real process has a log whose level can change.
     set_log_level: Callable[[str], None] = lambda _level: None
     supervised: str = "no"

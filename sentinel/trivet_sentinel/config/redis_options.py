@@ -12,7 +12,6 @@ WITHOUT_EFFECT: Final = {
     "client-output-buffer-limit": "the limit is 32 MiB for every client",
     "rename-command": "commands keep their names",
     **{name: NO_EFFECT_REASONS[name] for name in ("log-format", "log-timestamp-format", "mptcp", "rdma-port")},
-    "tls-auto-reload-interval": "a restart reloads certificates",
 }
 # These lines ask for what happens anyway.
 DEFAULT_LINES: Final = (

@@ -5,7 +5,6 @@ is sent, as events.py demands.
 """
 
 import socket
-import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol
 
@@ -42,6 +41,7 @@ from trivet_wire.config_text import to_bytes
 from trivet_wire.host.host import Host
 from trivet_wire.host.streams import accept_streams
 from trivet_wire.host.tasks import Nursery
+from trivet_wire.host.tls import LinkContext
 from trivet_wire.server_info import listener_fields
 from trivet_wire.units import MS_PER_S
 
@@ -83,13 +83,13 @@ class _NoScripts:
 
 
 class SentinelDriver:
-    """One sentinel. Its links use TLS unless `tls` is None. Raises ConfigError if its file is in use.
+    """One sentinel. Its links use TLS unless `tls` returns None. Raises ConfigError if its file is in use.
 
     A checker may read `machine` whenever no task of this sentinel runs.
     """
 
     def __init__(
-        self, host: Host, saved: SavedSentinel, tls: ssl.SSLContext | None = None, scripts: ScriptRunner | None = None
+        self, host: Host, saved: SavedSentinel, tls: LinkContext = lambda: None, scripts: ScriptRunner | None = None
     ) -> None:
         config = saved.config
         if saved.file is None:

@@ -4,7 +4,6 @@ Requests are small, so they are sent at once and without waiting. If the kernel'
 reading long ago, and the link is closed.
 """
 
-import ssl
 from collections.abc import Callable
 from typing import Final
 
@@ -16,6 +15,7 @@ from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import set_reset_on_close
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import CancelScope, Nursery
+from trivet_wire.host.tls import LinkContext
 from trivet_wire.replies import encode_command
 from trivet_wire.reply_reader import INCOMPLETE, reply_reader
 from trivet_wire.units import MS_PER_S
@@ -31,7 +31,7 @@ class _Outgoing:
 
 
 class Links:
-    """All outgoing links by ID. `deliver` takes their events. The links use TLS unless `tls` is None.
+    """All outgoing links by ID. `deliver` takes their events. The links use TLS unless `tls` returns None.
 
     They come from `source_address`. If it is empty, the system chooses an address.
     """
@@ -41,7 +41,7 @@ class Links:
         host: Host,
         nursery: Nursery,
         deliver: Callable[[Event], None],
-        tls: ssl.SSLContext | None = None,
+        tls: LinkContext = lambda: None,
         source_address: str = "",
     ) -> None:
         self._host = host
@@ -108,7 +108,7 @@ class Links:
 
     async def _connect_and_receive(self, effect: OpenLink, link: _Outgoing) -> None:
         with self._host.cancel_scope(effect.timeout_ms / MS_PER_S) as timeout:
-            sock = await self._host.connect(effect.host, effect.port, self._tls, self._source_address)
+            sock = await self._host.connect(effect.host, effect.port, self._tls(), self._source_address)
         if timeout.cancelled_caught:
             raise OSError("connection timed out")
         async with Stream(self._host, sock) as stream:

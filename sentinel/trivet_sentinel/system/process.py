@@ -19,7 +19,7 @@ from trivet_wire.process import linux, log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
 from trivet_wire.process.host import SystemHost
 from trivet_wire.process.pid_file import pid_file
-from trivet_wire.process.serving import listen_with_tls, log_failed_start, serve_until_signal
+from trivet_wire.process.serving import load_tls, log_failed_start, serve_until_signal
 from trivet_wire.process.title import listen_address, show_title
 from trivet_wire.version import REDIS_VERSION
 
@@ -63,20 +63,22 @@ def _run_process(saved: SavedSentinel) -> int:
     # In the background the process has a new ID.
     host = SystemHost()
     try:
-        driver = SentinelDriver(host, saved, client_context(config.tls) if config.tls_links else None, Scripts())
+        tls = load_tls(config.tls, config.tls_port, client_context if config.tls_links else None)
+        driver = SentinelDriver(host, saved, lambda: tls.get(client_context), Scripts())
         sockets = listen_without_tls(host, config)
-        sockets += listen_with_tls(host, config.bind, config.tls_port, config.tcp_backlog, config.tls)
+        sockets += map(tls.listener, host.listen(config.bind, config.tls_port, config.tcp_backlog))
     except (TlsError, ListenError) as error:
         log_failed_start(error, config.port)
         return 1
     driver.server.cpu_seconds = _cpu_seconds
+    driver.server.tls_fields = lambda: tls.info(host)
     driver.server.set_log_level = log.set_level
     driver.server.supervised = config.supervised
     _warn(f"Running mode=sentinel, port={config.port}, pid={host.pid}.")
     if warning(config):
         _warn(warning(config))
     with pid_file(config.pidfile):
-        trio.run(serve_until_signal, driver, sockets, supervisor)
+        trio.run(serve_until_signal, host, driver, sockets, tls, supervisor)
     return 0
 
 

@@ -1,14 +1,16 @@
 """Links to a node resume a TLS session, also with client certificates, and get a new one when the node refuses it."""
 
 import contextlib
+import socket
+import ssl
 
 import pytest
 import trio
 
 from tests.support.certificates import Certificates
 from tests.support.processes import HOST, free_port, start_trivet_node
-from trivet_wire.host.tls import TlsSettings, client_context
-from trivet_wire.host.tls_sessions import ResumingContext
+from trivet_wire.host.tls import TlsSettings, accept_with, server_context
+from trivet_wire.host.tls_sessions import resuming_context
 from trivet_wire.process.host import SystemHost
 
 pytestmark = pytest.mark.long
@@ -32,7 +34,7 @@ def test_sessions_last_until_the_node_reads_its_certificates_again(tmp_path, pro
     settings = TlsSettings(
         str(files.certificate), str(files.key), ca_cert_file=str(files.authority), protocols=protocol
     )
-    context = client_context(settings, ResumingContext)
+    context = resuming_context(settings)
     with (
         start_trivet_node(tmp_path, *files.options(ports[0])) as node,
         start_trivet_node(tmp_path, *files.options(ports[1])),
@@ -45,3 +47,31 @@ def test_sessions_last_until_the_node_reads_its_certificates_again(tmp_path, pro
         node.call("CONFIG", "SET", "tls-ca-cert-file", str(Certificates(tmp_path / "other").authority))
         with pytest.raises(OSError):
             trio.run(is_resumed, ports[0], context)
+
+
+def handshake_rounds(client, server):
+    """Return how often the client waits for the server. A curve that the server lacks costs a second round."""
+    near, far = socket.socketpair()
+    near.setblocking(False)
+    far.setblocking(False)
+    with client.wrap_socket(near, do_handshake_on_connect=False) as link, accept_with(far, server) as accepted:
+        for rounds in range(3):
+            with contextlib.suppress(ssl.SSLWantReadError):
+                link.do_handshake()
+                return rounds
+            with contextlib.suppress(ssl.SSLError):
+                accepted.do_handshake()
+    raise AssertionError("the handshake does not end")
+
+
+@pytest.mark.skipif(ssl.OPENSSL_VERSION_INFO >= (3, 5), reason="this OpenSSL keeps its own choice")
+def test_links_offer_the_fast_curve_until_a_server_refuses_it(tmp_path):
+    files = Certificates(tmp_path)
+    settings = TlsSettings(str(files.certificate), str(files.key), ca_cert_file=str(files.authority))
+    client, server = resuming_context(settings), server_context(settings)
+    server.set_ecdh_curve("prime256v1")
+    assert handshake_rounds(client, server) == 1
+    server.set_ecdh_curve("secp384r1")
+    with pytest.raises(ssl.SSLError):
+        handshake_rounds(client, server)
+    assert handshake_rounds(client, server) in (1, 2)

@@ -6,7 +6,9 @@
     acceptor.py   accepts the connections of clients
     streams.py    connections that tasks can wait for
     tls.py        TLS for servers and for links between them
-    tls_sessions.py  resumes TLS sessions
+    tls_contexts.py  reloads renewed certificates
+    certificates.py  reads when certificates expire
+    tls_sessions.py  cheap handshakes for the many links of a proxy
     file_lock.py  the lock of a file with the identity of a process
     steps.py      named steps of protocols
 

@@ -7,7 +7,7 @@ not know which kind of socket they have. (Redis: tls.c, and the settings `tls-*`
 import contextlib
 import socket
 import ssl
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 import attrs
@@ -20,6 +20,9 @@ _VERSIONS: Final = {
 }
 _CLIENT_CERTIFICATES: Final = {"no": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "yes": ssl.CERT_REQUIRED}
 _WAITS: Final = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
+
+# Returns the context for a new link to another server, or None for a link without TLS. A renewal changes the result.
+LinkContext = Callable[[], ssl.SSLContext | None]
 
 
 class TlsError(Exception):
@@ -46,6 +49,8 @@ class TlsSettings:
     # OpenSSL's list of ciphers up to TLS 1.2.
     ciphers: str = ""
     prefer_server_ciphers: bool = False
+    # In seconds. With 0, the server does not look for renewed certificates.
+    auto_reload_interval: int = 5
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:

@@ -1,15 +1,16 @@
-"""What the processes of a sentinel and of a proxy have in common: their TLS port, and the end by a signal."""
+"""What the processes of a sentinel and of a proxy have in common: their TLS contexts, and the end by a signal."""
 
 import signal
 import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 import trio
 
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError, TlsListener, TlsSettings, server_context
+from trivet_wire.host.tls import TlsError, TlsSettings, server_context
+from trivet_wire.host.tls_contexts import MakeContext, TlsContexts
 from trivet_wire.process import log
 from trivet_wire.process.supervision import notify_systemd
 
@@ -21,12 +22,11 @@ class Driver(Protocol):
     def stop(self) -> None: ...
 
 
-def listen_with_tls(host: Host, bind: Sequence[str], port: int, backlog: int, tls: TlsSettings) -> list[socket.socket]:
-    """Return the listening sockets of `tls-port`, or none if that is 0. Raises ListenError or TlsError."""
-    if not port:
-        return []
-    context = server_context(tls)
-    return [TlsListener(one, context) for one in host.listen(bind, port, backlog)]
+def load_tls(settings: TlsSettings, port: int, for_links: MakeContext | None) -> TlsContexts:
+    """Return the contexts for `tls-port` unless that is 0, and for links unless they use no TLS. Raises TlsError."""
+    tls = TlsContexts()
+    tls.load(settings, [make for make in (server_context if port else None, for_links) if make is not None])
+    return tls
 
 
 def log_failed_start(error: TlsError | ListenError, port: int) -> None:
@@ -36,8 +36,16 @@ def log_failed_start(error: TlsError | ListenError, port: int) -> None:
     log.log("warning", f"Failed listening on port {port} (TCP), aborting.")
 
 
-async def serve_until_signal(driver: Driver, sockets: list[socket.socket], supervisor: str) -> None:
+async def serve_until_signal(
+    host: Host, driver: Driver, sockets: list[socket.socket], tls: TlsContexts, supervisor: str
+) -> None:
     """Run the driver, and stop it at each SIGTERM or SIGINT. `supervisor` comes from supervisor_of()."""
+
+    async def follow_renewals() -> None:
+        while tls.is_on:
+            await host.sleep(1)
+            tls.reload_if_due(host)
+
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
 
         async def stop_on_signal() -> None:
@@ -47,4 +55,4 @@ async def serve_until_signal(driver: Driver, sockets: list[socket.socket], super
                 log.log("warning", f"Received {signal.Signals(number).name}, shutting down")
                 driver.stop()
 
-        await driver.run(sockets, stop_on_signal)
+        await driver.run(sockets, stop_on_signal, follow_renewals)

@@ -35,8 +35,13 @@ class Section:
         self.by_default: bool = by_default
 
 
+def _tls_info(server: Server) -> Fields:
+    return server.drivers.config.tls_fields()
+
+
 SECTIONS: Final[list[Section]] = [
     Section("server", "Server", server_info),
+    Section("tls", "TLS", _tls_info),
     Section("clients", "Clients", clients_info),
     Section("memory", "Memory", memory_info),
     Section("persistence", "Persistence", persistence_info),
@@ -62,5 +67,7 @@ def info_text(server: Server, names: list[str]) -> str:
     for section in SECTIONS + [own for own in _OWN_SECTIONS if own.name in wanted]:
         if everything or section.name in wanted or ("default" in wanted and section.by_default):
             lines = [f"{name}:{value}\r\n" for name, value in section.fields(server)]
-            parts.append(f"# {section.title}\r\n" + "".join(lines))
+            # Redis lacks this section of Valkey, so only a node with TLS shows it.
+            if lines or section.name != "tls":
+                parts.append(f"# {section.title}\r\n" + "".join(lines))
     return "\r\n".join(parts)
