@@ -152,6 +152,7 @@ def _sentinel_section(server: Server) -> Fields:
         "sentinel_scripts_queue_length": len(sentinel.scripts),
         "sentinel_simulate_failure_flags": sentinel.simulated_failures.value,
         "sentinel_current_epoch": sentinel.current_epoch,
+        "sentinel_last_save_status": "ok" if sentinel.can_save else "err",
         "sentinel_clusters": ",".join(sentinel.clusters),
     }
     for index, group in enumerate(sentinel.groups.values()):

@@ -32,7 +32,7 @@ def _publish(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.error(b"ERR Only HELLO messages are accepted by Sentinel instances.")
         return
     hello.receive(server.sentinel, payload)
-    client.reply.integer(1)
+    client.reply.integer(int(server.sentinel.can_save))
 
 
 def _send(server: Server, client: Client, parts: list[bytes]) -> None:

@@ -123,12 +123,15 @@ def _check_quorum(server: Server, client: Client, arguments: list[bytes]) -> Non
     group = _find_group(server, client, arguments[2])
     if group is None:
         return
-    usable = election.usable_voters(group)
+    server.check_disk()
+    usable = election.usable_voters(server.sentinel, group)
     problem = election.majority_problem(group, usable)
     present = active(server.sentinel, group)
     if present is not None and not problem:
         problem = voters.majority_problem(server.sentinel, group, present.voters)
     if problem:
+        if unable := [server.sentinel.can_save, *(peer.can_save for peer in group.peers.values())].count(False):
+            problem += f". Sentinels that cannot write their files: {unable}"
         client.reply.error(f"NOQUORUM {usable} usable Sentinels. {problem}".encode())
     else:
         client.reply.simple(f"OK {usable} usable Sentinels. Quorum and failover authorization can be reached".encode())

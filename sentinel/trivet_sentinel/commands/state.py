@@ -87,6 +87,8 @@ class Server:
     pauses_everything: bool = False
     # Writes a reply that depends on whether the state is on disk.
     reply_after_save: Callable[[bool], None] | None = None
+    # Brings `Sentinel.can_save` up to date.
+    check_disk: Callable[[], None] = lambda: None
     # Returns the fields of INFO cpu. Only a real process has any.
     cpu_seconds: Callable[[], dict[str, float]] = dict
     # Returns the fields of INFO tls. A sentinel without TLS has none.

@@ -40,6 +40,8 @@ from trivet_wire.lineage import format_lineage, parse_lineage
 from trivet_wire.newer_options import OLDER_NAMES
 from trivet_wire.record.messages import encode, parse_vote
 
+_NOT_REPLACEABLE: Final = (errno.EBUSY, errno.EXDEV, errno.EACCES, errno.EPERM)
+
 
 def restore(config: Config, sentinel: Sentinel) -> None:
     """Add the groups and clusters of the configuration to `sentinel`, with their saved state. Raises ConfigError."""
@@ -335,8 +337,26 @@ def write(disk: Disk, file: FileLock, text: str) -> None:
     try:
         file.replace([data])
     except OSError as error:
-        if error.errno not in (errno.EBUSY, errno.EXDEV, errno.EACCES, errno.EPERM):
+        if error.errno not in _NOT_REPLACEABLE:
             raise
         with disk.open(file.path, "wb") as mounted:
             disk.write_all(mounted, [data])
             disk.sync(mounted)
+
+
+def seems_writable(disk: Disk, file: FileLock) -> bool:
+    """Return whether write() has the permission and the room. This neither changes the file nor waits for an fsync."""
+    try:
+        with disk.open(file.path, "r+b") as current:
+            size_bytes = disk.size(current)
+    except OSError:
+        return False
+    trial_path = disk.temporary_path(file.path)
+    try:
+        with disk.open(trial_path, "wb") as trial:
+            disk.write_all(trial, [bytes(size_bytes)])
+    except OSError as error:
+        return error.errno in _NOT_REPLACEABLE
+    finally:
+        disk.delete_if_possible(trial_path)
+    return True

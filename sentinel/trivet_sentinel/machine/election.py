@@ -218,9 +218,9 @@ def abort_failover(sentinel: Sentinel, group: Group, delay_ms: int) -> None:
     sentinel.wake_at(group.next_attempt_ms or 0)
 
 
-def usable_voters(group: Group) -> int:
+def usable_voters(sentinel: Sentinel, group: Group) -> int:
     """Return how many sentinels could vote now, this one included (SENTINEL CKQUORUM)."""
-    return 1 + sum(1 for peer in group.peers.values() if peer.down_since_ms is None and peer.link.is_open)
+    return sentinel.can_save + sum(peer.can_vote() for peer in group.peers.values())
 
 
 def majority_problem(group: Group, usable: int) -> str:

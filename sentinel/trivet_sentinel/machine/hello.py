@@ -7,9 +7,12 @@ message.
 (Redis Sentinel documentation, "Sentinels and replicas auto discovery".)
 """
 
+from functools import partial
+
 import attrs
 
 from trivet_sentinel.machine import discovery, election, groups, handover, links, record
+from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Group, Instance, Peer, Sentinel
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
@@ -82,10 +85,16 @@ def _publish(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
         endpoint = sentinel_endpoints.encode(message.address, external)
         links.send(sentinel, instance.link, ("PUBLISH", HELLO_CHANNEL, endpoint))
     request = ("PUBLISH", HELLO_CHANNEL, encode(message))
-    if not links.send(sentinel, instance.link, request):
+    on_reply = partial(_note_reply, instance) if isinstance(instance, Peer) else None
+    if not links.send(sentinel, instance.link, request, on_reply):
         return False
     instance.hello_sent_ms = sentinel.now_ms
     return True
+
+
+def _note_reply(peer: Peer, reply: Reply) -> None:
+    """A sentinel that cannot write its file replies 0. Those of Redis always reply 1, and ignore the number."""
+    peer.can_save = reply != 0
 
 
 def receive(sentinel: Sentinel, payload: bytes) -> None:

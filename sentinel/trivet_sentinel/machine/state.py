@@ -252,7 +252,12 @@ class Peer(Instance):
     # Its name as a voter, as told on the connection `voter_link_id`; empty if it cannot vote.
     voter: str = ""
     voter_link_id: int = 0
+    # Whether it can write its file, as its latest reply to a hello message has said.
+    can_save: bool = True
     config_epoch: int = 0
+
+    def can_vote(self) -> bool:
+        return self.can_save and self.link.is_open and self.down_since_ms is None
 
 
 @attrs.define
@@ -496,6 +501,8 @@ class Sentinel:
     next_tick_ms: int = NEVER_DUE_MS
     # When to save the instances that have been found since the latest save.
     save_at_ms: int = NEVER_DUE_MS
+    # False while the latest save has failed. No vote leaves the sentinel then. The driver sets it.
+    can_save: bool = True
     effects: list[Effect] = attrs.field(factory=list)
     # Names of groups. The order of a dict is stable, so that equal seeds give equal runs.
     groups_to_review: dict[str, None] = attrs.field(factory=dict)

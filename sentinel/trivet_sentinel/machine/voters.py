@@ -39,9 +39,9 @@ def identify(sentinel: Sentinel, group: Group, peer: Peer) -> None:
 
 
 def available(sentinel: Sentinel, group: Group) -> list[str]:
-    """Return the names of the reachable sentinels that could be voters, this one included."""
-    peers = [peer for peer in group.peers.values() if peer.link.is_open and peer.down_since_ms is None]
-    return sorted({record.voter(sentinel), *(peer.voter for peer in peers if peer.voter)})
+    """Return the names of the sentinels that could vote now if they were voters, this one included."""
+    names = {peer.voter for peer in group.peers.values() if peer.voter and peer.can_vote()}
+    return sorted(names | {record.voter(sentinel)} if sentinel.can_save else names)
 
 
 def usable(sentinel: Sentinel, group: Group, voters: tuple[str, ...]) -> list[str]:

@@ -47,6 +47,7 @@ from trivet_wire.units import MS_PER_S
 
 # Redis ends with the same code.
 EXIT_CODE_SIMULATED_CRASH: Final = 99
+_DISK_CHECK_PERIOD_S: Final = 5
 
 
 async def run_sentinel(
@@ -109,6 +110,7 @@ class SentinelDriver:
             saved.users,
             config.acl_file,
             config.max_clients,
+            check_disk=self._check_disk,
             acl_log=AclLog(config.acl_log_max),
             listeners=dict(listener_fields(config.bind, config.port, config.unix_socket, config.tls_port)),
         )
@@ -116,7 +118,6 @@ class SentinelDriver:
         self._next_tick_changed = host.event()
         self._sleeping_until_ms = 0
         self._save_failed = False
-        self._is_unsaved = False
         self._links: Links
         self._nursery: Nursery
 
@@ -129,7 +130,7 @@ class SentinelDriver:
             self._start()
             for listener in sockets:
                 nursery.start_soon(accept_streams, host, listener, nursery, self._clients.serve)
-            for task in (self._tick_forever, *tasks):
+            for task in (self._tick_forever, self._check_disk_forever, *tasks):
                 nursery.start_soon(task)
 
     def _start(self) -> None:
@@ -160,6 +161,16 @@ class SentinelDriver:
                 await self._next_tick_changed.wait()
             if sleep.cancelled_caught:
                 self.deliver(Tick())
+
+    async def _check_disk_forever(self) -> None:
+        """A sentinel can run for months without a save, and would learn of a full disk only when it must vote."""
+        while True:
+            await self._host.sleep(_DISK_CHECK_PERIOD_S)
+            self._check_disk()
+
+    def _check_disk(self) -> None:
+        if not (self.machine.sentinel.can_save and state_file.seems_writable(self._host.disk, self._config_file)):
+            self._save()
 
     def deliver(self, event: Event) -> None:
         """Pass an event to the machine and carry out the effects. After an exception the process goes on."""
@@ -240,17 +251,22 @@ class SentinelDriver:
 
     def _ensure_saved(self) -> bool:
         """Return whether the state is on disk. If a save of an earlier step has failed, try again."""
-        if self._is_unsaved and not self._save_failed:
+        if not self.machine.sentinel.can_save and not self._save_failed:
             self._save()
-        return not self._is_unsaved
+        return self.machine.sentinel.can_save
 
     def _save(self) -> None:
-        """Write the state. If the disk fails, log that and go on monitoring."""
+        """Write the state. If the disk fails, log that once and go on monitoring."""
+        sentinel = self.machine.sentinel
         try:
             lines = [] if self._config.acl_file else user_lines(self.server.users, self._config.options.requirepass)
-            text = state_file.render(self._config.lines, self.machine.sentinel, lines)
-            state_file.write(self._host.disk, self._config_file, text)
-            self._is_unsaved = False
+            state_file.write(self._host.disk, self._config_file, state_file.render(self._config.lines, sentinel, lines))
         except OSError as error:
-            self._save_failed = self._is_unsaved = True
-            self._warn(f"WARNING: Sentinel was not able to save the new configuration on disk!!!: {error}")
+            if sentinel.can_save:
+                self._warn(f"WARNING: Sentinel was not able to save the new configuration on disk!!!: {error}")
+                self._warn(f"This sentinel cannot vote until it can write {self._config.path} again.")
+            self._save_failed, sentinel.can_save = True, False
+        else:
+            if not sentinel.can_save:
+                self._warn("The configuration is saved again, so this sentinel can vote.")
+            sentinel.can_save = True
