@@ -1,4 +1,4 @@
-"""Commands, options, settings and reply fields, compared with Redis 7.4. docs/specification.md lists the exceptions."""
+"""Commands, settings and reply fields, compared with Redis 7.4. Exceptions: docs/specification/differences.md."""
 
 import re
 import socket

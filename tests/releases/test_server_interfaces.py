@@ -42,7 +42,7 @@ def test_commands_settings_and_info_fields(release, tmp_path, kind, config):
 @pytest.mark.release
 @pytest.mark.parametrize(("name", "expected"), [("0.1", [0, 0]), ("0.2", [1, 0]), ("0.3", [1, 1])])
 def test_the_signs_of_the_manual_tell_the_releases_apart(name, expected, tmp_path):
-    """The table in docs/upgrading.md."""
+    """The table in docs/releases.md."""
     release = install(name)
     commands = re.findall(r"(?m)^  (\w+)", output_of(*release.trivet, "--help"))
     assert [commands.count("drill"), commands.count("backup")] == expected

@@ -1,7 +1,7 @@
 """Atomic migration of slots: the records of both sides, and the claims that change the owner.
 
 The source owns the slots and exports them; the target imports them. slot_export.py decides what the source sends. The
-target keeps the keys in `Import.staged` until it claims the slots. docs/specification.md has the rules.
+target keeps the keys in `Import.staged` until it claims the slots. docs/specification/slot-moves.md has the rules.
 States and their names are those of Valkey 9.
 """
 

@@ -1,6 +1,6 @@
 """Receipts: the reply to a write is stored with the write, so that a client that has lost it can ask for it.
 
-docs/specification.md has the protocol, and the rules that begin with X.
+docs/specification/receipts.md has the protocol, and the rules that begin with X.
 
     numbering.py    one connection: counts its requests, and keeps their replies until a write stores them
     records.py      the bytes in which receipts reach replicas and files

@@ -1,4 +1,4 @@
-"""Without a rule of receipts (docs/specification.md), an ordinary seed with sessions fails.
+"""Without a rule of receipts (docs/specification/receipts.md), an ordinary seed with sessions fails.
 
 The unit tests of receipts have the other rules.
 """

@@ -1,4 +1,4 @@
-"""After a break, the client asks the primary what has happened since a bookmark (docs/specification.md, "Bookmarks").
+"""After a break, the client asks the primary what has happened since a bookmark (docs/specification/bookmarks.md).
 
 Only links that watch, subscribe or wait in XREAD with `$` ask for bookmarks. They ask in the same write as their first
 such request, so it costs no round trip. A link asks again with a later WATCH, to learn the current replication mode.

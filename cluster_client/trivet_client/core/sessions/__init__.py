@@ -1,4 +1,4 @@
-"""Exactly once: after a break, the client asks the shard what has run (docs/specification.md, "Receipts").
+"""Exactly once: after a break, the client asks the shard what has run (docs/specification/receipts.md).
 
 A node with synchronous replication numbers the requests of a link's session, and stores the reply to each write with
 the write. So a lost reply leaves no doubt. The steps, and the rules that each keeps:

@@ -1,4 +1,4 @@
-"""Connections with a session (docs/specification.md, "Receipts"), and the check that no outcome stays unknown.
+"""Connections with a session (docs/specification/receipts.md), and the check that no outcome stays unknown.
 
 After a break, or if a reply is late, the link resumes its session at the primaries, and goes on with the new
 connection. A request that has not run counts as refused, so the history fails if it ever shows.

@@ -1,4 +1,4 @@
-"""Keeps markers from changing the numbers of a session's requests (docs/specification.md, "Receipts"). No I/O.
+"""Keeps markers from changing the numbers of a session's requests (docs/specification/receipts.md). No I/O.
 
 A client that resumes its session names requests by their numbers, so the server must get no further ones. From a
 connection's RECEIPTS OPEN or RESUME on, this layer counts the replies, and answers markers itself. One real marker

@@ -2,7 +2,8 @@
 
 The successor has the newer epoch, but the target has acknowledged writes. So the target answers with a newer epoch. It
 does so only if the source had given the slot up: until then, the source's shard may serve it again (M4 in
-docs/specification.md). A target that restarts or is replaced forgets all this. With a ledger, that one decides.
+docs/specification/slot-moves.md). A target that restarts or is replaced forgets all this. With a ledger, that one
+decides.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""RECEIPTS: requests that run exactly once, and bookmarks. Only Trivet has these commands (docs/specification.md).
+"""RECEIPTS: requests that run exactly once, and bookmarks. Only Trivet has it (docs/specification/receipts.md).
 
 They have the flag NO_AUTH, so that a user with few rights needs no rule for them. The handlers require a login.
 """

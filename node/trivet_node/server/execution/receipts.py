@@ -1,4 +1,4 @@
-"""Sessions in the running server. trivet_node/receipts/ has their state, and docs/specification.md the rules.
+"""Sessions in the server. trivet_node/receipts/ has their state, and docs/specification/receipts.md the rules.
 
 open_session() resume_session() close_session()    the commands RECEIPTS
 store()                                            propagate a client's writes together with their receipts

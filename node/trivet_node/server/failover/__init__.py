@@ -73,6 +73,6 @@ Restarts. The primary may have been replaced meanwhile, or have loaded older dat
 In a cluster, 1, 2, 3, 5 and 7 change the cluster machine, whose effects BecomePrimary and BecomeReplica then change the
 role (server/cluster.py). While a long command runs, the machine can be ahead of the role.
 
-docs/specification.md has the messages and the exact rules: E for promotions, S for 1, C for 2, V and P for 3, H for 4
+docs/specification/ has the messages and the exact rules: E for promotions, S for 1, C for 2, V and P for 3, H for 4
 and 5, R for 6 and 7, and D for 8. docs/failures.md has the consequences for users.
 """

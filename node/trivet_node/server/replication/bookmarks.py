@@ -2,7 +2,7 @@
 
 A bookmark names a position in the replication stream: `replication ID:offset:selected database:state`. Up to there, the
 client has all its messages, or its watch has the given state. To continue, the node reads in its backlog what has
-happened since (replication/digest.py). docs/specification.md has the protocol, and the rules B1 to B5.
+happened since (replication/digest.py). docs/specification/bookmarks.md has the protocol, and the rules B1 to B5.
 
     push_watch() push_messages()         before the reply to WATCH, and to each change of the subscriptions
     end_burst()                          after messages, and before the backlog forgets a client's bookmark

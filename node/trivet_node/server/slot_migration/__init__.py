@@ -1,4 +1,4 @@
-"""Atomic slot migration in the running server. docs/specification.md describes it: "Slot moves".
+"""Atomic slot migration in the running server. docs/specification/slot-moves.md describes it.
 
     exports.py       the source: records writes, holds commands, hands the slots over
     imports.py       the target and its replicas: stage the keys, then add them to the data

@@ -3,7 +3,7 @@
 A shard has a configuration: a version, the primary, and the members of its in-sync set. Messages, files and INFO call
 it the record. Nodes propose the next version, and the sentinels decide it. The primary runs a command at once, and
 holds all output until each member has acknowledged it. Only a member is promoted, so no failover loses that write.
-docs/specification.md has the assumptions, the whole protocol, and why it keeps this promise.
+docs/specification/synchronous.md has the whole protocol, and docs/specification.md why it keeps this promise.
 
     question                         rules, in machine/               carried out by
     what happens in which order?     machine.py, effects.py           driver.py

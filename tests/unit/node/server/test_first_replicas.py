@@ -1,4 +1,4 @@
-"""A new primary waits for `min-replicas-to-write`: rule X12 of docs/specification.md."""
+"""A new primary waits for `min-replicas-to-write`: rule X12 of docs/specification/receipts.md."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A receipt ends after `receipts-max-age`: rule X14 of docs/specification.md."""
+"""A receipt ends after `receipts-max-age`: rule X14 of docs/specification/receipts.md."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A record names the key of a large value: rule X13 of docs/specification.md."""
+"""A record names the key of a large value: rule X13 of docs/specification/receipts.md."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""Sessions and receipts in the engine: the rules X1 to X8 of docs/specification.md."""
+"""Sessions and receipts in the engine: the rules X1 to X8 of docs/specification/receipts.md."""
 
 import io
 import random

@@ -1,4 +1,4 @@
-"""The scripts of sessions reach replicas and files: rule X11 of docs/specification.md."""
+"""The scripts of sessions reach replicas and files: rule X11 of docs/specification/receipts.md."""
 
 import hashlib
 

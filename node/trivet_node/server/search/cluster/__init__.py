@@ -1,6 +1,6 @@
 """Search in a cluster. The node that a client asks coordinates: it sends questions to the primaries over the bus.
 
-Each primary keeps all definitions, and indexes its own keys. docs/specification.md has the rules, F1 to F9.
+Each primary keeps all definitions, and indexes its own keys. docs/specification/search.md has the rules, F1 to F9.
 
     usage.py       whether a command or the bus needs the other modules
     messages.py    questions and answers <-> bytes
