@@ -29,6 +29,10 @@ count() { # ARGUMENTS OF FIND
     find "$@" 2>/dev/null | wc -l | tr -d ' '
 }
 
+count_libraries() { # FURTHER TESTS OF FIND
+    count build/lib* build/tuning/lib* -name '*__mypyc*.so' "$@"
+}
+
 # pip hides the output of a build, so the files that it has written tell the progress.
 show_progress() {
     shown='' shown_at=0
@@ -38,7 +42,15 @@ show_progress() {
         step="translating Python to C"
         [ "$groups" = 0 ] || step=$(cat build/tuning/step 2>/dev/null || echo "compiling C")
         case $step in
-        compiling*) step="$step: $(count build/lib* build/tuning/lib* -name '*__mypyc*.so') of $groups libraries done" ;;
+        compiling*)
+            # The linker creates a library when it begins, and makes it executable when it ends. In a tuned build,
+            # gcc optimizes the whole library in between, which takes minutes.
+            step="$step: $(count_libraries -perm -u+x) of $groups libraries done"
+            linking=$(count_libraries ! -perm -u+x)
+            if [ "$linking" != 0 ] && [ -e build/tuning/step ]; then
+                step="$step, optimizing and linking $linking (this takes minutes)"
+            fi
+            ;;
         esac
         if [ "$step" != "$shown" ] || [ $((seconds - shown_at)) -ge 20 ]; then
             printf '%4d s  %s\n' "$seconds" "$step"

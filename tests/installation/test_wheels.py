@@ -26,6 +26,16 @@ optional-dependencies.search = []
 [tool.setuptools.packages.find]
 where = ["node"]
 """
+# A Python whose pip leaves the files of a tuned build that links two of three libraries, until its input ends.
+LINKING_PYTHON = """#!/bin/sh
+[ "$1" = -m ] || exit 0
+mkdir -p build/tuning/lib
+echo 'compiling C with the profile' >build/tuning/step
+touch build/tuning/lib/a__mypyc.so build/tuning/lib/b__mypyc.so build/tuning/lib/c__mypyc.so
+chmod +x build/tuning/lib/a__mypyc.so
+touch build/__native_a.c build/__native_b.c build/__native_c.c
+read -r line
+"""
 
 
 @pytest.fixture
@@ -77,6 +87,17 @@ def test_only_tuned_wheels_serve_a_tuned_build(built):
     (built / "build/wheels/tuned").touch()
     assert is_current(built, tuned="1")
     assert is_current(built)
+
+
+@pytest.mark.long
+def test_a_library_is_not_done_while_it_is_linked(built):
+    for name, text in (("python", LINKING_PYTHON), ("deploy/has-compiler.sh", "#!/bin/sh\n")):
+        (built / name).write_text(text)
+        (built / name).chmod(0o755)
+    command = [built / "deploy/wheels.sh", built / "python"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as build:
+        shown = next(line for line in build.stdout if "of 3 libraries" in line)
+    assert "with the profile: 1 of 3 libraries done, optimizing and linking 2 " in shown
 
 
 @pytest.mark.release
