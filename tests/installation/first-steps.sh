@@ -11,7 +11,7 @@ trap 'trivet down >/dev/null 2>&1 || true; rm -rf "$directory"' EXIT
 
 trivet demo --seed 1
 
-awk '/^```python/ { inside = 1; next } inside && /^```/ { exit } inside' "$readme" >test_cart.py
+sed -n '/^### Break a cluster in your own tests/,/^```$/p' "$readme" | sed '1,/^```python/d; $d' >test_cart.py
 pytest test_cart.py
 
 # `trivet status` fails if a server seems to be down, which a busy machine could cause with the usual timeout.

@@ -31,7 +31,8 @@ def test_a_new_installation_passes_the_readmes_test_and_finds_a_failing_seed(tmp
     shutil.copytree(ROOT, tmp_path / "trivet", ignore=shutil.ignore_patterns(".git", *ignored))
     project = tmp_path / "shop"
     project.mkdir()
-    programs = examples("README.md", "python") + examples("docs/seeds.md", "python", "Your first failing seed")
+    programs = examples("README.md", "python", "Break a cluster in your own tests")
+    programs += examples("docs/seeds.md", "python", "Your first failing seed")
     for name, program in zip(("test_cart.py", "shop.py", "test_shop.py"), programs, strict=True):
         (project / name).write_text(program)
     shell = Shell(project, PIP_COMPILE="0")
@@ -95,7 +96,7 @@ def test_make_up_starts_a_cluster(tmp_path):
     script.parent.mkdir()
     script.write_text(f"#!/bin/sh\nln -s '{sys.prefix}' .venv-compiled\n")
     script.chmod(0o755)
-    (commands,) = examples("README.md", "sh", "Use it")
+    (commands,) = examples("README.md", "sh", "Without Docker")
     with Shell(tmp_path) as shell:
         shell.environment["OPTIONS"] = shell.with_free_ports(f"--port 7000 --sentinel-port 7015 {PATIENT}")
         output = shell.run(commands)

@@ -15,12 +15,12 @@ def test_the_lost_writes_are_those_of_the_table_of_drills():
     assert re.findall(r"lost (\d+ of \d+)", text_without_commas("README.md")) == [default, synchronous]
 
 
-def test_speed_and_memory_are_those_of_the_page_of_performance():
+def test_the_speed_is_that_of_the_page_of_performance():
     page = text_without_commas("docs/performance.md").replace("*", "")
     compiled, interpreted = re.search(r"\| geometric mean \| (\S+) \| (\S+)", page).groups()
     libraries = re.search(r"<!-- libraries -->.*?\| geometric mean of all \| (\S+)", page)[1]
-    rows = ("string of 32 bytes", "string with TTL and LRU")
-    plain, expiring = (re.search(rf"\| {row} \| (\S+)", page)[1] for row in rows)
     sentences = re.search(r"On the work of a cache.*?See \[Performance\]", text_without_commas("README.md"))[0]
     figures = re.findall(r"(?<!Redis )(?<!Valkey )(?<![\d.])\d[\d.]*\d", sentences)
-    assert figures == [compiled, interpreted, libraries, plain, expiring]
+    # The table divides the peer's CPU time by Trivet's.
+    more_cpu_percent = round(100 / float(libraries) - 100)
+    assert figures == [compiled, interpreted, str(more_cpu_percent)]
