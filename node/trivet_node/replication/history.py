@@ -11,6 +11,8 @@ replica that has received one can give newer data back to such a primary.
 from random import Random
 from typing import Final, final
 
+from trivet_wire.lineage import Position
+
 NO_ID: Final = b"0" * 40
 _NOWHERE: Final = -1
 _OLDER_MAX: Final = 64
@@ -23,6 +25,8 @@ class History:
     def __init__(self, replication_id: bytes) -> None:
         self.id: bytes = replication_id
         self.offset: int = 0
+        # The stream has no write after this offset: see server/replication/writes.py.
+        self.last_write: int = 0
         self.previous_id: bytes = NO_ID
         self.previous_end: int = _NOWHERE
         # The IDs before `previous_id` with their ends, the latest last.
@@ -35,6 +39,7 @@ class History:
     def start_new(self, replication_id: bytes) -> None:
         """Start a new history at the current offset. No other data set can continue from before."""
         self.id = replication_id
+        self.last_write = self.offset
         self.previous_id = NO_ID
         self.previous_end = _NOWHERE
         self._older = []
@@ -56,12 +61,15 @@ class History:
         After several restarts without writes, the data has several earlier IDs. `preferred_id` wins if it is one.
         """
         is_same_data = (preferred_id, self.previous_end) in self.earlier_ids()
+        last_write = self.last_write
         self.start_new(preferred_id if is_same_data else self.previous_id)
+        self.last_write = last_write
 
     def branch_after_torn_write(self, replication_id: bytes) -> None:
         """Start a history for data with unknown writes beyond the offset. They count as one byte: no command does."""
         self.branch(replication_id)
         self.offset += 1
+        self.last_write = self.offset
 
     def has_torn_end(self) -> bool:
         """Return whether nothing was written since branch_after_torn_write()."""
@@ -80,7 +88,7 @@ class History:
     def reset(self, replication_id: bytes, offset: int, earlier: list[tuple[bytes, int]]) -> None:
         """Set ID and offset to those of a snapshot. `earlier` is its list of earlier_ids()."""
         self.start_new(replication_id)
-        self.offset = offset
+        self.offset = self.last_write = offset
         self._older = earlier[-_OLDER_MAX:]
 
     def reported_previous(self) -> tuple[bytes, int]:
@@ -103,6 +111,11 @@ class History:
     def earlier_ids(self) -> list[tuple[bytes, int]]:
         """Return the IDs before the present one, the latest last. Each is valid for offsets below the number."""
         return self._older if self.previous_id == NO_ID else [*self._older, (self.previous_id, self.previous_end)]
+
+    def lineage(self, offset: int) -> list[Position]:
+        """Return the lineage that the data had at `offset`."""
+        ends = [(self.id, offset + 1), *self.earlier_ids()[::-1]]
+        return [Position(name.decode(errors="replace"), min(end - 1, offset)) for name, end in ends]
 
 
 def new_replication_id(random: Random) -> bytes:

@@ -48,6 +48,8 @@ class PrimaryLinkState:
         self.lease_asked_ms: int = -1
         # The last offset that this node has reported as on disk.
         self.synced_offset: int = -1
+        # Whether the commands that have arrived, and are not forwarded yet, contain a write.
+        self.has_write: bool = False
         self._received: list[bytes] = []
         # Bytes of the stream that were forwarded and applied since the link was connected.
         self._forwarded: int = 0

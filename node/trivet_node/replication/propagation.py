@@ -38,6 +38,8 @@ class Propagation:
         self.targets: i64 = TO_ALL
         # Whether an effect does not go to all targets. Then take_split() must replace take().
         self.is_split: bool = False
+        # Whether an effect is a write, unlike a message or an expiry. Whoever takes the effects resets this.
+        self.has_write: bool = False
         # Database, request and targets of each effect.
         self._effects: list[tuple[int, bytes, i64]] = []
         # Most commands have one effect, for all targets. It is here instead, until one of another kind follows.
@@ -46,6 +48,7 @@ class Propagation:
         # The effects after that one, while they have its database and targets.
         self._further: list[bytes] = []
         self._substitute: list[list[bytes]] | bytes | None = None
+        self._is_message: bool = False
 
     def set_needed(self, is_needed: bool) -> None:
         """Record whether anything receives the effects: the append-only file, replicas or a slot migration."""
@@ -72,13 +75,18 @@ class Propagation:
         if self.enabled:
             self._substitute = request
 
+    def rewrite_as_message(self, request: list[bytes]) -> None:
+        """Propagate a request that publishes a message. It does not count as a write."""
+        if self.enabled:
+            self._substitute, self._is_message = [request], True
+
     def has_substitute(self) -> bool:
         """Return whether rewrite_as() was called for the current request."""
         return self._substitute is not None
 
     def drop_substitute(self) -> None:
         """Delete the commands of rewrite_as() after a handler has failed."""
-        self._substitute = None
+        self._substitute, self._is_message = None, False
 
     def add_substitute(self, database: int) -> None:
         """Add the commands of rewrite_as(), if any, as effects in a database."""
@@ -87,11 +95,15 @@ class Propagation:
         if isinstance(commands, bytes):
             self.add(database, commands)
         elif commands is not None:
+            had_write = self.has_write
             for command in commands:
                 self.add(database, encode_command(command))
+            if self._is_message:
+                self.has_write, self._is_message = had_write, False
 
     def add(self, database: int, encoded: bytes) -> None:
-        """Add one effect, encoded as a request."""
+        """Add one write, encoded as a request."""
+        self.has_write = True
         if self.targets == TO_ALL and not self.has_effects():
             self._single, self._single_database = encoded, database
             return

@@ -80,10 +80,13 @@ class Replication:
         """Return whether this replica has received a whole snapshot, which has not replaced its data yet."""
         return self.primary_link is not None and self.primary_link.arrived_offset >= 0
 
-    def append(self, data: bytes) -> None:
+    def append(self, data: bytes, has_write: bool = True) -> None:
         """Add bytes of the stream to the offset and the backlog. Without a backlog, nothing is counted."""
         if self.backlog is not None:
-            self.history.offset += len(data)
+            history = self.history
+            history.offset += len(data)
+            if has_write:
+                history.last_write = history.offset
             self.backlog.append(data)
 
     def create_backlog(self, size: int) -> Backlog:

@@ -82,7 +82,7 @@ def publish(server: Server, client: Client, arguments: list[bytes]) -> None:
         cluster.publish(server, arguments[1], arguments[2])
     elif server.checks & (CHECK_PAUSED | CHECK_SUSPENDED) == 0 or not is_hello:
         # Sentinels also greet each other during a pause, in which the replication stream must not grow.
-        server.propagation.rewrite_as([arguments])
+        server.propagation.rewrite_as_message(arguments)
     client.reply.integer(receivers)
 
 
@@ -93,7 +93,7 @@ def spublish(server: Server, client: Client, arguments: list[bytes]) -> None:
     receivers = deliver_to_shard(server, arguments[1], arguments[2])
     server.pubsub.published += 1
     if server.cluster is None:
-        server.propagation.rewrite_as([arguments])
+        server.propagation.rewrite_as_message(arguments)
     else:
         cluster.publish(server, arguments[1], arguments[2], is_for_shard=True)
     client.reply.integer(receivers)

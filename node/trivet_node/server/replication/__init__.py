@@ -5,6 +5,7 @@
     cron.py           pings, acknowledgements, timeouts
     divergence.py     a replica that cannot apply what its primary sends
     replaced_data.py  which data a node sets aside before it replaces them
+    writes.py         which commands of a stream are writes
     wait.py           WAIT
     bookmarks.py      positions in the stream, from which a watch or a subscription continues
     offsets.py        when a primary begins to count its stream

@@ -80,3 +80,5 @@ def _add_change(server: Server, change: bytes) -> None:
     apply(server, change)
     if server.propagation.enabled:
         server.propagation.add_keyless(encode_command([b"PING", change]))
+        if not change.startswith(REPEAT):
+            server.propagation.has_write = True
