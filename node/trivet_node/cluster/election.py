@@ -101,10 +101,16 @@ def judge_copy(state: ClusterState) -> Copy:
     copy = state.standing.copy
     if state.has_foreign_data() or copy is Copy.NONE:
         return Copy.NONE
+    if state.standing.has_last_write:
+        return Copy.CURRENT
     primary, woken_ms = state.primary_of(state.myself), state.standing.woken_ms
     if primary is not None and woken_ms != NEVER and primary.answered_ping_ms < woken_ms:
         return Copy.STALE
-    return copy if max(state.primary_link_down_ms, state.primary_silent_ms) <= _age_max_ms(state) else Copy.STALE
+    age_ms = max(state.primary_link_down_ms, state.primary_silent_ms)
+    if primary is not None and primary.answered_ping_ms != NEVER and primary.offset == state.myself.offset:
+        # A primary in a long command sends no stream, but its heartbeats show that this replica lacks nothing.
+        age_ms = min(age_ms, state.now_ms - primary.answered_ping_ms)
+    return copy if age_ms <= _age_max_ms(state) else Copy.STALE
 
 
 def note_absence(state: ClusterState, absence_ms: int) -> None:

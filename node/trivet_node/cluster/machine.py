@@ -282,8 +282,7 @@ class ClusterMachine:
         if state.todo & ANNOUNCE == 0 and not is_due:
             state.todo &= ~ANNOUNCE_SOON
             return
-        pong = sending.encode_heartbeat(state, messages.PONG, sending.sample_nodes(state))
-        sending.send_to_all(state, messages.PONG, pong)
+        sending.announce(state)
         state.unannounced_nodes.clear()
         state.announce_at_ms = NEVER
         state.todo &= ~(ANNOUNCE | ANNOUNCE_SOON)

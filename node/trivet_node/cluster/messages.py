@@ -20,6 +20,7 @@ The header and the records are words `name=value`, separated by spaces. A reader
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.
 `kinds` lists the kinds that the sender understands beyond the basic ones (versions.py).
 `search` is a digest of the sender's index definitions, if it has any.
+`idle` is the position of the last write of an idle primary: in its own header, and in reports of its failure.
 (Redis Cluster has the same messages in binary form: "Heartbeat packet content".)
 """
 
@@ -36,6 +37,7 @@ from trivet_node.cluster.nodes import (
 )
 from trivet_node.cluster.slots import SlotTable, format_slots, parse_slots, slots_by_node
 from trivet_wire.addresses import fits_in_address
+from trivet_wire.lineage import format_lineage, parse_lineage
 from trivet_wire.replies import encode_command
 
 PING: Final = "ping"
@@ -107,6 +109,7 @@ class NodeRecord:
         self.is_synced: bool = False
         self.history_id: str = ""
         self.earlier_ids: dict[str, int] = {}
+        self.idle_at: str = ""
         self.is_loading: bool = False
         self.slots: int = 0
         # How doubtful a primary's claim on its slots is (epochs.py).
@@ -165,6 +168,8 @@ def encode_header(
         words.append(f"slots={format_slots(primary.slots)}")
     if doubt:
         words.append(f"doubt={doubt}")
+    if myself.idle_at:
+        words.append(f"idle={myself.idle_at}")
     if search_digest:
         words.append(f"search={search_digest}")
     if table is not None:
@@ -213,7 +218,10 @@ def _status_words(myself: ClusterNode, announced_host: str, primary: ClusterNode
 
 def encode_gossip(node: ClusterNode) -> bytes:
     """Return the record of another node for a heartbeat."""
-    return " ".join(_node_words(node, node.host)).encode()
+    words = _node_words(node, node.host)
+    if node.idle_at and node.is_failing():
+        words.append(f"idle={node.idle_at}")
+    return " ".join(words).encode()
 
 
 def encode_claim(node: ClusterNode, slots: int) -> bytes:
@@ -295,6 +303,8 @@ def decode_record(data: bytes) -> NodeRecord:
             record.kinds = value.split(",")
         elif name == "search":
             record.search_digest = value
+        elif name == "idle":
+            record.idle_at = format_lineage(parse_lineage(value))
         elif name not in ("host", "hostname") and not name.startswith(_METADATA):
             _set_field(record, name, value)
         elif fits_in_address(word):

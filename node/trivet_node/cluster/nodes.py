@@ -74,6 +74,10 @@ class ClusterNode:
         self.history_id: str = ""
         # The IDs that this data has had before, each with the first offset at which it was no longer valid.
         self.earlier_ids: dict[str, int] = {}
+        # The lineage of an idle primary's last write, or empty: see server/replication/witnesses.py.
+        self.idle_at: str = ""
+        # The same in the latest failure report of each primary, by the reporter's ID.
+        self.idle_reports: dict[str, str] = {}
         # True while a replica loads the snapshot of a full synchronization.
         self.is_loading: bool = False
         self.slots: int = 0

@@ -157,6 +157,9 @@ def _update_from_header(state: ClusterState, sender: ClusterNode, message: Messa
         if not state.is_large():
             state.unannounced_nodes[sender.id] = sender
             state.todo |= ANNOUNCE_SOON
+    if message.kind in messages.HEARTBEATS:
+        # Two links lead to each node, so a heartbeat from before a write can arrive after the one that reports it.
+        sender.idle_at = message.sender.idle_at if message.sender.offset >= sender.offset else ""
     sender.offset = message.sender.offset
     sender.is_synced = message.sender.is_synced
     sender.history_id = message.sender.history_id
@@ -289,6 +292,8 @@ def _handle_gossip(state: ClusterState, sender: ClusterNode, message: Message) -
         elif node is not state.myself and node is not sender:
             if sender.is_primary():
                 record_report(state, node, sender, record.flags & (PFAIL | FAIL) != 0)
+                if record.idle_at or node.idle_reports:
+                    node.idle_reports[sender.id] = record.idle_at
             replace_failing_address(state, node, record)
         if node is not None and node.introduction is Introduction.NOT_VOUCHED:
             introductions.vouch(state, node, sender)

@@ -36,7 +36,8 @@ def sample_nodes(state: ClusterState) -> list[ClusterNode]:
     """Return the nodes for an ordinary heartbeat: PFAIL nodes, unannounced changes and a random sample.
 
     In a large cluster the sample seldom has a certain node. So failed nodes that still own slots are always mentioned:
-    a node that has missed the FAIL message needs the reports for its vote.
+    a node that has missed the FAIL message needs the reports for its vote. The same holds for an idle one in any
+    cluster, because its replica may need the reports to stand for election.
     """
     candidates = known_nodes(state)
     if len(candidates) <= GOSSIP_SAMPLE:
@@ -45,7 +46,8 @@ def sample_nodes(state: ClusterState) -> list[ClusterNode]:
     has_news = len(state.unannounced_nodes) != 0
     is_large = state.is_large()
     for node in candidates:
-        needs_reports = node.flags & PFAIL != 0 or (is_large and node.flags & FAIL != 0 and node.slots != 0)
+        awaits_successor = node.flags & FAIL != 0 and node.slots != 0
+        needs_reports = node.flags & PFAIL != 0 or (awaits_successor and (is_large or node.idle_at != ""))
         if needs_reports or (has_news and node.id in state.unannounced_nodes):
             chosen[node.id] = node
     return list(chosen.values())
@@ -63,6 +65,11 @@ def send(state: ClusterState, link: int, kind: str, data: bytes) -> None:
 def broadcast(state: ClusterState, kind: str, parts: list[bytes]) -> None:
     """Send a message other than a heartbeat to all connected nodes."""
     send_to_all(state, kind, messages.encode_message(kind, _header(state), parts))
+
+
+def announce(state: ClusterState) -> None:
+    """Send a heartbeat to all connected nodes."""
+    send_to_all(state, messages.PONG, encode_heartbeat(state, messages.PONG, sample_nodes(state)))
 
 
 def send_to_all(state: ClusterState, kind: str, data: bytes) -> None:
