@@ -7,7 +7,7 @@ from contextlib import ExitStack, asynccontextmanager
 import anyio
 import pytest
 
-from tests.support.clusters import CLUSTERS, steady_cluster
+from tests.support.clusters import KINDS, steady_cluster
 from tests.support.processes import require_redis_server
 from tests.support.servers import STARTERS, running_servers
 from tests.support.shells import SHELLS, Entered, Shell, collected_errors, run_in_shell
@@ -72,16 +72,14 @@ def steady_clock(monkeypatch):
 
 
 @pytest.fixture(scope="package")
-def shared_cluster(tmp_path_factory):
+def shared_cluster():
     """A function that returns the cluster of a kind. Each starts once, whatever the order of the tests."""
     require_redis_server()
     with ExitStack() as stack:
-        yield functools.cache(
-            lambda kind: stack.enter_context(steady_cluster(kind, tmp_path_factory.mktemp("cluster")))
-        )
+        yield functools.cache(lambda kind: stack.enter_context(steady_cluster(kind)))
 
 
-@pytest.fixture(params=marked(sorted(CLUSTERS)))
+@pytest.fixture(params=marked(KINDS))
 def cluster(request, shared_cluster):
     """A cluster without keys that tests share. They restore its nodes, slots and settings."""
     running = shared_cluster(request.param)
@@ -90,11 +88,10 @@ def cluster(request, shared_cluster):
     return running
 
 
-@pytest.fixture(params=marked(sorted(CLUSTERS)))
-def own_cluster(request, tmp_path):
+@pytest.fixture(params=marked(KINDS))
+def own_cluster(request):
     """A cluster for one test, which may change it."""
-    require_redis_server()
-    with steady_cluster(request.param, tmp_path) as running:
+    with steady_cluster(request.param) as running:
         yield running
 
 

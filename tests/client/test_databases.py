@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.processes import ServerProcess, start_trivet_node, wait_until
+from tests.support.clusters import form_cluster
+from tests.support.processes import ServerProcess, start_trivet_node
 from trivet_client import DatabaseRefused
 
 
@@ -13,8 +14,7 @@ def cluster_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerPro
     """A cluster of one node with four databases."""
     options = ["--cluster-enabled", "yes", "--cluster-databases", "4", "--cluster-node-timeout", "1000"]
     with start_trivet_node(tmp_path_factory.mktemp("databases"), *options) as node:
-        assert node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
-        wait_until(lambda: b"cluster_state:ok" in node.call("CLUSTER", "INFO"), 10, "the cluster is up")
+        form_cluster([node])
         yield node
 
 

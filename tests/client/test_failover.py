@@ -8,7 +8,7 @@ import anyio
 import pytest
 
 from tests.support.client_checks import PATIENCE_S, around_one_fault, blocked_clients, eventually, first_message
-from tests.support.clusters import redis_cluster, trivet_cluster
+from tests.support.clusters import kit_cluster
 from tests.support.processes import require_redis_server, wait_until
 from tests.support.shells import SHELLS
 from tests.support.tools import NEWER_SERVERS, newer_server
@@ -20,7 +20,6 @@ pytestmark = pytest.mark.long
 NEVER_S = 3600.0
 # The checks need the roles that the cluster had at its start, so a node that stalls for a moment must keep its role.
 DOWN_AFTER_MS = 3000
-NODE_TIMEOUT = ("--cluster-node-timeout", str(DOWN_AFTER_MS))
 # All checks share one interpreter, so faster writers would starve the others on a busy machine.
 WRITE_EVERY_S = 0.2
 
@@ -178,16 +177,15 @@ class Failover:
         pytest.param("redis", signal.SIGSTOP, marks=pytest.mark.long),
     ],
 )
-def test_a_primary_dies_or_freezes(kind, number, tmp_path):
+def test_a_primary_dies_or_freezes(kind, number):
     require_redis_server()
-    running = trivet_cluster(tmp_path, DOWN_AFTER_MS) if kind == "trivet" else redis_cluster(tmp_path, *NODE_TIMEOUT)
-    with running as cluster:
+    with kit_cluster(kind, DOWN_AFTER_MS) as cluster:
         Failover(cluster, number).run()
 
 
 @pytest.mark.release
 @pytest.mark.parametrize("name", NEWER_SERVERS)
-def test_clusters_of_newer_servers(name, tmp_path):
+def test_clusters_of_newer_servers(name):
     require_redis_server()
-    with redis_cluster(tmp_path, *NODE_TIMEOUT, program=str(newer_server(name))) as cluster:
+    with kit_cluster("redis", DOWN_AFTER_MS, program=str(newer_server(name))) as cluster:
         Failover(cluster, signal.SIGKILL).run()

@@ -16,13 +16,14 @@ from tests.support.cluster_processes import (
     NODE_TIMEOUT_MS,
     PATIENT,
     cli,
-    create,
     info,
+    is_in_sync,
     is_ok,
     nodes,
     set_node_timeout,
     start_node,
 )
+from tests.support.clusters import form_cluster
 from tests.support.processes import (
     HOST,
     ServerProcess,
@@ -32,6 +33,23 @@ from tests.support.processes import (
     wait_until,
 )
 from tests.support.servers import caught_up
+
+
+def create(servers: list[ServerProcess], replicas: int) -> None:
+    """Form a cluster with redis-cli, and wait until all nodes are up and in sync.
+
+    The nodes need a long node timeout, such as PATIENT: redis-cli waits for ever if a handshake is given up.
+    """
+    addresses = [f"{HOST}:{server.port}" for server in servers]
+    output = cli("--cluster", "create", *addresses, "--cluster-replicas", replicas, "--cluster-yes")
+    assert "[OK] All 16384 slots covered." in output, output
+    wait_until(lambda: all(is_ok(server) for server in servers), 30, "the cluster to be ok")
+    wait_until(lambda: all(is_in_sync(server) for server in servers), 30, "the replicas to be in sync")
+    wait_until(lambda: all(listed_nodes(server) == len(servers) for server in servers), 30, "all replicas to be listed")
+
+
+def listed_nodes(server: ServerProcess) -> int:
+    return sum(len(entry) - 2 for entry in server.call("CLUSTER", "SLOTS"))
 
 
 def replicas_of(servers: list[ServerProcess], primary: ServerProcess) -> list[ServerProcess]:
@@ -190,7 +208,7 @@ def test_redis_py_receives_shard_messages(formed: list[ServerProcess]) -> None:
 def test_a_cluster_without_sentinels_heals_itself(tmp_path: Path) -> None:
     require_redis_server()
     with nodes(tmp_path, 6, *PATIENT) as servers:
-        create(servers, 1)
+        form_cluster(servers, 1)
         primary = next(server for server in servers if server.call("SET", "a", "1") == b"OK")
         [replica] = replicas_of(servers, primary)
         wait_until(lambda: replica.call("DBSIZE") == 1, 20, "the write to be replicated")
@@ -203,7 +221,7 @@ def test_a_cluster_without_sentinels_heals_itself(tmp_path: Path) -> None:
 def test_nodes_conf_survives_a_restart_of_all_nodes(tmp_path: Path) -> None:
     require_redis_server()
     with nodes(tmp_path, 3, *PATIENT) as servers:
-        create(servers, 0)
+        form_cluster(servers)
         before = [names_and_slots(server) for server in servers]
         for server in servers:
             server.kill()

@@ -1,10 +1,8 @@
 """A node that imports a slot learns of a failover of its source, so that the move can continue."""
 
-from pathlib import Path
-
 import pytest
 
-from tests.support.clusters import CLUSTERS
+from tests.support.clusters import KINDS, kit_cluster
 from tests.support.processes import HOST
 from trivet_client.options import Options
 from trivet_deploy.admin.cluster.rebalancing import unfinished_moves
@@ -15,9 +13,9 @@ from trivet_wire.slots import key_slot
 FAILOVER_TIMEOUT_S = 20.0
 
 
-@pytest.mark.parametrize("kind", CLUSTERS)
-async def test_an_importing_node_learns_the_new_owner(kind: str, tmp_path: Path) -> None:
-    with CLUSTERS[kind](tmp_path) as running:
+@pytest.mark.parametrize("kind", KINDS)
+async def test_an_importing_node_learns_the_new_owner(kind: str) -> None:
+    with kit_cluster(kind) as running:
         source, target, _ = running.primary_ports()
         key = running.key_of(source)
         slot, successor = int(key_slot(key)), running.replica_port(key)

@@ -4,7 +4,8 @@ import socket
 import threading
 from pathlib import Path
 
-from tests.support.cluster_processes import PATIENT, is_in_sync, is_ok, nodes
+from tests.support.cluster_processes import PATIENT, is_in_sync, nodes
+from tests.support.clusters import form_cluster
 from tests.support.processes import ServerProcess, read_reply, wait_until
 from trivet_wire.connection import ErrorReply, encode_request
 
@@ -34,12 +35,7 @@ class Writer(threading.Thread):
 
 def test_no_acknowledged_write_is_lost(tmp_path: Path) -> None:
     with nodes(tmp_path, 2, *PATIENT) as (primary, replica):
-        assert primary.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
-        assert replica.call("CLUSTER", "MEET", *primary.address) == b"OK"
-        primary_id = primary.call("CLUSTER", "MYID")
-        wait_until(lambda: primary_id in replica.call("CLUSTER", "NODES"), 10, "the nodes know each other")
-        assert replica.call("CLUSTER", "REPLICATE", primary_id) == b"OK"
-        wait_until(lambda: is_ok(replica) and is_in_sync(replica), 10, "the replica is in sync")
+        form_cluster([primary, replica], replicas=1)
         writers = [Writer(primary, f"key:{number}") for number in range(_WRITERS)]
         for writer in writers:
             writer.start()

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_processes import PATIENT, cli, create, is_ok, start_node
+from tests.support.cluster_processes import PATIENT, cli, is_ok, start_node
+from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, ServerProcess, require_redis_server, start_redis_server, wait_until
 from tests.support.writer import KEYS, Writer
 
@@ -32,7 +33,7 @@ def servers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Ser
             )
             for _ in range(4)
         ]
-        create(servers[:3], 0)
+        form_cluster(servers[:3])
         yield servers
 
 

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_processes import PATIENT, cli, create, is_ok, nodes, start_node
+from tests.support.cluster_processes import PATIENT, cli, is_ok, nodes, start_node
+from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, ServerProcess, require_redis_server, start_trivet_node, wait_until
 from tests.support.writer import KEYS, Writer
 from trivet_wire.slots import key_slot
@@ -15,7 +16,7 @@ from trivet_wire.slots import key_slot
 def formed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[ServerProcess]]:
     require_redis_server()
     with nodes(tmp_path_factory.mktemp("cluster"), 3, *PATIENT) as servers:
-        create(servers, 0)
+        form_cluster(servers)
         yield servers
 
 

@@ -1,25 +1,20 @@
 """A primary that returns after its replica took over must acknowledge no write: the write would be lost."""
 
 import contextlib
-import signal
 import socket
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
-from tests.support.clusters import NODE_TIMEOUT_MS, RunningCluster, form_cluster
 from tests.support.processes import (
     HOST,
-    ServerProcess,
     call,
     read_reply,
-    require_redis_server,
-    start_trivet_node,
     wait_until,
 )
+from trivet_deploy import LocalCluster
 from trivet_wire.connection import ErrorReply, encode_request
 
 KEY = b"{a}"
@@ -27,14 +22,12 @@ WRITERS = 10
 
 
 @pytest.fixture
-def servers(tmp_path: Path) -> Iterator[dict[int, ServerProcess]]:
-    """Six nodes by their ports."""
-    require_redis_server()
-    options = ("--cluster-enabled", "yes", "--cluster-node-timeout", str(NODE_TIMEOUT_MS))
-    options += ("--repl-diskless-sync-delay", "0")
-    with contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(start_trivet_node(tmp_path, *options)) for _ in range(6)]
-        yield {node.port: node for node in nodes}
+def cluster() -> Iterator[LocalCluster]:
+    cluster = LocalCluster()
+    # The writes must wait in the sockets of the paused node itself.
+    cluster.uses_links = False
+    with cluster:
+        yield cluster
 
 
 def write_until_redirected(port: int) -> int:
@@ -66,16 +59,11 @@ def wait_for_takeover(replica_port: int) -> None:
     wait_until(lambda: isinstance(call(replica_port, "INCR", KEY), int), 20, "the replica takes over")
 
 
-def wait_until_synchronized(cluster: RunningCluster, port: int) -> None:
-    wait_until(cluster.is_whole, 60, "the old primary is a replica")
-    wait_until(lambda: call(port, "ROLE")[3] == b"connected", 60, "the replica is connected")
-
-
-def test_a_paused_primary_runs_no_write_that_is_lost(servers: dict[int, ServerProcess]) -> None:
-    cluster = form_cluster("trivet", list(servers.values()))
-    old, new = cluster.primary_port(KEY), cluster.replica_port(KEY)
-    servers[old].send_signal(signal.SIGSTOP)
-    with writers(old):
-        wait_for_takeover(new)
-        servers[old].send_signal(signal.SIGCONT)
-    wait_until_synchronized(cluster, old)
+def test_a_paused_primary_runs_no_write_that_is_lost(cluster: LocalCluster) -> None:
+    old, [new] = cluster.primary_of(KEY), cluster.replicas_of(KEY)
+    cluster.pause(old)
+    with writers(old.port):
+        wait_for_takeover(new.port)
+        cluster.resume(old)
+    cluster.wait_healthy(60)
+    wait_until(lambda: call(old.port, "ROLE")[3] == b"connected", 60, "the old primary is a connected replica")

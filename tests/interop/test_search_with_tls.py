@@ -11,9 +11,9 @@ from redis.commands.search.query import Query
 from redis.exceptions import NoPermissionError, ResponseError
 
 from tests.support.certificates import Certificates
-from tests.support.cluster_processes import PATIENT, is_ok, start_node
-from tests.support.processes import HOST, free_port, wait_until
-from trivet_wire.slots import SLOT_COUNT
+from tests.support.cluster_processes import PATIENT, start_node
+from tests.support.clusters import form_cluster
+from tests.support.processes import HOST, free_port
 
 PASSWORD = "a password"
 SHARDS = 3
@@ -28,12 +28,7 @@ def connect(tmp_path):
     tls = {"ssl_ca_certs": str(files.authority), "ssl_certfile": str(files.certificate), "ssl_keyfile": str(files.key)}
     with ExitStack() as stack:
         nodes = [stack.enter_context(start_node(tmp_path, *files.options(port), *protection)) for port in ports]
-        for number, node in enumerate(nodes):
-            first, end = (each * SLOT_COUNT // SHARDS for each in (number, number + 1))
-            assert node.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1) == b"OK"
-            assert node.call("CLUSTER", "ADDSLOTSRANGE", first, end - 1) == b"OK"
-            assert node.call("CLUSTER", "MEET", HOST, ports[0]) == b"OK"
-        wait_until(lambda: all(map(is_ok, nodes)), 30, "the cluster to be ok")
+        form_cluster(nodes)
         for node in nodes:
             assert node.call("ACL", "SETUSER", "reader", "on", f">{PASSWORD}", "+@all", "~book:1*") == b"OK"
             assert node.call("CONFIG", "SET", "requirepass", PASSWORD) == b"OK"

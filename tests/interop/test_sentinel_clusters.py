@@ -59,17 +59,17 @@ def count_primaries(among: list[int]) -> int:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[RunningCluster]:
+def cluster() -> Iterator[RunningCluster]:
     """A real redis-server cluster that leaves failovers to the sentinels."""
     require_redis_server()
-    with steady_cluster("redis", tmp_path / "nodes") as running:
+    with steady_cluster("redis") as running:
         yield running
 
 
 def test_every_shard_of_a_redis_cluster_is_monitored_and_failed_over(cluster, tmp_path, time_limit) -> None:
     with watched(tmp_path, cluster, down_after_ms=60_000) as sentinels:
         before = ports(sentinels[0])
-        assert sorted(before) == ["c-00000000", "c-00001555", "c-00002aab"]
+        assert sorted(before) == ["c-00000000", "c-00001555", "c-00002aaa"]
         assert sorted(before.values()) == cluster.primary_ports()
         victim = before["c-00001555"]
         # The other shards must keep their primaries, also if these stall on a busy machine.

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from tests.support.cluster_processes import PATIENT, start_node
+from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, ServerProcess, call, read_reply, wait_until
 from trivet_wire.connection import ErrorReply, encode_request
 from trivet_wire.slots import key_slot
@@ -29,12 +30,9 @@ class Nodes:
         self.all = processes
         self.ids = {node.port: bytes(node.call("CLUSTER", "MYID")) for node in processes}
 
-    def form_cluster(self) -> None:
-        for node in self.all[1:]:
-            assert self.source.call("CLUSTER", "MEET", HOST, node.port) == b"OK"
-        ranges = ((0, 5460), (5461, 10922), (10923, 16383))
-        for node, (first, last) in zip(self.all, ranges, strict=False):
-            assert node.call("CLUSTER", "ADDSLOTSRANGE", first, last) == b"OK"
+    def form(self) -> None:
+        form_cluster(self.all[:3])
+        assert self.source.call("CLUSTER", "MEET", *self.replica.address) == b"OK"
         wait_until(self.is_healthy, TIMEOUT_S, "the cluster is healthy")
         assert self.replica.call("CLUSTER", "REPLICATE", self.ids[self.target.port]) == b"OK"
         wait_until(lambda: self.replica.call("ROLE")[3] == b"connected", TIMEOUT_S, "the replica follows")
@@ -86,7 +84,7 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
     options = ("--repl-diskless-sync-delay", "0", "--appendonly", "yes")
     with contextlib.ExitStack() as stack:
         nodes = Nodes([stack.enter_context(start_node(tmp_path, *PATIENT, *options)) for _ in range(4)])
-        nodes.form_cluster()
+        nodes.form()
         nodes.fill()
         yield nodes
 

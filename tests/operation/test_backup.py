@@ -19,7 +19,7 @@ from click.testing import CliRunner
 
 from tests.operation.site import TIMEOUT_S, contents, used_site
 from tests.support.certificates import Certificates
-from tests.support.clusters import redis_cluster
+from tests.support.clusters import kit_cluster
 from tests.support.manual import examples
 from tests.support.processes import (
     HOST,
@@ -272,7 +272,7 @@ def test_redis_as_source_and_target(cluster: LocalCluster, saved: Saved, tmp_pat
     require_redis_server()
     with (
         start_redis_server(tmp_path, *DEBUG) as single,
-        redis_cluster(tmp_path, *DEBUG, "--cluster-node-timeout", "10000") as shards,
+        kit_cluster("redis", 10_000, {"enable-debug-command": "yes"}) as shards,
     ):
         address = f"{HOST}:{shards.ports[-1]}"
         trivet("restore", saved[0], at(single))

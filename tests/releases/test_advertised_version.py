@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.releases.servers import TIMEOUT_S, running, server_of, upgrade
+from tests.releases.servers import running, server_of, upgrade
 from tests.releases.versions import CHECKOUT, install, output_of
-from tests.support.cluster_processes import is_ok
-from tests.support.processes import HOST, wait_until
+from tests.support.clusters import form_cluster
+from tests.support.processes import HOST
 from tests.support.servers import info
 
 
@@ -20,8 +20,7 @@ from tests.support.servers import info
 def test_a_new_node_gets_only_a_version_that_was_chosen(tmp_path, release, lines, expected):
     member = server_of(install(release) if release else CHECKOUT, "node", tmp_path, "cluster-enabled yes", *lines)
     with running(member, server_of(CHECKOUT, "node", tmp_path, "cluster-enabled yes")) as (_, new):
-        member.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-        wait_until(lambda: is_ok(member), TIMEOUT_S, "the member serves")
+        form_cluster([member])
         old_address, new_address = (f"{HOST}:{node.port}" for node in (member, new))
         output_of(
             *CHECKOUT.trivet, "cluster", "add-node", new_address, old_address, "--replica-of", old_address, "--yes"

@@ -6,7 +6,7 @@ import pytest
 
 from tests.releases.servers import TIMEOUT_S, running, server_of, upgrade, wait_until_follows
 from tests.releases.versions import CHECKOUT, install
-from tests.support.cluster_processes import is_ok
+from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, require_redis_server, start_redis_server, start_trivet_node, wait_until
 from tests.support.servers import info
 from tests.support.voters import VotedShard, wait_for_count
@@ -68,8 +68,7 @@ def test_an_old_member_leaves_before_a_document_is_acknowledged(tmp_path):
 def test_a_slot_with_a_document_does_not_move_to_an_old_node(tmp_path):
     servers = [server_of(version, "node", tmp_path, "cluster-enabled yes") for version in (CHECKOUT, install("0.5"))]
     with running(*servers) as (new, old):
-        new.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-        wait_until(lambda: is_ok(new), TIMEOUT_S, "the node serves")
+        form_cluster([new])
         # The first and the last slot.
         keys = ("{06S}", "{39296}")
         assert [new.call("CLUSTER", "KEYSLOT", key) for key in keys] == [0, 16383]

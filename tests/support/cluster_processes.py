@@ -1,4 +1,4 @@
-"""Clusters of Trivet nodes that tests form with redis-cli."""
+"""Nodes in cluster mode that have not joined a cluster yet, and questions about their state."""
 
 import contextlib
 import subprocess
@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from tests.support.processes import HOST, ServerProcess, require_redis_server, start_trivet_node, wait_until
+from tests.support.processes import ServerProcess, require_redis_server, start_trivet_node
 from trivet_wire.reply_parsing import info_fields
 
 NODE = [sys.executable, "-m", "trivet_node"]
@@ -45,23 +45,6 @@ def cli(*arguments: str | int, standard_input: str = "") -> str:
         check=False,
     )
     return done.stdout + done.stderr
-
-
-def create(servers: list[ServerProcess], replicas: int) -> None:
-    """Form a cluster with redis-cli, and wait until all nodes are up and in sync.
-
-    The nodes need a long node timeout, such as PATIENT: redis-cli waits for ever if a handshake is given up.
-    """
-    addresses = [f"{HOST}:{server.port}" for server in servers]
-    output = cli("--cluster", "create", *addresses, "--cluster-replicas", replicas, "--cluster-yes")
-    assert "[OK] All 16384 slots covered." in output, output
-    wait_until(lambda: all(is_ok(server) for server in servers), 30, "the cluster to be ok")
-    wait_until(lambda: all(is_in_sync(server) for server in servers), 30, "the replicas to be in sync")
-    wait_until(lambda: all(listed_nodes(server) == len(servers) for server in servers), 30, "all replicas to be listed")
-
-
-def listed_nodes(server: ServerProcess) -> int:
-    return sum(len(entry) - 2 for entry in server.call("CLUSTER", "SLOTS"))
 
 
 def info(server: ServerProcess) -> dict[str, str]:

@@ -1,25 +1,39 @@
-"""Complete clusters for tests: six servers on loopback, three primaries with one replica each."""
+"""Clusters for tests. A test forms one by hand only if it tests the forming.
+
+kit_cluster() starts one with the test kit. If a test must start the nodes itself, for example with other options for
+each, form_cluster() joins them as `trivet up` does.
+"""
 
 import contextlib
 import os
 import signal
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from tests.support.processes import HOST, ServerProcess, call, start_server, wait_until
+import trio
+
+from tests.support.processes import HOST, ServerProcess, call, require_redis_server, wait_until
 from trivet_deploy import LocalCluster
+from trivet_deploy.admin.cluster import formation
+from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 
+KINDS: Final = ("redis", "trivet")
 NODE_TIMEOUT_MS: Final = 1000
 _STEADY_TIMEOUT_MS: Final = 10_000
-FORMING_TIMEOUT_S: Final = 20.0
+FORMING_TIMEOUT_S: Final = 30.0
+_REDIS_SETTINGS: Final = {
+    # CLUSTER SLOTS shows a replica after its first replicated byte, which is a ping here.
+    "repl-ping-replica-period": 1,
+    # The kit prefers host names, but clients must work with this default of Redis.
+    "cluster-preferred-endpoint-type": "ip",
+}
 
 
 class RunningCluster:
-    """A running cluster of some kind (see CLUSTERS) that serves all slots. Ports identify its nodes."""
+    """A running cluster of one of the KINDS that serves all slots. Ports identify its nodes."""
 
     def __init__(self, kind: str, ports: list[int]) -> None:
         self.kind = kind
@@ -97,84 +111,56 @@ class RunningCluster:
         raise AssertionError("no node returns the slots")
 
 
-def form_cluster(kind: str, servers: list[ServerProcess]) -> RunningCluster:
-    """Form a cluster of six, with one replica for each primary. Return when all replicas are connected.
-
-    A handshake ends after the node timeout, so CLUSTER MEET is repeated. redis-cli sends it once, and waits for ever.
-    """
-    for epoch, server in enumerate(servers, 1):
-        assert server.call("CLUSTER", "SET-CONFIG-EPOCH", epoch) == b"OK"
-    for primary, slots in zip(servers[:3], [(0, 5460), (5461, 10922), (10923, 16383)], strict=True):
-        assert primary.call("CLUSTER", "ADDSLOTSRANGE", *slots) == b"OK"
-    ids = {server.port: server.call("CLUSTER", "MYID") for server in servers}
-
-    def have_met() -> bool:
-        strangers = [(one, port) for one in servers for port in ids if ids[port] not in one.call("CLUSTER", "NODES")]
-        for one, port in strangers:
-            one.call("CLUSTER", "MEET", HOST, port)
-        return not strangers
-
-    wait_until(have_met, FORMING_TIMEOUT_S, "the nodes know each other")
-    for primary, replica in zip(servers[:3], servers[3:], strict=True):
-        assert replica.call("CLUSTER", "REPLICATE", ids[primary.port]) == b"OK"
-    return _when_whole(RunningCluster(kind, list(ids)))
-
-
-def _when_whole(cluster: RunningCluster) -> RunningCluster:
-    wait_until(cluster.is_whole, FORMING_TIMEOUT_S, "the cluster is whole")
-    wait_until(lambda: _replicas_are_linked(cluster), FORMING_TIMEOUT_S, "the replicas follow")
-    return cluster
+def form_cluster(servers: Sequence[ServerProcess], replicas: int = 0) -> None:
+    """Join running nodes, and return when they are ready. The first ones become primaries, with `replicas` each."""
+    shards = len(servers) // (1 + replicas)
+    names = [str(server.port) for server in servers]
+    members = tuple(
+        formation.Member(names[index], Address(*server.address), names[index % shards] if index >= shards else "")
+        for index, server in enumerate(servers)
+    )
+    layout = formation.Layout(members, sentinels=())
+    trio.run(formation.form, layout, FORMING_TIMEOUT_S)
+    trio.run(formation.wait_until_ready, layout, FORMING_TIMEOUT_S)
+    if replicas:
+        _when_whole(RunningCluster("", [server.port for server in servers]))
 
 
 @contextlib.contextmanager
-def redis_cluster(directory: Path, *further: str, program: str = "redis-server") -> Iterator[RunningCluster]:
-    """Run a cluster of six real redis-servers. `further` are more options."""
-    # CLUSTER SLOTS shows a replica after its first replicated byte, which is a ping here.
-    prompt = ["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"]
-    options = ["--cluster-enabled", "yes", "--cluster-node-timeout", str(NODE_TIMEOUT_MS), *prompt, *further]
-    servers: list[ServerProcess] = []
-    try:
-        for _ in range(6):
-            servers.append(start_server([program], directory, *options))
-        yield form_cluster("redis", servers)
-    finally:
-        for server in servers:
-            server.kill()
-
-
-@contextlib.contextmanager
-def trivet_cluster(_directory: Path, down_after_ms: int = NODE_TIMEOUT_MS) -> Iterator[RunningCluster]:
-    """Run Trivet's own cluster of six nodes with three sentinels."""
-    cluster = LocalCluster(sentinels=3, down_after_ms=down_after_ms)
+def kit_cluster(
+    kind: str,
+    down_after_ms: int = NODE_TIMEOUT_MS,
+    settings: Mapping[str, str | int] | None = None,
+    program: str = "redis-server",
+) -> Iterator[RunningCluster]:
+    """Run three primaries with a replica each: Trivet's with three sentinels, or for the kind "redis" `program`."""
+    if kind == "trivet":
+        cluster = LocalCluster(sentinels=3, down_after_ms=down_after_ms, settings=settings)
+    else:
+        if program == "redis-server":
+            require_redis_server()
+        settings = {**_REDIS_SETTINGS, **(settings or {})}
+        cluster = LocalCluster(down_after_ms=down_after_ms, settings=settings, server=program)
     cluster.uses_links = False
     with cluster:
-        running = RunningCluster("trivet", [node.port for node in cluster.nodes])
-        # Each node lists a replica only after it has heard the replica's offset.
-        wait_until(running.is_whole, FORMING_TIMEOUT_S, "the cluster is whole")
-        yield running
+        yield _when_whole(RunningCluster(kind, [node.port for node in cluster.nodes]))
 
 
 @contextlib.contextmanager
-def steady_cluster(kind: str, directory: Path, program: str = "redis-server") -> Iterator[RunningCluster]:
+def steady_cluster(kind: str, program: str = "redis-server") -> Iterator[RunningCluster]:
     """Run a cluster for tests without faults. A node that stalls on a busy machine does not count as failed."""
     if kind == "trivet":
-        with trivet_cluster(directory, _STEADY_TIMEOUT_MS) as running:
+        with kit_cluster(kind, _STEADY_TIMEOUT_MS) as running:
             yield running
         return
     # Redis gossips more often with the short timeout, so the cluster forms sooner.
-    with redis_cluster(directory, "--cluster-replica-no-failover", "yes", program=program) as running:
+    with kit_cluster(kind, settings={"cluster-replica-no-failover": "yes"}, program=program) as running:
         for port in running.ports:
             assert running.call(port, "CONFIG", "SET", "cluster-node-timeout", _STEADY_TIMEOUT_MS) == b"OK"
         yield _when_whole(running)
 
 
-def _replicas_are_linked(cluster: RunningCluster) -> bool:
-    roles = [cluster.call(port, "ROLE") for port in cluster.ports]
-    return all(role[3] == b"connected" for role in roles if role[0] == b"slave")
-
-
-# Functions that start a cluster of each kind. Tests of the client run with all of them.
-CLUSTERS: Final[dict[str, Callable[[Path], contextlib.AbstractContextManager[RunningCluster]]]] = {
-    "redis": redis_cluster,
-    "trivet": trivet_cluster,
-}
+def _when_whole(cluster: RunningCluster) -> RunningCluster:
+    # Each node lists a replica only after it has heard the replica's offset.
+    wait_until(cluster.is_whole, FORMING_TIMEOUT_S, "the cluster is whole")
+    return cluster

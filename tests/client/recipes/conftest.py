@@ -87,7 +87,7 @@ def store_url(tmp_path_factory, shared_cluster):
             case [kind, "node"]:
                 port = stack.enter_context(start_server([program_of(kind)], directory)).port
             case ["valkey", "cluster"]:
-                port = stack.enter_context(steady_cluster("redis", directory, program_of("valkey"))).ports[0]
+                port = stack.enter_context(steady_cluster("redis", program_of("valkey"))).ports[0]
             case [kind, "cluster"]:
                 port = shared_cluster(kind).ports[0]
         return f"redis://{HOST}:{port}"

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import redis
 
-from tests.support.cluster_processes import create, info, is_ok, nodes, start_node
+from tests.support.cluster_processes import info, is_ok, nodes, start_node
+from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, wait_until
 from tests.support.writer import KEYS, Writer
 
@@ -21,7 +22,7 @@ STEPS = [
 
 def test_a_secret_is_introduced_and_changed_under_writes(tmp_path):
     with nodes(tmp_path, 3, *PATIENT, "--slowlog-log-slower-than", "0", "--loglevel", "debug") as members:
-        create(members, 0)
+        form_cluster(members)
         with Writer(members[0].port) as writer, redis.Redis(HOST, members[1].port).pubsub() as listener:
             listener.subscribe("news")
             assert listener.get_message(timeout=TIMEOUT_S)["type"] == "subscribe"

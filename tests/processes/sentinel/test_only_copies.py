@@ -47,7 +47,7 @@ class Store:
         for index in range(6):
             port = free_port()
             self.add_node(*CLUSTER, "--cluster-allow-replica-migration", "no", *options_of(index, port), port=port)
-        form_cluster("trivet", self.nodes)
+        form_cluster(self.nodes, replicas=1)
         self.primary, self.replica = self.nodes[0], self.nodes[3]
         return self.watch("monitor-cluster", 3, 1)
 

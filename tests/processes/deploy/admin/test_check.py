@@ -7,13 +7,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from tests.support.clusters import RunningCluster, redis_cluster
+from tests.support.clusters import RunningCluster, kit_cluster
 from tests.support.processes import (
     HOST,
     ServerProcess,
     call,
     free_port,
-    require_redis_server,
     start_redis_sentinel,
     wait_until,
 )
@@ -38,10 +37,9 @@ def wait_for(port: int, status: int, *rules: str) -> None:
 
 
 @pytest.fixture(params=["trivet", "redis"])
-def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[RunningCluster]:
+def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
     if request.param == "redis":
-        require_redis_server()
-        with redis_cluster(tmp_path, "--cluster-node-timeout", "10000") as running:
+        with kit_cluster("redis", 10_000) as running:
             yield running
     else:
         with LocalCluster(down_after_ms=10_000) as local:

@@ -6,6 +6,7 @@ from click.testing import CliRunner
 from tests.releases.servers import running, server_of
 from tests.releases.versions import CHECKOUT
 from tests.support.cluster_processes import is_ok, start_node
+from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, wait_until
 from trivet_deploy.admin.cluster import atomic
 from trivet_deploy.cli.cluster import cluster
@@ -19,8 +20,7 @@ OPTIONS = ("--cluster-node-timeout", "15000", "--cluster-secret", "sesame")
 @pytest.fixture
 def member(tmp_path):
     with start_node(tmp_path, *OPTIONS) as node:
-        node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-        wait_until(lambda: is_ok(node), 60, "the node serves")
+        form_cluster([node])
         assert node.call("FUNCTION", "LOAD", LIBRARY) == b"shop"
         assert node.call("SET", "key", "value") == b"OK"
         yield node

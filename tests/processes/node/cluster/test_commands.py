@@ -1,13 +1,13 @@
 """CLUSTER commands, compared with redis-server."""
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.support.cluster_node import OTHER_ID, TestClusterNode
 from tests.support.processes import ServerProcess, call, require_redis_server, start_redis_server, wait_until
+from trivet_deploy import LocalCluster
 from trivet_node.cluster.slots import range_of_slots
 
 
@@ -118,28 +118,15 @@ def test_info_has_the_fields_of_redis(redis: ServerProcess) -> None:
     ]
 
 
-def test_two_real_nodes_describe_a_failure_as_we_do(tmp_path: Path) -> None:
+def test_two_real_nodes_describe_a_failure_as_we_do() -> None:
     """CLUSTER SHARDS of redis-server 7.0 says `fail`. Its documentation says otherwise."""
     require_redis_server()
-    options = ["--cluster-enabled", "yes", "--cluster-node-timeout", "300"]
-    servers = [start_redis_server(tmp_path, *options) for _ in range(3)]
-    try:
-        for number, server in enumerate(servers):
-            server.call("CLUSTER", "SET-CONFIG-EPOCH", number + 1)
-            server.call("CLUSTER", "ADDSLOTSRANGE", number * 5000, number * 5000 + 4999)
-        for server in servers[1:]:
-            server.call("CLUSTER", "MEET", "127.0.0.1", servers[0].port)
-        wait_until(lambda: len(servers[0].call("CLUSTER", "SLOTS")) == 3, 10, "the nodes to meet")
-        wait_until(
-            lambda: all(b"cluster_size:3" in each.call("CLUSTER", "INFO") for each in servers), 10, "all to know"
-        )
-        servers[2].kill()
+    with LocalCluster(replicas=0, down_after_ms=300, server="redis-server") as cluster:
+        servers = cluster.nodes
+        cluster.kill(servers[2])
 
         def healths() -> set[bytes]:
             shards = [as_map(shard) for shard in call(servers[0].port, "CLUSTER", "SHARDS")]
             return {as_map(each)[b"health"] for shard in shards for each in shard[b"nodes"]}
 
         assert wait_until(lambda: healths() - {b"online"}, 10, "the failure to be seen") == {b"fail"}
-    finally:
-        for server in servers:
-            server.kill()
