@@ -6,7 +6,6 @@ import signal
 import socket
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +20,7 @@ from tests.support.processes import (
     wait_until,
 )
 from tests.support.servers import WITHOUT_PINGS, caught_up, info, replicate, running_servers
+from tests.support.tcp_proxy import Break, TcpProxy, unchanged
 from tests.support.value_samples import contents, random_changes, requests_for, send_requests, without_negative_zero
 from trivet_wire.connection import ErrorReply, encode_request
 
@@ -180,66 +180,34 @@ def test_a_broken_link_continues_by_partial_resynchronization(
         assert "sync_partial_ok:5" in stats
 
 
-class Proxy:
-    """Forwards TCP connections to a server, one after the other, and can break them."""
-
-    def __init__(self, target_port: int) -> None:
-        self.port = free_port()
-        self.passed_bytes = 0
-        self.break_after = 1 << 60
-        self._target_port = target_port
-        self._listener = socket.create_server((HOST, self.port))
-        self._open: list[socket.socket] = []
-        threading.Thread(target=self._accept, daemon=True).start()
-
-    def _accept(self) -> None:
-        while True:
-            try:
-                near, _ = self._listener.accept()
-                far = socket.create_connection((HOST, self._target_port))
-            except OSError:
-                return
-            self._open += [near, far]
-            for source, target, counts in ((near, far, False), (far, near, True)):
-                threading.Thread(target=self._copy, args=(source, target, counts), daemon=True).start()
-
-    def _copy(self, source: socket.socket, target: socket.socket, counts: bool) -> None:
-        with suppress(OSError):
-            while data := source.recv(4096):
-                # The test can raise the limit meanwhile. A link that has lost bytes must still break.
-                limit = self.break_after
-                target.sendall(data[: max(0, limit - self.passed_bytes)] if counts else data)
-                self.passed_bytes += len(data) if counts else 0
-                if self.passed_bytes >= limit:
-                    break
-        for end in (source, target):
-            with suppress(OSError):
-                end.shutdown(socket.SHUT_RDWR)
-
-    def close(self) -> None:
-        for end in (self._listener, *self._open):
-            end.close()
-
-    def __enter__(self) -> "Proxy":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_a_link_that_breaks_in_the_middle_of_a_snapshot(tmp_path: Path, primary_kind: str, replica_kind: str) -> None:
-    with running_servers(tmp_path, primary_kind, replica_kind) as (primary, replica), Proxy(primary.port) as proxy:
+    allowed_bytes = 20_000
+    is_mended = False
+
+    def limited(data: bytes) -> bytes:
+        nonlocal allowed_bytes
+        if is_mended:
+            return data
+        passed = data[:allowed_bytes]
+        allowed_bytes -= len(passed)
+        if not allowed_bytes:
+            raise Break(passed)
+        return passed
+
+    with (
+        running_servers(tmp_path, primary_kind, replica_kind) as (primary, replica),
+        TcpProxy(primary.port, lambda _: (unchanged, limited)) as proxy,
+    ):
         replica.call("SET", "old", "data")
         write_random(primary, 4, 3000)
         expected = stored(primary)
-        proxy.break_after = 20_000
         assert replica.call("REPLICAOF", HOST, proxy.port) == b"OK"
-        wait_until(lambda: proxy.passed_bytes >= 20_000, 10, "the link has broken")
+        wait_until(lambda: allowed_bytes == 0, 10, "the link has broken")
         if replica_kind == "trivet":
             # The old data stay until the new snapshot is complete.
             assert replica.call("GET", "old") == b"data"
-        proxy.break_after = 1 << 60
+        is_mended = True
         wait_until(lambda: info(replica)["master_link_status"] == "up", 20, "the link is up")
         assert stored(replica) == expected
 

@@ -12,7 +12,7 @@ import anyio
 import pytest
 
 from tests.support.client_checks import eventually
-from tests.support.lost_replies import losing_replies
+from tests.support.lost_replies import LosingProxy
 from tests.support.moving_slot import MovingSlot
 from tests.support.processes import HOST, run_program, wait_until
 from tests.support.shells import Entered
@@ -182,7 +182,7 @@ def test_different_arguments_have_different_keys():
 
 def test_lost_replies(server, blocking):
     direct = Cache(blocking, "c", **PATIENT)
-    with losing_replies(server.port) as proxy, Client(HOST, proxy.port) as client:
+    with LosingProxy(server.port) as proxy, Client(HOST, proxy.port) as client:
         cache = Cache(client, "c", wait_timeout_s=0, **PATIENT)
         assert cache.get_or_load("key", itertools.count().__next__) == direct.get("key") == 0
         proxy.meanwhile = lambda: direct.invalidate("key")

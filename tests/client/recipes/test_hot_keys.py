@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.client_checks import calls_of
-from tests.support.lost_replies import losing_replies
+from tests.support.lost_replies import LosingProxy
 from tests.support.moving_slot import MovingSlot
 from tests.support.processes import HOST, wait_until
 from trivet_client import NearCache
@@ -77,7 +77,7 @@ def test_copies_expire(server):
 
 
 def test_lost_replies_neither_count_twice_nor_undo_a_later_write(server):
-    with losing_replies(server.port) as proxy, Client(HOST, proxy.port) as client, Client(HOST, server.port) as direct:
+    with LosingProxy(server.port) as proxy, Client(HOST, proxy.port) as client, Client(HOST, server.port) as direct:
         counter = ShardedCounter(client, "views")
         counter.incr(3)
         assert proxy.lost

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from tests.support.lost_replies import losing_replies
+from tests.support.lost_replies import LosingProxy
 from tests.support.processes import HOST
 from trivet_client.recipes import Standing
 from trivet_client.sync import Client
@@ -44,7 +44,7 @@ def test_against_a_sorted_list(server, lowest_first):
 
 
 def test_lost_replies_count_once(server):
-    with losing_replies(server.port) as proxy, Client(HOST, proxy.port) as client:
+    with LosingProxy(server.port) as proxy, Client(HOST, proxy.port) as client:
         board = Leaderboard(client, "race")
         assert [board.incr("ada", 2) for _ in range(3)] == [2, 4, 6]
         assert board.remove("ada")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.lost_replies import losing_replies
+from tests.support.lost_replies import LosingProxy
 from tests.support.processes import HOST, start_server
 from tests.support.servers import paused, replicate
 from tests.support.tools import newer_server
@@ -11,7 +11,7 @@ from trivet_client.sync import Client, ConnectionLost, recipes
 
 @pytest.fixture
 def lossy(server):
-    with losing_replies(server.port) as proxy, Client(HOST, proxy.port, decode_responses=True) as client:
+    with LosingProxy(server.port) as proxy, Client(HOST, proxy.port, decode_responses=True) as client:
         yield client
         assert len(proxy.lost) >= 3
 
@@ -52,7 +52,7 @@ def test_a_step_repeated_on_a_new_connection_still_waits_for_the_replica(tmp_pat
     with (
         start_server(program, tmp_path, "--repl-diskless-sync-delay", "0") as primary,
         start_server(program, tmp_path) as replica,
-        losing_replies(primary.port) as proxy,
+        LosingProxy(primary.port) as proxy,
         Client(HOST, proxy.port, retry_timeout_s=20) as patient,
     ):
         replicate(replica, primary.port)

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from tests.support.client_checks import eventually
-from tests.support.lost_replies import losing_replies
+from tests.support.lost_replies import LosingProxy
 from tests.support.processes import HOST, wait_until
 from trivet_client.sync import Client
 from trivet_client.sync.recipes import SessionStore
@@ -40,14 +40,14 @@ async def test_life_cycle(shell, store):
 
 @pytest.mark.shells("asyncio")
 async def test_lost_replies_change_no_result(shell, server):
-    with losing_replies(server.port) as proxy:
+    with LosingProxy(server.port) as proxy:
         async with shell.Client(HOST, proxy.port) as client:
             await check_life_cycle(shell.SessionStore(client, "web"))
     assert len(proxy.lost) >= 12
 
 
 def test_a_repeated_login_does_not_undo_a_logout(server, blocking):
-    with losing_replies(server.port) as proxy, Client(HOST, proxy.port) as client:
+    with LosingProxy(server.port) as proxy, Client(HOST, proxy.port) as client:
         proxy.meanwhile = lambda: SessionStore(blocking, "web").logout_all("ada")
         token = SessionStore(client, "web").create("ada")
     assert SessionStore(blocking, "web").get(token) is None

@@ -4,17 +4,15 @@ tests/simulation/failover/test_only_copies.py and test_best_copies.py have their
 """
 
 import contextlib
-import select
 import shutil
 import signal
-import socket
 import sys
-import threading
 
 import pytest
 
 from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
+from tests.support.tcp_proxy import TcpProxy, unchanged
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.connection import ErrorReply
 from trivet_wire.lineage import parse_lineage
@@ -274,33 +272,19 @@ class Firewall:
         self._is_blocking = False
 
     def options_of(self, index, node_port):
-        listener = self._stack.enter_context(socket.create_server((HOST, node_port + BUS_PORT_OFFSET)))
-        self._stack.callback(listener.shutdown, socket.SHUT_RDWR)
+        def filters(host):
+            return (self._filter if index == 0 or host == self.SOURCE else unchanged,) * 2
+
         port = free_port()
-        threading.Thread(target=self._accept, args=(listener, port, index == 0), daemon=True).start()
-        announced = ("--cluster-announce-ip", HOST, "--cluster-announce-bus-port", str(listener.getsockname()[1]))
+        proxy = self._stack.enter_context(TcpProxy(port, filters, node_port + BUS_PORT_OFFSET))
+        announced = ("--cluster-announce-ip", HOST, "--cluster-announce-bus-port", str(proxy.port))
         return ("--cluster-port", str(port), *announced, *(("--bind-source-addr", self.SOURCE) if index == 0 else ()))
 
     def block(self):
         self._is_blocking = True
 
-    def _accept(self, listener, port, is_first):
-        with contextlib.suppress(OSError):
-            while True:
-                near, (host, _) = listener.accept()
-                threading.Thread(
-                    target=self._relay, args=(near, port, is_first or host == self.SOURCE), daemon=True
-                ).start()
-
-    def _relay(self, near, port, is_concerned):
-        with near, contextlib.suppress(OSError), socket.create_connection((HOST, port)) as far:
-            other_ends = {near: far, far: near}
-            while True:
-                for source in select.select(other_ends, [], [])[0]:
-                    if not (data := source.recv(65536)):
-                        return
-                    if not (is_concerned and self._is_blocking):
-                        other_ends[source].sendall(data)
+    def _filter(self, data):
+        return b"" if self._is_blocking else data
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs a second loopback address")

@@ -1,13 +1,15 @@
 """A proxy between real clients and a real node drops some acknowledged writes, and the checkers name exactly those."""
 
+import itertools
 import random
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Iterator
+from functools import partial
 
 import pytest
 import trio
 
 from tests.support.processes import HOST
+from tests.support.tcp_proxy import TcpProxy, unchanged
 from trivet_client import Client
 from trivet_deploy import LocalServer
 from trivet_deploy.drills.checkers.fencing import check_fencing
@@ -23,60 +25,36 @@ from trivet_wire.requests import RequestParser
 pytestmark = pytest.mark.long
 
 
-class _LossyProxy:
-    """Relays connections to a node. Replaces every 20th unique write by a command that only replies OK."""
+class _LossyProxy(TcpProxy):
+    """Replaces every 20th unique write by a command that only replies OK."""
 
     def __init__(self, node_port: int) -> None:
-        self.port = 0
+        super().__init__(node_port, lambda _: (partial(self._rewrite, RequestParser()), unchanged))
         self.dropped: list[str] = []
-        self._node_port = node_port
-        self._unique_writes = 0
+        self._unique_writes = itertools.count(1)
 
-    async def serve(self, client: trio.SocketStream) -> None:
-        node = await trio.open_tcp_stream(HOST, self._node_port)
-        async with client, node, trio.open_nursery() as nursery:
-            nursery.start_soon(self._relay_replies, node, client)
-            await self._relay_requests(client, node)
-            nursery.cancel_scope.cancel()
-
-    async def _relay_requests(self, client: trio.SocketStream, node: trio.SocketStream) -> None:
-        parser = RequestParser()
-        # A client that ends may close its connection before it has read all replies.
-        with suppress(trio.BrokenResourceError):
-            async for data in client:
-                parser.feed(bytes(data))
-                while (request := parser.next()) is not None:
-                    await node.send_all(encode_command([b"UNWATCH"] if self._drops(request) else request))
-
-    async def _relay_replies(self, node: trio.SocketStream, client: trio.SocketStream) -> None:
-        with suppress(trio.BrokenResourceError):
-            async for data in node:
-                await client.send_all(data)
+    def _rewrite(self, parser: RequestParser, data: bytes) -> bytes:
+        parser.feed(data)
+        return b"".join(encode_command([b"UNWATCH"] if self._drops(each) else each) for each in iter(parser.next, None))
 
     def _drops(self, request: list[bytes]) -> bool:
         if request[0] != b"SET" or b"unique" not in request[1]:
             return False
-        self._unique_writes += 1
-        if self._unique_writes % 20:
+        if next(self._unique_writes) % 20:
             return False
         self.dropped.append(request[1].decode())
         return True
 
 
-@asynccontextmanager
-async def _lossy_proxy(node_port: int) -> AsyncIterator[_LossyProxy]:
-    proxy = _LossyProxy(node_port)
-    async with trio.open_nursery() as nursery:
-        [listener] = await trio.open_tcp_listeners(0, host=HOST)
-        proxy.port = listener.socket.getsockname()[1]
-        nursery.start_soon(trio.serve_listeners, proxy.serve, [listener])
-        yield proxy
-        nursery.cancel_scope.cancel()
+@pytest.fixture
+def proxy(trivet_server: LocalServer) -> Iterator[_LossyProxy]:
+    with _LossyProxy(trivet_server.port) as running:
+        yield running
 
 
-async def test_the_writes_that_a_proxy_drops_are_lost(trivet_server: LocalServer) -> None:
+async def test_the_writes_that_a_proxy_drops_are_lost(proxy: _LossyProxy) -> None:
     recording = Recording("test", "proxy", 7, [(0, 16383)])
-    async with _lossy_proxy(trivet_server.port) as proxy, Client(HOST, proxy.port, retry_lost="never") as client:
+    async with Client(HOST, proxy.port, retry_lost="never") as client:
         recorder = Recorder(recording)
         with trio.fail_after(60):
             async with trio.open_nursery() as nursery:
