@@ -28,6 +28,7 @@ OWN_SETTINGS: Final = {
     *("set-max-listpack-entries", "set-max-listpack-value"),
     "advertised-version",
     "availability-zone",
+    "busy-failover-timeout",
     "cluster-databases",
     "cluster-forget-failed-after",
     "cluster-isolation-timeout",

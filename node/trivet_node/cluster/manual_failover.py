@@ -10,6 +10,9 @@ After five seconds both give up. The replica then ignores late votes. The primar
 have confirmed its slots (confirmation.py), because it may not have heard of the new primary yet. It claims them with a
 new epoch, in case no other node has heard of it either.
 
+A primary that runs a long command waits for its end, but only for half of that time. Then it answers with the end of
+what it has sent. It has acknowledged no later write, and withholds those replies (server/output.py).
+
 CLUSTER FAILOVER FORCE begins with step 3. A primary that has restarted with older data than a replica has begins with
 step 2: it sends MFPAUSED without a request. (Redis: "CLUSTER manual failover" in cluster.c.)
 
@@ -193,8 +196,14 @@ def _pause_for(state: ClusterState, link: int, replica: ClusterNode, request: by
     state.effects.append(PauseWrites())
 
 
+def is_pause_overdue(state: ClusterState) -> bool:
+    """Return whether this primary must answer its replica now, although a command still runs."""
+    manual = state.manual_failover
+    return manual.replica_id != "" and not manual.has_paused and state.now_ms >= manual.until_ms - _TIMEOUT_MS // 2
+
+
 def report_paused(state: ClusterState) -> None:
-    """Tell the replica the end of this primary's stream. Writes are paused, and no command runs."""
+    """Tell the replica the end of this primary's stream. No later write may be acknowledged."""
     manual = state.manual_failover
     if manual.replica_id:
         assert state.myself.is_primary(), "a change of the role ends the manual failover"

@@ -384,6 +384,8 @@ class Config:
     latency_tracking: bool = setting(_YES_NO, True)
     latency_tracking_info_percentiles: tuple[float, ...] = setting(Percentiles(), (50.0, 99.0, 99.9))
     busy_reply_threshold: int = setting(_LONG, 5000, "lua-time-limit")
+    # Only in Trivet: the milliseconds after which a busy primary lets a replica replace it; 0: never.
+    busy_failover_timeout: int = setting(_LONG, 20_000)
     # Only in Trivet: the memory that Lua may keep for scripts, and the same again for functions.
     lua_memory_limit: int = setting(Memory(8 * _MB, LONG_MAX), _GB)
 

@@ -19,7 +19,7 @@ from typing import Final
 
 from trivet_node.clients.client import SUBSCRIBED
 from trivet_node.clients.pause import BY_CLUSTER, NO_END_MS, WRITES
-from trivet_node.cluster import invariants, search_transport
+from trivet_node.cluster import confirmation, invariants, manual_failover, search_transport
 from trivet_node.cluster.administration import apply_options
 from trivet_node.cluster.claims.ownership import outdated_slots
 from trivet_node.cluster.config_file import decode_config
@@ -204,6 +204,33 @@ def check_absence(server: Server, now_ms: int) -> bool:
     return holds_writes(server)
 
 
+def begin_silence(server: Server, now_ms: int) -> None:
+    """Hold writes and their replies, because this busy primary stops serving the bus, and may be replaced unawares."""
+    if server.cluster is not None:
+        confirmation.require_confirmation(server.cluster.state)
+        handle_event(server, Tick(), now_ms, is_busy=True)
+
+
+def hand_over_while_busy(server: Server) -> None:
+    """Let a manual failover go on without the running command, if it has waited long enough for its end."""
+    machine = server.cluster
+    # While slots move, only _pause_writes() can tell the replica who owns them.
+    if machine is not None and manual_failover.is_pause_overdue(machine.state) and not server.slot_exports:
+        server.log.warning("The manual failover goes on without the writes that this busy node has not acknowledged")
+        _report_replication(server, machine.state)
+        machine.writes_paused()
+        _carry_out(server, machine.take_effects(), True)
+
+
+def may_be_replaced(server: Server) -> bool:
+    """Return whether a replica may take over, or has done so, without the writes of the work that has just ended."""
+    if server.cluster is None:
+        return False
+    state = server.cluster.state
+    is_in_doubt = state.manual_failover.has_paused or state.unconfirmed_since_ms != NEVER
+    return lost_slots(server) or (is_in_doubt and holds_writes(server))
+
+
 def continue_slot_migrations(server: Server) -> None:
     """Do what is due for the slot migrations from and to this node. Call this about ten times a second."""
     machine = server.cluster
@@ -376,6 +403,9 @@ def _report_replication(server: Server, state: ClusterState) -> None:
     replication = server.replication
     primary_link = replication.primary_link
     reported_offset, state.myself.offset = state.myself.offset, replication.applied_offset()
+    if server.busy is not None and server.busy.is_long() and server.role.is_primary:
+        # A replica that has come this far lacks no acknowledged write.
+        state.myself.offset = min(state.myself.offset, server.flushed_offset)
     state.data_shard_id = server.role.data_shard_id
     state.primary_silent_ms = 0 if primary_link is None else int(server.keyspace.now_ms) - primary_link.contact_ms()
     state.accepts_handover = server.config.replica_priority != 0 and not server.shutdown.is_waiting()

@@ -269,6 +269,9 @@ class SocketControl:
         """
         raise NotImplementedError
 
+    def note_busy(self) -> None:
+        """Begin or continue Server.busy, because work has reported progress. Without sockets, no client waits."""
+
     def answer_sentinels(self) -> None:
         """Answer the PINGs of sentinels while a command still runs, so that they do not regard this node as down."""
         raise NotImplementedError

@@ -10,6 +10,7 @@ from trivet_node.changes import Changes
 from trivet_node.clients import limits
 from trivet_node.clients.blocking import BlockedClients
 from trivet_node.clients.bookmarks import BookmarkedClients
+from trivet_node.clients.busy import BusyPeriod
 from trivet_node.clients.client import CLOSE_NOW, HAS_REFUSALS, PENDING, PRIMARY, TRACKING, UNAUTHENTICATED, Client
 from trivet_node.clients.pause import Pauses
 from trivet_node.clients.pubsub import PubSub
@@ -79,7 +80,7 @@ CHECK_MEMORY: Final = 1 << 12
 CHECK_SUSPENDED: Final = 1 << 13
 
 # How often a busy node answers other nodes and sentinels.
-_ALIVE_EVERY_US: Final = 100_000
+_ALIVE_EVERY_US: Final = 50_000
 # Less output than this needs no check before the end of a command.
 _LARGE_OUTPUT_BYTES: Final = 64 * 1024
 
@@ -172,6 +173,10 @@ class Server:
         self.stay_alive_at_us: i64 = 0
         # Set while a long command runs: see cluster/frozen_view.py.
         self.frozen_view: FrozenView | None = None
+        # Set while work keeps the clients waiting: see connections/busy.py.
+        self.busy: BusyPeriod | None = None
+        # The replication offset up to which the stream has left. No client has a reply to a later write.
+        self.flushed_offset: int = 0
         self._last_client_id: int = 0
 
     @property
@@ -363,6 +368,9 @@ class Server:
         self.keyspace.expire_mode = expire_mode
 
     def _serve_peers(self) -> None:
+        self.drivers.sockets.note_busy()
+        if self.busy is not None and self.busy.is_silent:
+            return
         if self.checks & CHECK_BUSY == 0:
             self.drivers.sockets.answer_sentinels()
         if self.cluster is not None:

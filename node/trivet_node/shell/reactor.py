@@ -19,6 +19,7 @@ from typing import Any, Final, final
 
 from mypy_extensions import i64
 
+from trivet_node.clients.busy import BusyPeriod
 from trivet_node.clients.client import (
     CLOSE_AFTER_REPLY,
     CLOSE_NOW,
@@ -33,8 +34,8 @@ from trivet_node.clients.client import (
 )
 from trivet_node.engine import Engine
 from trivet_node.server import output
-from trivet_node.server.cluster import check_absence, holds_writes, lost_slots
-from trivet_node.server.connections.busy import is_ping_link, may_be_answered
+from trivet_node.server.cluster import check_absence, holds_writes, lost_slots, may_be_replaced
+from trivet_node.server.connections.busy import continue_period, end_period, is_ping_link, may_be_answered
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.shell.other_tasks import OtherTasks
@@ -194,12 +195,17 @@ class Reactor(SocketControl):
 
     def serve_other_clients(self, busy: Client) -> None:
         server = self.engine.server
-        if server.cluster is not None and server.cluster.was_absent(self._host.monotonic_ms()):
+        # A silent node must go on counting as absent, and holds writes already.
+        is_silent = server.busy is not None and server.busy.is_silent
+        if server.cluster is not None and not is_silent and server.cluster.was_absent(self._host.monotonic_ms()):
             # The next Server.stay_alive() decides whether replies must be withheld.
             return
         self._flush_earlier_replies(busy)
         self._poll(0.0, busy)
         self._flush_pending(busy)
+
+    def note_busy(self) -> None:
+        continue_period(self.engine.server)
 
     def answer_sentinels(self) -> None:
         server = self.engine.server
@@ -217,6 +223,9 @@ class Reactor(SocketControl):
                     _drop_withdrawn_orders(entry.client)
                 elif may_be_answered(entry.client):
                     self._answer_sentinel(entry, mask & READABLE != 0 or entry.client.is_sentinel())
+                elif entry.client.flags & (REPLICA | CLOSE_NOW) == REPLICA and server.call_depth != 0:
+                    # Clients have the replies to these writes, and the replica may have to take over.
+                    self._send_unsent(entry)
         finally:
             self._answers_sentinels = False
 
@@ -314,11 +323,32 @@ class Reactor(SocketControl):
     def _flush_writes(self) -> None:
         """Write the append-only file and send the replication stream. Replies may be sent only after this."""
         server = self.engine.server
+        if server.busy is not None and server.call_depth == 0:
+            self._end_busy_period(server.busy)
         output.prepare(server)
+        server.flushed_offset = server.replication.history.offset
         for replica in server.replication.replicas.connected:
             if replica.client.flags & PENDING != 0:
                 server.pending.remove(replica.client)
                 self._flush_client(replica.client)
+
+    def _end_busy_period(self, period: BusyPeriod) -> None:
+        """Long work can also run outside a burst, for example when a pause ends, and can answer blocked clients."""
+        server = self.engine.server
+        if period.is_long() and not server.held_replies.is_on:
+            check_absence(server, self._host.monotonic_ms())
+            if may_be_replaced(server):
+                self._withhold_replies(self._with_replies(None))
+        end_period(server, period)
+
+    def _with_replies(self, excluded: Client | None) -> list[ClientSocket]:
+        return [
+            entry
+            for entry in self._sockets.values()
+            if len(entry.client.reply) != 0
+            and entry.client is not excluded
+            and entry.client.flags & (PRIMARY | REPLICA | WITHHELD) == 0
+        ]
 
     def _flush_client(self, client: Client) -> None:
         """Write to or close a client that was in Server.pending."""
@@ -360,13 +390,7 @@ class Reactor(SocketControl):
         """Answer the requests that ran before the script of `busy`, in the same order as at the end of a burst."""
         server = self.engine.server
         self._flush_writes()
-        entries = [
-            entry
-            for entry in self._sockets.values()
-            if len(entry.client.reply) != 0
-            and entry.client is not busy
-            and entry.client.flags & (PRIMARY | REPLICA | WITHHELD) == 0
-        ]
+        entries = self._with_replies(busy)
         if holds_writes(server) or lost_slots(server):
             self._withhold_replies(entries)
         for entry in entries:

@@ -56,7 +56,7 @@ stream-node-max-entries tls-ciphersuites tls-cluster tls-session-cache-size tls-
 tls-session-caching tracking-table-max-keys zset-max-listpack-entries zset-max-listpack-value zset-max-ziplist-entries
 zset-max-ziplist-value hide-user-data-from-log
 
-advertised-version cluster-secret cluster-secret-previous cluster-secret-required
+advertised-version busy-failover-timeout cluster-secret cluster-secret-previous cluster-secret-required
 cluster-databases cluster-forget-failed-after cluster-isolation-timeout cluster-slot-migration-log-max-len
 cluster-slot-stats-enabled huge-pages lua-memory-limit replica-recovery-wait replica-replaced-files
 receipts-max-age receipts-max-memory receipts-max-sessions

@@ -275,7 +275,7 @@ def _wait_handover(sentinel: Sentinel, group: Group, failover: Failover, request
     """Continue the handover. If the primary cannot take part, only SENTINEL FAILOVER goes on without it."""
     sentinel.wake_at(sentinel.now_ms + HANDOVER_RECHECK_MS)
     timeout_ms = _promotion_timeout_ms(group)
-    obstacle = handover.obstacle(sentinel, group, request, timeout_ms // 2)
+    obstacle = handover.obstacle(sentinel, group, request, failover.started_ms, timeout_ms)
     if not obstacle:
         handover.ask_if_due(sentinel, group, request, replica, failover.started_ms + timeout_ms)
         return

@@ -2,7 +2,8 @@
 
 The nodes change roles themselves: the primary pauses writes until the replica has them all. So no acknowledged write is
 lost, even if this sentinel fails meanwhile. The request is FAILOVER to the primary, or CLUSTER FAILOVER to the replica.
-If the replica does not catch up in time, the primary stays.
+If the replica does not catch up in time, the primary stays. A primary that stays busy with a long command cannot take
+part, like one that does not answer.
 """
 
 from typing import Final
@@ -44,11 +45,17 @@ def is_possible(group: Group, replica: Node) -> bool:
     return group.primary.down_since_ms is None and group.primary.role == "master" and replica.role == "slave"
 
 
-def obstacle(sentinel: Sentinel, group: Group, handover: Handover, patience_ms: int) -> str:
-    """Return why the primary cannot hand over; empty if it still may."""
+def obstacle(sentinel: Sentinel, group: Group, handover: Handover, started_ms: int, timeout_ms: int) -> str:
+    """Return why the primary cannot hand over within `timeout_ms` from `started_ms`; empty if it still may."""
     since = group.primary.link.waiting_since_ms
-    if group.primary.down_since_ms is not None or (since is not None and sentinel.now_ms - since >= patience_ms):
+    if group.primary.down_since_ms is not None or (since is not None and sentinel.now_ms - since >= timeout_ms // 2):
         return "it does not answer"
+    # Release 0.6 tells that it is busy only by refusing requests.
+    is_refused = handover.ask_at_ms is not None and handover.error.startswith("BUSY")
+    is_busy = group.primary.link.busy_ms != 0 or (group.primary.is_busy if group.cluster else is_refused)
+    # In a cluster, a busy primary hands over by itself after half of the time, which loses nothing.
+    if is_busy and sentinel.now_ms - started_ms >= timeout_ms * 3 // 4:
+        return "it is busy with a long command"
     if (
         group.settings.auth_pass
         and group.primary.role == "master"

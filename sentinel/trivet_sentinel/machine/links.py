@@ -15,7 +15,7 @@ from typing import Final
 from trivet_sentinel.machine.events import CloseLink, OpenLink, Reply, Transmit
 from trivet_sentinel.machine.state import Credentials, Group, Instance, Link, Node, OnReply, Sentinel, Settings
 from trivet_wire.addresses import Address
-from trivet_wire.pushes import HELLO_CHANNEL
+from trivet_wire.pushes import BUSY_PONG_PREFIX, HELLO_CHANNEL
 
 PING_PERIOD_MIN_MS: Final = 100
 RETRY_MS: Final = 100
@@ -26,6 +26,7 @@ CONNECT_TIMEOUT_MS: Final = 2000
 SUBSCRIPTION_SILENCE_MS: Final = 6000
 PENDING_MAX: Final = 100
 _OFTEN_PENDING_MAX: Final = 10
+_DURATION_DIGITS_MAX: Final = 18
 # Requests that are due within this time of each other are sent in one step, so that the process wakes up less often.
 _SLACK_MS: Final = 50
 # With many groups, some request would be due at any time, and each Tick reviews them all. So a request may leave half
@@ -120,10 +121,12 @@ def _pong(sentinel: Sentinel, link: Link, reply: Reply) -> None:
     link.last_pong_ms = sentinel.now_ms
     link.ping_outstanding = False
     text = reply if isinstance(reply, bytes) else str(reply).encode()
+    duration = text.removeprefix(BUSY_PONG_PREFIX)
+    link.busy_ms = int(duration) if duration.isdigit() and len(duration) <= _DURATION_DIGITS_MAX else 0
     if text.startswith((b"PONG", b"LOADING", b"MASTERDOWN")):
         link.last_valid_pong_ms = sentinel.now_ms
         if text.startswith(b"PONG"):
-            link.last_ready_ms = sentinel.now_ms
+            link.last_ready_ms = max(link.last_ready_ms, sentinel.now_ms - link.busy_ms)
         if link.waiting_since_ms is not None and sentinel.now_ms - link.waiting_since_ms > RETRY_MS:
             _review_users(sentinel, link)
         link.waiting_since_ms = None

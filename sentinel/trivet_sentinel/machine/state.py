@@ -60,8 +60,11 @@ class Link:
     waiting_since_ms: int | None
     last_pong_ms: int
     last_valid_pong_ms: int
-    # The latest PONG. The other valid answers mean that the server loads its data or has lost its primary.
+    # When the server has last served clients: at its latest PONG, or before the long work that this PONG has told of.
+    # The other valid answers mean that the server loads its data or has lost its primary.
     last_ready_ms: int = -NEVER_DUE_MS
+    # For how long the server had been busy at its latest answer to PING.
+    busy_ms: int = 0
     # The latest MISCONF: the server refuses writes because it cannot write its files.
     last_disk_error_ms: int = -NEVER_DUE_MS
     is_open: bool = False
@@ -127,6 +130,8 @@ class Sighting:
 
     time_ms: int
     lineage: Lineage
+    # The ID of the subscription's link on which the primary reports its next write; 0 if it reports none.
+    report_link_id: int = 0
 
 
 @attrs.define(eq=False)
