@@ -3,8 +3,8 @@
 from tests.support.node import parse_replies
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.server import output
+from trivet_proxy.machine.link import UP, WANTED
 from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.machine.state import UP, WANTED
 from trivet_proxy.machine.tunnel import Tunnel
 from trivet_wire.addresses import Address
 from trivet_wire.quoting import split_words
@@ -41,7 +41,7 @@ class Scene:
 
     def break_links(self):
         for client in self.clients:
-            if client.tunnel.link == UP:
+            if client.tunnel.link.status == UP:
                 client.tunnel.broken()
 
     def add_replica(self):
@@ -108,6 +108,8 @@ class Scene:
 class Client:
     def __init__(self, scene, tunnel):
         self.scene, self.tunnel, self.link = scene, tunnel, None
+        # The proxy's end of `link`.
+        self._near_end = tunnel.link
 
     def write(self, lines):
         """Give the tunnel requests, but let nothing pass its link yet."""
@@ -127,19 +129,18 @@ class Client:
     def exchange(self):
         """Carry out what the tunnel asks for. Return whether anything has happened."""
         tunnel, scene = self.tunnel, self.scene
-        if tunnel.drops_link:
-            tunnel.drops_link = False
+        if self._near_end is not tunnel.link:
             if self.link is not None:
                 self._forward()
                 self.link.engine.server.remove_client(self.link.client)
-            self.link = None
-        if tunnel.link == WANTED:
+            self.link, self._near_end = None, tunnel.link
+        if tunnel.link.status == WANTED:
             self.link = scene.node.connect()
             tunnel.connected()
             return True
-        if tunnel.link != UP or scene.is_frozen or not tunnel.reads_link():
+        if tunnel.link.status != UP or scene.is_frozen or not tunnel.reads_link():
             return False
-        has_requests = bool(tunnel.to_primary)
+        has_requests = bool(tunnel.link.output)
         replies = self.link.read_bytes() + self._forward()
         scene.end_burst()
         if scene.is_synchronous:
@@ -151,8 +152,8 @@ class Client:
 
     def _forward(self):
         parser = RequestParser()
-        parser.feed(b"" if self.scene.is_frozen else self.scene.passed(b"".join(self.tunnel.to_primary)))
-        self.tunnel.to_primary.clear()
+        parser.feed(b"" if self.scene.is_frozen else self.scene.passed(b"".join(self._near_end.output)))
+        self._near_end.output.clear()
         errors = self.scene.errors
         return b"".join(
             errors.get(each[0]) or errors.get(b" ".join(each[:2])) or self.link.send_request(*each)
@@ -163,5 +164,5 @@ class Client:
 def lose_reply(client, request):
     """Let the primary run a request, and break the link before the reply."""
     client.write(request)
-    client.link.send(b"".join(client.tunnel.to_primary))
+    client.link.send(b"".join(client.tunnel.link.output))
     client.scene.break_links()

@@ -1,7 +1,8 @@
 """The decisions of a proxy, without I/O.
 
-tunnel.py         the events of one client and of its connection to the primary, the link
+tunnel.py        the events of one client and of its connection to the primary, the link
 state.py         the state of a tunnel, and the three queues of its requests
+link.py          the state of one link, which a break discards
 sending.py       which request is sent when, and which the proxy answers itself
 incoming.py      sorts the frames of the link
 delivery.py      gives the client its replies

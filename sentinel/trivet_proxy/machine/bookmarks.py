@@ -7,8 +7,6 @@ receipts or by repeating the requests.
 
 from typing import Final, final
 
-from mypy_extensions import i64
-
 from trivet_proxy.machine.commands import OWN_BOOKMARKS, OWN_MESSAGES_SINCE
 from trivet_proxy.machine.replies import ERROR, ReplyScanner, text_of
 from trivet_proxy.machine.requests import Batch, batch_of
@@ -29,10 +27,6 @@ class Bookmarks:
         self.is_synchronous: bool = False
         # The client has all messages up to this bookmark.
         self.text: bytes = b""
-        # The link lacks the client's subscriptions, or has not answered what they have missed.
-        self.is_behind: bool = False
-        self.held: list[bytes] = []
-        self.held_bytes: i64 = 0
 
     def ask(self) -> Batch:
         return batch_of(OWN_BOOKMARKS, [b"RECEIPTS", b"BOOKMARKS"])
@@ -46,15 +40,6 @@ class Bookmarks:
         else:
             self.process, self.is_synchronous, self.text = address, False, b""
 
-    def hold(self, frame: bytes) -> None:
-        self.held.append(frame)
-        self.held_bytes += len(frame)
-
-    def take_held(self) -> list[bytes]:
-        held = self.held
-        self.held, self.held_bytes = [], 0
-        return held
-
     def ask_for_missed(self) -> Batch:
         return batch_of(OWN_MESSAGES_SINCE, [b"RECEIPTS", b"SINCE", MESSAGES, self.text])
 
@@ -62,7 +47,7 @@ class Bookmarks:
         """Return the messages in the reply to ask_for_missed(), as frames for the client."""
         scanner = ReplyScanner()
         text, messages = scanner.elements(reply)
-        self.text, self.is_behind = text_of(text) or b"", False
+        self.text = text_of(text) or b""
         return [b">" + frame[1:] if is_resp3 else frame for frame in scanner.elements(messages)]
 
 

@@ -8,9 +8,10 @@ from mypy_extensions import i64
 from trivet_proxy.machine import answers
 from trivet_proxy.machine.bookmarks import OF_MESSAGES
 from trivet_proxy.machine.delivery import deliver_frame
+from trivet_proxy.machine.link import ATTACHED, UNATTACHED, UP
 from trivet_proxy.machine.outcomes import may_block
 from trivet_proxy.machine.replies import ERROR
-from trivet_proxy.machine.state import UP, TunnelState
+from trivet_proxy.machine.state import TunnelState
 
 # A request can be the cause of a break, for example by exceeding a limit of the node.
 BREAKS_MAX: Final = 16
@@ -19,17 +20,20 @@ NO_BOOKMARKS: Final = "the primary is Redis, Valkey or an older Trivet"
 
 def break_link(tunnel: TunnelState) -> None:
     """Give the link up, and decide what can be decided without a new one."""
-    if tunnel.link == UP:
+    link = tunnel.link
+    if link.status == UP:
         tunnel.proxy.scripts.generation += 1
         if tunnel.hold.failures == 0:
             invalidate_keys(tunnel)
-    tunnel.session.detach(sum([batch.count - batch.answered for batch in tunnel.in_flight]))
+    if link.session == ATTACHED:
+        tunnel.session.detach(sum([batch.count - batch.answered for batch in link.in_flight]))
+        link.session = UNATTACHED
     obstacle = _obstacle(tunnel)
     if tunnel.has_request_in_flight():
-        tunnel.in_doubt, tunnel.in_flight = tunnel.in_flight, deque()
+        tunnel.in_doubt, link.in_flight = link.in_flight, deque()
         tunnel.breaks += 1
     tunnel.end_link()
-    tunnel.to_primary.clear()
+    link.output.clear()
     tunnel.hold.note_failure()
     if tunnel.has_left:
         tunnel.fail(answers.CLIENT_LEFT)
@@ -48,7 +52,7 @@ def _obstacle(tunnel: TunnelState) -> str | None:
         return "MONITOR"
     if tunnel.state.redirects_tracking():
         return "CLIENT TRACKING with REDIRECT"
-    wait = tunnel.in_flight[0].wait if tunnel.in_flight else None
+    wait = tunnel.link.in_flight[0].wait if tunnel.link.in_flight else None
     if wait is not None and wait.reads_from_end() and not tunnel.bookmarks.are_sent:
         return f"XREAD with $, because {NO_BOOKMARKS}"
     return None
@@ -63,23 +67,24 @@ def invalidate_keys(tunnel: TunnelState) -> None:
 def take_receipts(tunnel: TunnelState, reply: bytes) -> None:
     """Settle the requests in doubt by the reply to RECEIPTS RESUME."""
     if reply[0] == ERROR:
-        tunnel.session.forget()
+        tunnel.end_session()
         _repeat(tunnel, has_receipts=False)
         return
     tunnel.proxy.resumed_sessions += 1
-    restored = _restored(tunnel)
-    tunnel.in_flight, tunnel.in_doubt = tunnel.in_doubt, tunnel.in_flight
+    link, restored = tunnel.link, _restored(tunnel)
+    tunnel.link.in_flight, tunnel.in_doubt = tunnel.in_doubt, tunnel.link.in_flight
     # The proxy's own requests have numbers, too. They are never in flight together with those of the client.
-    for receipt in tunnel.session.receipts(reply) if tunnel.in_flight else []:
+    for receipt in tunnel.session.receipts(reply) if tunnel.link.in_flight else []:
         if receipt is None:
             tunnel.give_up()
             return
         tunnel.proxy.receipts_used += 1
         _deliver_receipt(tunnel, receipt)
-    tunnel.in_flight, tunnel.in_doubt = tunnel.in_doubt, tunnel.in_flight
+    tunnel.link.in_flight, tunnel.in_doubt = tunnel.in_doubt, tunnel.link.in_flight
     tunnel.session.attach()
+    link.session = ATTACHED
     _repeat(tunnel, has_receipts=True)
-    if tunnel.link == UP and _restored(tunnel) != restored:
+    if tunnel.link.status == UP and _restored(tunnel) != restored:
         # The old link has run something that this one lacks, such as a SELECT in a transaction. The next gets it.
         break_link(tunnel)
         tunnel.hold.retry_at_ms = 0
@@ -88,9 +93,9 @@ def take_receipts(tunnel: TunnelState, reply: bytes) -> None:
 def _deliver_receipt(tunnel: TunnelState, receipt: bytes) -> None:
     """A subscriber has got the messages in it already, among those that it had missed."""
     position: i64 = 0
-    while position < len(receipt) and tunnel.link == UP:
+    while position < len(receipt) and tunnel.link.status == UP:
         start = position
-        position = tunnel.scanner.end_of(receipt, start, 1)
+        position = tunnel.link.scanner.end_of(receipt, start, 1)
         frame = receipt[start:position]
         if not tunnel.state.is_message(frame) and not frame.startswith(OF_MESSAGES):
             deliver_frame(tunnel, frame)

@@ -24,11 +24,18 @@ _PLUS: Final = 43
 class ClientState:
     def __init__(self) -> None:
         self.user: bytes = b"default"
+        # Whether the primary knows who the client is, or needs no login.
+        self.is_admitted: bool = False
         self.is_resp3: bool = False
         self.is_monitor: bool = False
         self.is_subscribed: bool = False
         self.wants_notifications: bool = False
         self.database: bytes = b"0"
+        # CLIENT REPLY OFF and SKIP.
+        self.replies_are_off: bool = False
+        self.skips_reply: bool = False
+        # CLIENT CACHING, until the request to which it applies has its reply.
+        self.caching: Batch | None = None
         # CLIENT TRACKING ON adds prefixes, so each call counts.
         self.tracking: list[list[bytes]] = []
         self._login: list[bytes] = []

@@ -5,17 +5,19 @@ from mypy_extensions import i64
 from trivet_proxy.machine import commands, notifications, outdated
 from trivet_proxy.machine.bookmarks import OF_IDS, OF_WATCH, text_in
 from trivet_proxy.machine.commands import PLAIN
+from trivet_proxy.machine.link import SET_EVENTS, UP, WAIT_FOR_OTHERS
 from trivet_proxy.machine.replies import ERROR, PUSH
 from trivet_proxy.machine.requests import Batch
-from trivet_proxy.machine.state import UP, TunnelState
+from trivet_proxy.machine.state import TunnelState
 
 
 def deliver(tunnel: TunnelState, frames: bytes, count: i64) -> None:
     """Handle `count` whole frames, of which none is a push or a message. No request of the proxy is in flight."""
-    scanner = tunnel.scanner
+    link = tunnel.link
+    scanner = link.scanner
     position: i64 = 0
-    while count > 0 and tunnel.link == UP:
-        batch: Batch | None = tunnel.in_flight[0] if tunnel.in_flight else None
+    while count > 0 and link.status == UP:
+        batch: Batch | None = link.in_flight[0] if link.in_flight else None
         start = position
         if batch is not None and batch.kind == PLAIN and not tunnel.state.is_monitor:
             taken = batch.count - batch.answered
@@ -33,9 +35,9 @@ def deliver(tunnel: TunnelState, frames: bytes, count: i64) -> None:
 
 def deliver_frame(tunnel: TunnelState, frame: bytes) -> None:
     """Handle any frame that is no reply to a request of the proxy."""
-    batch: Batch | None = tunnel.in_flight[0] if tunnel.in_flight else None
+    batch: Batch | None = tunnel.link.in_flight[0] if tunnel.link.in_flight else None
     if frame.startswith(OF_WATCH):
-        if not tunnel.transaction.is_behind:
+        if not tunnel.link.is_watch_behind:
             tunnel.transaction.bookmark = text_in(frame, OF_WATCH)
     elif frame.startswith(OF_IDS):
         if batch is not None and batch.wait is not None:
@@ -65,17 +67,17 @@ def _take_plain(tunnel: TunnelState, batch: Batch, frames: bytes, count: i64) ->
     if transaction.is_open:
         transaction.note_plain(len(frames), count)
     else:
-        tunnel.caching = None
+        tunnel.state.caching = None
     if tunnel.count_replies(batch, count) and transaction.is_open:
         transaction.add(batch)
 
 
 def _take_confirmation(tunnel: TunnelState, batch: Batch, frame: bytes) -> None:
-    tunnel.confirmations.append(frame)
-    if len(tunnel.confirmations) >= tunnel.state.confirmations(batch.arguments):
+    tunnel.link.confirmations.append(frame)
+    if len(tunnel.link.confirmations) >= tunnel.state.confirmations(batch.arguments):
         tunnel.end_announcement()
-        tunnel.to_client += tunnel.confirmations
-        tunnel.confirmations = []
+        tunnel.to_client += tunnel.link.confirmations
+        tunnel.link.confirmations = []
         tunnel.count_replies(batch, 1)
         _apply(tunnel, batch, frame)
 
@@ -92,12 +94,12 @@ def _take_special(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
         notifications.note_hello(tunnel, batch, reply)
     transaction.note(batch, reply, tunnel.state.database)
     if not transaction.is_open and batch.kind != commands.CACHING:
-        tunnel.caching = None
+        tunnel.state.caching = None
 
 
 def _apply_queued(tunnel: TunnelState, reply: bytes) -> None:
     """Note the requests of a transaction that have changed the connection. `reply` is that of EXEC."""
-    replies = tunnel.scanner.elements(reply)
+    replies = tunnel.link.scanner.elements(reply)
     index = 0
     for batch in tunnel.transaction.queued:
         if batch.kind >= commands.SETTING and index < len(replies):
@@ -108,13 +110,14 @@ def _apply_queued(tunnel: TunnelState, reply: bytes) -> None:
 def _apply(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
     if reply[0] == ERROR:
         return
-    tunnel.is_admitted = True
+    tunnel.state.is_admitted = True
     tunnel.state.apply(batch.arguments)
     tunnel.proxy.scripts.apply(tunnel.state.user, batch.arguments)
     tunnel.proxy.events.apply(tunnel.id, tunnel.state.user, tunnel.bookmarks.process, batch.arguments)
     outdated.note_id(tunnel, batch.arguments, reply)
     if batch.kind == commands.CACHING:
-        tunnel.caching = batch
+        tunnel.state.caching = batch
     elif batch.kind == commands.LOGIN:
-        tunnel.session.forget()
-        tunnel.is_ready = tunnel.has_set_events = tunnel.has_waited = False
+        tunnel.end_session()
+        # The setting for events and the scripts belong to a user.
+        tunnel.link.require(SET_EVENTS | WAIT_FOR_OTHERS)

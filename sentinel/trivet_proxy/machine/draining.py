@@ -19,6 +19,7 @@ from typing import Final
 from mypy_extensions import i64
 
 from trivet_proxy.machine.breaks import break_link
+from trivet_proxy.machine.link import ATTACHED
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.state import COLLECTING, FINISHING, LINGERING, SERVING, TunnelState
 
@@ -72,12 +73,12 @@ def step(tunnel: TunnelState, heard_at_ms: int) -> None:
 
 
 def _withdraw_blocked(tunnel: TunnelState) -> None:
-    first = tunnel.in_flight[0]
+    first = tunnel.link.in_flight[0]
     wait = first.wait
     if wait is None or wait.waits_for_replicas or first.is_withdrawn or tunnel.waited_ms(first) < QUIET_MS:
         return
     # Without receipts, only the reply can tell whether the request has taken an element.
-    if tunnel.session.is_attached if wait.takes_element else tunnel.draining != SERVING:
+    if tunnel.link.session == ATTACHED if wait.takes_element else tunnel.draining != SERVING:
         first.is_withdrawn = True
         break_link(tunnel)
 

@@ -1,13 +1,22 @@
-"""The proxy's own requests on a new link. The client is held until the last of these steps has ended:
+"""The handshake: the proxy's own requests on a new link, which make it equal to the link that the client has lost.
 
-1. For a client from outside, check that the primary demands a password (protected mode). Ask for bookmarks.
-2. Restore user, protocol and database.
-3. Switch keyspace events on, if the user has done that at an earlier primary.
-4. Subscribe again, and give the client the messages that it has missed.
-5. Resume the session, and settle the requests in doubt. Or open a session, before the first request on data. While
-   writes are paused, a node gives no session, and reads go without one.
-6. Wait a moment for the subscribers of this proxy, so that PUBLISH counts them. Load the user's scripts.
-7. Continue the watch, and queue the requests of an open transaction again.
+The client is held until the steps that its next request needs have ended. For example, a subscriber in RESP2 never gets
+past RESUBSCRIBE, and a login repeats the steps that depend on the user.
+
+    begin()           Check protected mode, ask for bookmarks, and restore user, protocol and database. These come first
+                      because all later requests run with the rights of that user.
+    SET_EVENTS        Switch keyspace events on. A node refuses to continue a subscription to events that are off.
+    RESUBSCRIBE       Subscribe again, and give the client the messages that it has missed. This precedes the session,
+                      which waits while writes are paused, and whose receipts may be younger than those messages.
+    the session       Resume it and settle the requests in doubt, or open one. This precedes REPLAY: if a receipt shows
+                      that EXEC has run, there is no transaction left to replay.
+    WAIT_FOR_OTHERS   Load the user's scripts, and give the subscribers of this proxy a moment to return. Otherwise a
+                      held EVALSHA would get NOSCRIPT, and a held PUBLISH would count no receivers.
+    REPLAY            Continue the watch, and queue the requests of an open transaction again. This is last because the
+                      primary would queue the requests of any step that followed MULTI.
+
+The function of each step returns whether the next step may begin. If not, prepare() runs again after the replies have
+come, or at the next tick.
 """
 
 from typing import Final
@@ -16,8 +25,22 @@ from mypy_extensions import i64
 
 from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.breaks import NO_BOOKMARKS, invalidate_keys
+from trivet_proxy.machine.link import (
+    ATTACHED,
+    DECLINED,
+    DEFERRED,
+    REPLAY,
+    RESUBSCRIBE,
+    SET_EVENTS,
+    UNATTACHED,
+    UNUSED,
+    UP,
+    WAIT_FOR_OTHERS,
+    WANTED,
+    Link,
+)
 from trivet_proxy.machine.requests import batch_of
-from trivet_proxy.machine.state import DOWN, UNAUTHENTICATED_MAX_BYTES, UP, WANTED, TunnelState
+from trivet_proxy.machine.state import UNAUTHENTICATED_MAX_BYTES, TunnelState
 
 SUBSCRIBERS_FIRST_MS: Final = 300
 # A longer pipeline is not searched for writes.
@@ -25,10 +48,15 @@ _READS_MAX: Final = 1000
 
 
 def begin(tunnel: TunnelState) -> None:
-    """Take steps 1 and 2."""
-    tunnel.link = UP
-    tunnel.generation = tunnel.proxy.scripts.generation
+    """Send the first requests of a link that the driver has just connected."""
+    link = tunnel.link
+    link.status = UP
+    link.scripts_generation = tunnel.proxy.scripts.generation
+    if tunnel.state.is_subscribed:
+        link.require(RESUBSCRIBE)
     if tunnel.is_remote:
+        # The primary sees only the proxy's address, so its own protected mode would admit this client. A PING before
+        # the login tells whether the primary demands a password.
         tunnel.send_own(batch_of(commands.OWN_PROBE, [b"PING"]))
     tunnel.send_own(tunnel.bookmarks.ask())
     for batch in tunnel.state.restoration():
@@ -36,53 +64,54 @@ def begin(tunnel: TunnelState) -> None:
 
 
 def prepare(tunnel: TunnelState) -> bool:
-    """Take the next step, with nothing in flight. Return whether the first unsent request may be sent."""
-    if tunnel.link != UP:
+    """Take the next steps, with nothing in flight. Return whether the first unsent request may be sent."""
+    link = tunnel.link
+    if link.status != UP:
         _ask_for_link(tunnel)
         return False
-    if not _set_events(tunnel) or not _subscribe_again(tunnel):
+    if not _set_events(tunnel, link) or not _resubscribe(tunnel, link):
         return False
-    session = tunnel.session
     uses_data = _uses_data(tunnel)
-    if (uses_data or len(session.id) != 0) and not _attach_session(tunnel):
+    # An existing session is always resumed, because only that fences the old link and settles the requests in doubt.
+    if (uses_data or len(tunnel.session.id) != 0) and not _attach_session(tunnel, link):
         return False
-    if uses_data and not _prepare_for_data(tunnel):
+    if uses_data and not (_wait_for_others(tunnel, link) and _replay(tunnel, link)):
         return False
-    if tunnel.hold.failures != 0:
-        # The client may have cached replies from receipts.
-        invalidate_keys(tunnel)
-    tunnel.hold.failures = 0
-    tunnel.hold.end()
-    tunnel.is_ready = uses_data and tunnel.is_admitted and not session.is_deferred
-    if tunnel.unsent:
-        session.is_deferred = False
-    if uses_data and not tunnel.is_admitted:
-        # The primary may stop demanding a password, so the next request asks for a session again.
-        session.is_declined = False
-        if not tunnel.unsent and tunnel.splitter.partial_bytes > UNAUTHENTICATED_MAX_BYTES:
-            tunnel.refuse(answers.NOT_AUTHENTICATED)
+    _end_hold(tunnel)
+    _decide_readiness(tunnel, link, uses_data)
     return True
 
 
 def ends_session(tunnel: TunnelState, kind: i64) -> bool:
-    """A session belongs to one user. And a connection that only listens could not resume it."""
+    """Return whether the session must be closed before a request of this kind.
+
+    A session belongs to one user, so a login ends it. After MONITOR, or SUBSCRIBE in RESP2, the primary would refuse to
+    resume it. Inside a transaction, the proxy refuses all these requests.
+    """
     if tunnel.transaction.is_open:
         return False
     return kind in (commands.LOGIN, commands.MONITOR) or (kind == commands.SUBSCRIPTION and not tunnel.state.is_resp3)
 
 
 def _ask_for_link(tunnel: TunnelState) -> None:
-    proxy = tunnel.proxy
-    # A bookmark leaves the backlog after a while, so a watch does not wait for the client's next request.
-    needs_link = tunnel.state.listens() or _has_watch(tunnel) or tunnel.id == proxy.events.tunnel_id
-    if not (tunnel.unsent or tunnel.in_doubt or needs_link or tunnel.size() > UNAUTHENTICATED_MAX_BYTES):
+    if not _needs_link(tunnel):
         tunnel.hold.end()
         return
+    proxy = tunnel.proxy
     tunnel.hold.begin()
     if tunnel.state.is_subscribed or _reads_from_end(tunnel):
         proxy.resubscribing.add(tunnel.id)
-    if tunnel.link == DOWN and proxy.primary is not None and proxy.now_ms >= tunnel.hold.retry_at_ms:
-        tunnel.link = WANTED
+    if tunnel.link.status == UNUSED and proxy.primary is not None and proxy.now_ms >= tunnel.hold.retry_at_ms:
+        tunnel.link.status = WANTED
+
+
+def _needs_link(tunnel: TunnelState) -> bool:
+    """Most idle clients get no link before their next request, so that large pools do not delay the busy clients."""
+    # The proxy reads the rest of a large request only after the primary has admitted the client.
+    if tunnel.unsent or tunnel.in_doubt or tunnel.size() > UNAUTHENTICATED_MAX_BYTES:
+        return True
+    # A bookmark leaves the backlog after a while, so a watch does not wait for the client's next request.
+    return tunnel.state.listens() or _has_watch(tunnel) or tunnel.id == tunnel.proxy.events.tunnel_id
 
 
 def _has_watch(tunnel: TunnelState) -> bool:
@@ -95,18 +124,35 @@ def _reads_from_end(tunnel: TunnelState) -> bool:
     return first is not None and first.wait is not None and first.wait.reads_from_end()
 
 
-def _set_events(tunnel: TunnelState) -> bool:
-    """Take step 3. Return whether it has ended."""
-    batch = None if tunnel.has_set_events else tunnel.proxy.events.question(tunnel.state.user, tunnel.bookmarks.process)
-    tunnel.has_set_events = True
+def _uses_data(tunnel: TunnelState) -> bool:
+    """Return whether the client needs the steps from the session on.
+
+    Requests such as HELLO, SELECT and CONFIG do not. So CLIENT UNPAUSE works while a pause keeps sessions from opening.
+    """
+    if tunnel.state.only_listens() or (tunnel.unsent and ends_session(tunnel, tunnel.unsent[0].kind)):
+        return False
+    if tunnel.transaction.is_open or tunnel.state.caching is not None or _has_watch(tunnel):
+        return True
+    if not tunnel.unsent:
+        # The reply to the request for a session tells whether this client may send so large a request.
+        return tunnel.splitter.partial_bytes > UNAUTHENTICATED_MAX_BYTES
+    kind = tunnel.unsent[0].kind
+    return kind <= commands.UNWATCH or kind in (commands.SCRIPT, commands.CACHING)
+
+
+def _set_events(tunnel: TunnelState, link: Link) -> bool:
+    if not link.needs(SET_EVENTS):
+        return True
+    link.finish(SET_EVENTS)
+    batch = tunnel.proxy.events.question(tunnel.state.user, tunnel.bookmarks.process)
     if batch is not None:
         tunnel.send_own(batch)
     return batch is None
 
 
-def _subscribe_again(tunnel: TunnelState) -> bool:
-    """Take step 4. Return whether it has ended."""
-    if not tunnel.bookmarks.is_behind:
+def _resubscribe(tunnel: TunnelState, link: Link) -> bool:
+    """The question for missed messages follows the subscriptions, so that no message can fall between the two."""
+    if not link.needs(RESUBSCRIBE):
         if not _reads_from_end(tunnel):
             tunnel.proxy.resubscribing.discard(tunnel.id)
         return True
@@ -116,21 +162,21 @@ def _subscribe_again(tunnel: TunnelState) -> bool:
     return False
 
 
-def _attach_session(tunnel: TunnelState) -> bool:
-    """Take step 5. Return whether it has ended."""
-    session = tunnel.session
-    if session.is_attached or session.is_declined:
+def _attach_session(tunnel: TunnelState, link: Link) -> bool:
+    """Attaching is a write, so CLIENT PAUSE WRITE delays it. Redis would serve a GET meanwhile, so reads go without."""
+    if link.session in (ATTACHED, DECLINED):
         return True
     may_defer = tunnel.bookmarks.are_sent and _needs_no_receipt(tunnel)
-    if may_defer and session.is_deferred:
+    if may_defer and link.session == DEFERRED:
         return True
-    session.is_deferred = False
-    tunnel.send_own(session.attachment(may_defer))
+    link.session = UNATTACHED
+    tunnel.send_own(tunnel.session.attachment(may_defer))
     return False
 
 
 def _needs_no_receipt(tunnel: TunnelState) -> bool:
-    if tunnel.in_doubt or tunnel.transaction.is_open or tunnel.caching is not None:
+    # After MULTI or CLIENT CACHING, the proxy could not insert the request for a session before a later write.
+    if tunnel.in_doubt or tunnel.transaction.is_open or tunnel.state.caching is not None:
         return False
     if not tunnel.unsent:
         return True
@@ -140,56 +186,78 @@ def _needs_no_receipt(tunnel: TunnelState) -> bool:
     return batch.kind not in (commands.MULTI, commands.CACHING)
 
 
-def _uses_data(tunnel: TunnelState) -> bool:
-    if tunnel.state.only_listens() or (tunnel.unsent and ends_session(tunnel, tunnel.unsent[0].kind)):
-        return False
-    if tunnel.transaction.is_open or tunnel.caching is not None or _has_watch(tunnel):
+def _wait_for_others(tunnel: TunnelState, link: Link) -> bool:
+    # A client without a login could not load the scripts, but others would take them for loaded.
+    if not link.needs(WAIT_FOR_OTHERS) or not tunnel.state.is_admitted:
         return True
-    if not tunnel.unsent:
-        return tunnel.splitter.partial_bytes > UNAUTHENTICATED_MAX_BYTES
-    kind = tunnel.unsent[0].kind
-    return kind <= commands.UNWATCH or kind in (commands.SCRIPT, commands.CACHING)
-
-
-def _prepare_for_data(tunnel: TunnelState) -> bool:
-    if not tunnel.has_waited and tunnel.is_admitted and not _wait_for_others(tunnel):
-        return False
-    if not tunnel.has_replayed:
-        tunnel.has_replayed = True
-        if _has_watch(tunnel):
-            _watch_again(tunnel)
-        if tunnel.hold.failures != 0 and tunnel.caching is not None:
-            tunnel.send_own(batch_of(commands.OWN_REPLAY, tunnel.caching.arguments))
-        if tunnel.transaction.is_open:
-            # The queued requests wait for this reply. If the primary refused MULTI, they would run at once.
-            tunnel.send_own(batch_of(commands.OWN_MULTI, [b"MULTI"]))
-    return not tunnel.is_alone
-
-
-def _watch_again(tunnel: TunnelState) -> None:
-    transaction = tunnel.transaction
-    if not tunnel.bookmarks.are_sent or not transaction.bookmark:
-        tunnel.lose_watch(NO_BOOKMARKS)
-        return
-    transaction.is_behind = True
-    for batch in transaction.watch_again(tunnel.state.database):
-        tunnel.send_own(batch)
-
-
-def _wait_for_others(tunnel: TunnelState) -> bool:
-    """Take step 6. Return whether it has ended."""
-    proxy, user = tunnel.proxy, tunnel.state.user
-    if tunnel.waits_until_ms is None:
-        tunnel.waits_until_ms = proxy.now_ms + SUBSCRIBERS_FIRST_MS
-    scripts = proxy.scripts
-    if not scripts.are_loaded(user, tunnel.generation) and user not in scripts.loading:
-        batch = scripts.begin_loading(user, tunnel.bookmarks.are_sent)
-        if batch is not None:
-            tunnel.generation = scripts.generation
-            tunnel.send_own(batch)
-    is_next = not proxy.resubscribing or tunnel.id in proxy.resubscribing or proxy.now_ms >= tunnel.waits_until_ms
-    if is_next and scripts.are_loaded(user, tunnel.generation):
-        tunnel.has_waited = True
+    follows_subscribers = _follows_subscribers(tunnel, link)
+    if _load_scripts(tunnel, link) and follows_subscribers:
+        link.finish(WAIT_FOR_OTHERS)
         return True
     tunnel.hold.begin()
     return False
+
+
+def _follows_subscribers(tunnel: TunnelState, link: Link) -> bool:
+    """Return whether the subscribers are back, or have had their time. A client for which others wait never waits."""
+    proxy = tunnel.proxy
+    if link.waits_until_ms is None:
+        link.waits_until_ms = proxy.now_ms + SUBSCRIBERS_FIRST_MS
+    return not proxy.resubscribing or tunnel.id in proxy.resubscribing or proxy.now_ms >= link.waits_until_ms
+
+
+def _load_scripts(tunnel: TunnelState, link: Link) -> bool:
+    """Return whether the primary has the user's scripts. If not, send them, unless another link is doing so."""
+    scripts, user = tunnel.proxy.scripts, tunnel.state.user
+    if not scripts.are_loaded(user, link.scripts_generation) and user not in scripts.loading:
+        batch = scripts.begin_loading(user, tunnel.bookmarks.are_sent)
+        if batch is not None:
+            link.scripts_generation = scripts.generation
+            tunnel.send_own(batch)
+    return scripts.are_loaded(user, link.scripts_generation)
+
+
+def _replay(tunnel: TunnelState, link: Link) -> bool:
+    """CLIENT CACHING applies to the next request or transaction, so it stands between WATCH and MULTI."""
+    if link.needs(REPLAY):
+        link.finish(REPLAY)
+        if _has_watch(tunnel):
+            _watch_again(tunnel, link)
+        if tunnel.hold.failures != 0 and tunnel.state.caching is not None:
+            tunnel.send_own(batch_of(commands.OWN_REPLAY, tunnel.state.caching.arguments))
+        if tunnel.transaction.is_open:
+            # The queued requests wait for this reply. If the primary refused MULTI, they would run at once.
+            tunnel.send_own(batch_of(commands.OWN_MULTI, [b"MULTI"]))
+    return not link.is_alone
+
+
+def _watch_again(tunnel: TunnelState, link: Link) -> None:
+    if not tunnel.bookmarks.are_sent or not tunnel.transaction.bookmark:
+        tunnel.lose_watch(NO_BOOKMARKS)
+        return
+    # Each WATCH causes a fresh bookmark. If the proxy kept that one, a second break would hide the earlier changes.
+    link.is_watch_behind = True
+    for batch in tunnel.transaction.watch_again(tunnel.state.database):
+        tunnel.send_own(batch)
+
+
+def _end_hold(tunnel: TunnelState) -> None:
+    if tunnel.hold.failures != 0:
+        # The client may have cached replies from receipts, whose keys the new link does not track.
+        invalidate_keys(tunnel)
+    tunnel.hold.failures = 0
+    tunnel.hold.end()
+
+
+def _decide_readiness(tunnel: TunnelState, link: Link, uses_data: bool) -> None:
+    """Decide whether later requests skip the handshake. They do not if they could get a session that this one lacks."""
+    link.is_ready = uses_data and tunnel.state.is_admitted and link.session != DEFERRED
+    if link.session == DEFERRED and tunnel.unsent:
+        # The pause may have ended before the next request.
+        link.session = UNATTACHED
+    if uses_data and not tunnel.state.is_admitted:
+        if link.session == DECLINED:
+            # The primary may stop demanding a password, and would then run writes without receipts.
+            link.session = UNATTACHED
+        if not tunnel.unsent and tunnel.splitter.partial_bytes > UNAUTHENTICATED_MAX_BYTES:
+            tunnel.refuse(answers.NOT_AUTHENTICATED)

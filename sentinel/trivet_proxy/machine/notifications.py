@@ -108,7 +108,7 @@ def _is_wanted(tunnel: TunnelState, first: Batch) -> bool:
 
 
 def _answer_hello(tunnel: TunnelState, batch: Batch) -> None:
-    if batch.is_muted or tunnel.replies_are_off or tunnel.skips_reply or tunnel.transaction.is_open:
+    if batch.is_muted or tunnel.state.replies_are_off or tunnel.state.skips_reply or tunnel.transaction.is_open:
         return
     reply = tunnel.proxy.hellos.get(_digest(batch)) if _is_hello(batch) else None
     if reply is not None and (batch.kind == commands.LOGIN or not tunnel.is_remote):

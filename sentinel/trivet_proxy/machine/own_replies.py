@@ -4,6 +4,7 @@ from mypy_extensions import i64
 
 from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.breaks import NO_BOOKMARKS, break_link, take_receipts
+from trivet_proxy.machine.link import ATTACHED, DECLINED, DEFERRED, RESUBSCRIBE
 from trivet_proxy.machine.replies import ERROR, NULLS, text_of
 from trivet_proxy.machine.requests import Batch, batch_of
 from trivet_proxy.machine.state import TunnelState
@@ -39,15 +40,15 @@ def _take_result(tunnel: TunnelState, kind: i64, reply: bytes) -> None:
     elif kind == commands.OWN_MESSAGES_SINCE:
         _take_missed_messages(tunnel, reply)
     elif kind in (commands.OWN_OPEN, commands.OWN_RESUME) and reply.startswith(NULLS):
-        tunnel.session.is_deferred = tunnel.is_admitted = True
+        tunnel.link.session, tunnel.state.is_admitted = DEFERRED, True
     elif kind == commands.OWN_OPEN:
         _take_session(tunnel, reply)
     elif kind == commands.OWN_RESUME:
         take_receipts(tunnel, reply)
     elif kind == commands.OWN_ROLE:
-        tunnel.is_admitted = not reply.startswith(b"-NOAUTH")
+        tunnel.state.is_admitted = not reply.startswith(b"-NOAUTH")
     elif kind == commands.OWN_SCRIPTS:
-        tunnel.proxy.scripts.end_loading(tunnel.state.user, tunnel.generation)
+        tunnel.proxy.scripts.end_loading(tunnel.state.user, tunnel.link.scripts_generation)
     elif kind in (commands.OWN_WATCH, commands.OWN_WATCH_SINCE):
         _take_watch(tunnel, kind, reply)
     elif kind == commands.OWN_MULTI:
@@ -66,7 +67,7 @@ def _take_process(tunnel: TunnelState, reply: bytes) -> None:
             tunnel.lose_watch(
                 "without synchronous replication, the new primary may lack a write that the client has read"
             )
-    if bookmarks.is_behind and not bookmarks.are_sent:
+    if tunnel.link.needs(RESUBSCRIBE) and not bookmarks.are_sent:
         tunnel.lose_messages(NO_BOOKMARKS)
 
 
@@ -82,6 +83,7 @@ def _take_missed_messages(tunnel: TunnelState, reply: bytes) -> None:
     if reply[0] == ERROR:
         tunnel.lose_messages(to_text(reply[1:-2]))
         return
+    tunnel.link.finish(RESUBSCRIBE)
     missed = tunnel.bookmarks.take_missed(reply, tunnel.state.is_resp3)
     tunnel.proxy.recovered_messages += len(missed)
     tunnel.to_client += missed
@@ -91,19 +93,20 @@ def _take_watch(tunnel: TunnelState, kind: i64, reply: bytes) -> None:
     if reply[0] == ERROR:
         tunnel.lose_watch(to_text(reply[1:-2]))
     elif kind == commands.OWN_WATCH_SINCE:
-        tunnel.transaction.bookmark, tunnel.transaction.is_behind = text_of(reply) or b"", False
+        tunnel.transaction.bookmark, tunnel.link.is_watch_behind = text_of(reply) or b"", False
 
 
 def _take_session(tunnel: TunnelState, reply: bytes) -> None:
     """Handle the reply to RECEIPTS OPEN. Only a server that does not know this command serves without a session."""
     if reply[0] != ERROR:
         tunnel.session.opened(reply)
-        tunnel.is_admitted = True
+        tunnel.link.session = ATTACHED
+        tunnel.state.is_admitted = True
     elif reply.startswith(b"-NOAUTH"):
-        tunnel.session.is_declined = True
-        tunnel.is_admitted = False
+        tunnel.link.session = DECLINED
+        tunnel.state.is_admitted = False
     elif reply.startswith(b"-ERR unknown command"):
-        tunnel.session.is_declined = True
+        tunnel.link.session = DECLINED
         # HELLO tells a replica, and every user may send it. PING tells a server that is still loading its data.
         tunnel.send_own(batch_of(commands.OWN_ROLE, [b"HELLO"]))
         tunnel.send_own(batch_of(commands.OWN_ROLE, [b"PING"]))

@@ -5,7 +5,9 @@ from mypy_extensions import i64
 from trivet_proxy.machine import answers, commands, draining, handshake, notifications, outdated
 from trivet_proxy.machine.client_state import ClientState
 from trivet_proxy.machine.commands import PLAIN
+from trivet_proxy.machine.link import ATTACHED
 from trivet_proxy.machine.requests import Batch
+from trivet_proxy.machine.session import closing_request
 from trivet_proxy.machine.state import TunnelState
 from trivet_proxy.machine.transaction import DISCARD_REQUEST, SPOILER, Transaction
 from trivet_wire import errors
@@ -16,28 +18,34 @@ from trivet_wire.waits import Wait
 
 def advance(tunnel: TunnelState) -> None:
     """Send or answer the requests that need not wait."""
-    while not tunnel.is_closed and not tunnel.is_alone:
+    while not tunnel.is_closed and not tunnel.link.is_alone:
         if tunnel.proxy.stopping_since_ms is not None and draining.withholds_next(tunnel):
             break
-        if tunnel.is_ready:
+        if tunnel.link.is_ready:
             if not tunnel.unsent:
                 break
         elif (
-            tunnel.unsent and not tunnel.in_flight and not tunnel.in_doubt and _is_local(tunnel, tunnel.unsent[0].kind)
+            tunnel.unsent
+            and not tunnel.link.in_flight
+            and not tunnel.in_doubt
+            and _is_local(tunnel, tunnel.unsent[0].kind)
         ):
             _start_alone(tunnel, _next_unsent(tunnel))
             continue
-        elif tunnel.in_flight or not handshake.prepare(tunnel) or not tunnel.unsent:
+        elif tunnel.link.in_flight or not handshake.prepare(tunnel) or not tunnel.unsent:
             break
         kind = tunnel.unsent[0].kind
         if _is_pipelined(tunnel, tunnel.unsent[0]):
             batch = _next_unsent(tunnel)
-            tunnel.send(batch, b"" if batch.wait is None or tunnel.in_flight else _continued(tunnel, batch, batch.wait))
-        elif tunnel.in_flight:
+            tunnel.send(
+                batch, b"" if batch.wait is None or tunnel.link.in_flight else _continued(tunnel, batch, batch.wait)
+            )
+        elif tunnel.link.in_flight:
             break
-        elif tunnel.session.is_attached and handshake.ends_session(tunnel, kind):
-            tunnel.is_ready = False
-            tunnel.send_own(tunnel.session.close())
+        elif tunnel.link.session == ATTACHED and handshake.ends_session(tunnel, kind):
+            tunnel.link.is_ready = False
+            tunnel.end_session()
+            tunnel.send_own(closing_request())
         else:
             _start_alone(tunnel, _next_unsent(tunnel))
 
@@ -63,12 +71,12 @@ def _is_local(tunnel: TunnelState, kind: i64) -> bool:
 
 def _next_unsent(tunnel: TunnelState) -> Batch:
     batch: Batch = tunnel.unsent.popleft()
-    if tunnel.skips_reply and batch.count > 1:
+    if tunnel.state.skips_reply and batch.count > 1:
         tunnel.unsent.appendleft(batch)
         batch = batch.take_first(1)
-    if tunnel.skips_reply or tunnel.replies_are_off:
+    if tunnel.state.skips_reply or tunnel.state.replies_are_off:
         batch.is_muted = True
-        tunnel.skips_reply = False
+        tunnel.state.skips_reply = False
     return batch
 
 
@@ -91,7 +99,7 @@ def _start_alone(tunnel: TunnelState, batch: Batch) -> None:
         # EXEC is alone only after a lost WATCH.
         instead, batch.substitute = DISCARD_REQUEST, answers.error(answers.LOST_WATCH)
     tunnel.send(batch, instead)
-    tunnel.is_alone = True
+    tunnel.link.is_alone = True
 
 
 def _answer(tunnel: TunnelState, batch: Batch) -> None:
@@ -127,12 +135,12 @@ def _set_reply_mode(tunnel: TunnelState, batch: Batch) -> None:
     if mode is None:
         tunnel.reply(batch, answers.error(b"ERR wrong number of arguments for 'client|reply' command"))
     elif mode == b"on":
-        tunnel.replies_are_off = False
+        tunnel.state.replies_are_off = False
         tunnel.to_client.append(answers.OK)
     elif mode == b"off":
-        tunnel.replies_are_off = True
+        tunnel.state.replies_are_off = True
     elif mode == b"skip":
-        tunnel.skips_reply = True
+        tunnel.state.skips_reply = True
     else:
         tunnel.reply(batch, answers.error(b"ERR syntax error"))
 
@@ -144,8 +152,6 @@ def _reset(tunnel: TunnelState, batch: Batch) -> None:
         return
     tunnel.end_announcement()
     tunnel.end_link()
-    tunnel.session.forget()
-    tunnel.state, tunnel.transaction, tunnel.caching = ClientState(), Transaction(), None
-    tunnel.bookmarks.is_behind = False
-    tunnel.replies_are_off = tunnel.is_admitted = False
+    tunnel.end_session()
+    tunnel.state, tunnel.transaction = ClientState(), Transaction()
     tunnel.to_client.append(b"+RESET\r\n")

@@ -13,15 +13,10 @@ _ACK: Final = b"*3\r\n$8\r\nRECEIPTS\r\n$3\r\nACK\r\n$%d\r\n%b\r\n"
 
 @final
 class Session:
-    """`id` is empty without a session. `is_attached`: the current connection has it, and so numbers its requests."""
+    """`id` is empty without a session. Link.session tells whether the current link has the session."""
 
     def __init__(self) -> None:
         self.id: bytes = b""
-        self.is_attached: bool = False
-        # The server of the current connection gives this user no session.
-        self.is_declined: bool = False
-        # The node has paused writes, and has answered a request with NOWAIT by a null. A read may go without a session.
-        self.is_deferred: bool = False
         self.received: i64 = 0
         self.acknowledged: i64 = 0
         # The number of the last request before the break.
@@ -40,14 +35,6 @@ class Session:
         self._sent = 0
         self.attach()
 
-    def close(self) -> Batch:
-        self.forget()
-        return batch_of(OWN_CLOSE, [b"RECEIPTS", b"CLOSE"])
-
-    def forget(self) -> None:
-        self.id = b""
-        self.is_attached = self.is_declined = False
-
     def acknowledge(self) -> bytes:
         """Return the request that lets the node drop the receipts of all replies so far."""
         self.acknowledged = self.received
@@ -55,10 +42,8 @@ class Session:
         return _ACK % (len(number), number)
 
     def detach(self, unanswered: i64) -> None:
-        """Note that the connection has broken, with so many requests in flight."""
-        if self.is_attached:
-            self._sent = self.received + unanswered
-        self.is_attached = self.is_declined = self.is_deferred = False
+        """Note that the link with this session has broken, with this many requests in flight."""
+        self._sent = self.received + unanswered
 
     def receipts(self, reply: bytes) -> list[bytes | None]:
         """Return the replies of the unanswered requests that have run, from the reply to RESUME. None: it is lost."""
@@ -74,4 +59,7 @@ class Session:
     def attach(self) -> None:
         """Continue on the current connection. No number is used twice, so repeated requests get new ones."""
         self.received = self.acknowledged = self._sent
-        self.is_attached = True
+
+
+def closing_request() -> Batch:
+    return batch_of(OWN_CLOSE, [b"RECEIPTS", b"CLOSE"])

@@ -8,6 +8,8 @@ A request is in one of three queues until the client has its reply:
 
 All state is that of the last reply that the client has got. A request that changes the connection is alone on the link,
 so it is never in doubt together with others. The proxy's own requests are alone, too.
+
+What outlasts a break is here. The rest, with the queue `in_flight`, is in link.py.
 """
 
 from collections import deque
@@ -19,18 +21,12 @@ from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.bookmarks import Bookmarks
 from trivet_proxy.machine.client_state import ClientState
 from trivet_proxy.machine.hold import Hold
+from trivet_proxy.machine.link import ATTACHED, ENDED, UNATTACHED, Link
 from trivet_proxy.machine.outcomes import can_repeat
 from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.machine.replies import ReplyScanner
 from trivet_proxy.machine.requests import Batch, RequestSplitter
-from trivet_proxy.machine.session import Session
+from trivet_proxy.machine.session import Session, closing_request
 from trivet_proxy.machine.transaction import DISCARD_REQUEST, Transaction
-
-# The states of the link. The driver changes WANTED to CONNECTING.
-DOWN: Final = 0
-WANTED: Final = 1
-CONNECTING: Final = 2
-UP: Final = 3
 
 # The phases of a shutdown: see draining.py. Each request tests them, so they are no Enum.
 SERVING: Final = 0
@@ -38,7 +34,7 @@ COLLECTING: Final = 1
 FINISHING: Final = 2
 LINGERING: Final = 3
 
-# The proxy reads so much of a client before the primary has admitted it, unless the client has to wait.
+# The proxy reads this much of a client before the primary has admitted it, unless the client has to wait.
 UNAUTHENTICATED_MAX_BYTES: Final = 256 * 1024
 # An error is larger than a small request, so only the first requests get one before the connection ends.
 _ERRORS_MAX: Final = 10_000
@@ -52,20 +48,15 @@ class TunnelState:
         self.id: int = proxy.connections_received
         self.name: str = name
         self.hold: Hold = Hold(proxy, self.id)
+        self.link: Link = Link()
 
         # The client.
         self.to_client: list[bytes] = []
         self.is_closed: bool = False
         self.is_remote: bool = is_remote
-        # Whether the primary knows who the client is, or needs no login.
-        self.is_admitted: bool = False
         self.has_left: bool = False
         self.state: ClientState = ClientState()
         self.transaction: Transaction = Transaction()
-        # CLIENT CACHING, until the request to which it applies has its reply.
-        self.caching: Batch | None = None
-        self.replies_are_off: bool = False
-        self.skips_reply: bool = False
         self.bookmarks: Bookmarks = Bookmarks()
         # The number of the FAILING_OVER that no FAILED_OVER has followed, or 0.
         self.announced: i64 = 0
@@ -79,7 +70,6 @@ class TunnelState:
         # Its requests.
         self.splitter: RequestSplitter = RequestSplitter()
         self.unsent: deque[Batch] = deque()
-        self.in_flight: deque[Batch] = deque()
         self.in_doubt: deque[Batch] = deque()
         self.kept_bytes: i64 = 0
         self.session: Session = Session()
@@ -93,37 +83,20 @@ class TunnelState:
         # When the client has left or was refused.
         self.ending_since_ms: int = 0
 
-        # The link.
-        self.link: i64 = DOWN
-        self.drops_link: bool = False
-        self.to_primary: list[bytes] = []
-        self.scanner: ReplyScanner = ReplyScanner()
-        # Later requests wait for those in flight.
-        self.is_alone: bool = False
-        # The confirmations so far of a request such as SUBSCRIBE. The client gets all or none.
-        self.confirmations: list[bytes] = []
-        # The progress in handshake.py: all steps are done; steps 3, 6 and 7 are.
-        self.is_ready: bool = False
-        self.has_set_events: bool = False
-        self.has_waited: bool = False
-        self.has_replayed: bool = False
-        self.waits_until_ms: int | None = None
-        self.generation: int = 0
-
     def size(self) -> i64:
         """Return the bytes of all requests that the proxy keeps for this client."""
         return self.kept_bytes + self.splitter.partial_bytes + self.transaction.queued_bytes
 
     def has_request_in_flight(self) -> bool:
         """Return whether a request of the client is on the link."""
-        return len(self.in_flight) != 0 and self.in_flight[0].kind < commands.OWN_PROBE
+        return len(self.link.in_flight) != 0 and self.link.in_flight[0].kind < commands.OWN_PROBE
 
     def awaits_own_replies(self) -> bool:
-        return self.is_alone and not self.has_request_in_flight()
+        return self.link.is_alone and not self.has_request_in_flight()
 
     def sent(self) -> deque[Batch]:
         """Return the client's unanswered requests that were sent, on this link or on a broken one."""
-        return self.in_flight if self.has_request_in_flight() else self.in_doubt
+        return self.link.in_flight if self.has_request_in_flight() else self.in_doubt
 
     def first_waiting(self) -> Batch | None:
         """Return the client's requests that are answered next."""
@@ -135,17 +108,17 @@ class TunnelState:
         return self.proxy.now_ms - max(first.arrived_ms, self.replied_at_ms)
 
     def send(self, batch: Batch, instead: bytes) -> None:
-        session = self.session
+        session, link = self.session, self.link
         # A request between CLIENT CACHING and the next one could use it up.
-        if session.is_attached and session.received != session.acknowledged and self.caching is None:
-            self.to_primary.append(session.acknowledge())
-        self.to_primary.append(instead or batch.data)
-        self.in_flight.append(batch)
+        if link.session == ATTACHED and session.received != session.acknowledged and self.state.caching is None:
+            link.output.append(session.acknowledge())
+        link.output.append(instead or batch.data)
+        link.in_flight.append(batch)
 
     def send_own(self, batch: Batch) -> None:
         self.hold.begin()
         self.send(batch, b"")
-        self.is_alone = True
+        self.link.is_alone = True
 
     def reply(self, batch: Batch, frames: bytes) -> None:
         if not batch.is_muted:
@@ -159,37 +132,39 @@ class TunnelState:
 
     def count_replies(self, batch: Batch, count: i64) -> bool:
         """Count replies to the first batch in flight. Return whether it has all."""
+        link = self.link
         batch.answered += count
-        if self.session.is_attached:
+        if link.session == ATTACHED:
             self.session.received += count
         is_own = batch.kind >= commands.OWN_PROBE
         if not is_own:
             self.breaks, self.replied_at_ms = 0, self.proxy.now_ms
         if batch.answered < batch.count:
             return False
-        self.in_flight.popleft()
+        link.in_flight.popleft()
         if not is_own:
             self.kept_bytes -= len(batch.data)
-            self.is_inside_pipeline = len(self.in_flight) != 0 or len(self.unsent) != 0
-        if self.is_alone and not self.in_flight:
-            self.is_alone = False
+            self.is_inside_pipeline = len(link.in_flight) != 0 or len(self.unsent) != 0
+        if link.is_alone and not link.in_flight:
+            link.is_alone = False
         return True
 
+    def end_session(self) -> None:
+        self.session.id, self.link.session = b"", UNATTACHED
+
     def end_link(self) -> None:
-        if self.session.is_attached:
-            self.to_primary += [DISCARD_REQUEST] if self.transaction.is_open else []
-            self.to_primary.append(self.session.close().data)
-        if self.in_flight and self.in_flight[0].kind == commands.OWN_SCRIPTS:
+        """Replace the link by an unused one. The driver still sends the output of the old one."""
+        link = self.link
+        if link.session == ATTACHED:
+            link.output += [DISCARD_REQUEST] if self.transaction.is_open else []
+            link.output.append(closing_request().data)
+            self.end_session()
+        if link.in_flight and link.in_flight[0].kind == commands.OWN_SCRIPTS:
             self.proxy.scripts.loading.discard(self.state.user)
-        self.in_flight.clear()
-        self.link, self.drops_link = DOWN, True
-        self.scanner, self.confirmations = ReplyScanner(), []
-        self.is_alone = self.is_ready = self.has_set_events = self.has_waited = self.has_replayed = False
-        self.bookmarks.take_held()
-        self.bookmarks.is_behind, self.transaction.is_behind = self.state.is_subscribed, False
         if self.known_id:
             self.proxy.outdated_ids[self.id] = self.known_id
-        self.waits_until_ms = None
+        link.status = ENDED
+        self.link = Link()
 
     def may_have_run(self, has_receipts: bool) -> bool:
         """Return whether a sent request can have changed the server. See can_repeat() for `has_receipts`."""
@@ -223,7 +198,7 @@ class TunnelState:
 
     def _close_with(self, error: bytes) -> None:
         waiting = sum([batch.count - batch.answered for batch in self.sent() + self.unsent if not batch.is_muted])
-        if not self.replies_are_off and not self.is_closed:
+        if not self.state.replies_are_off and not self.is_closed:
             waiting += min(1, self.splitter.partial_bytes)
             self.end_announcement()
             self.to_client.append(answers.error(error) * min(waiting, _ERRORS_MAX))
@@ -231,7 +206,7 @@ class TunnelState:
 
     def lose_watch(self, reason: str) -> None:
         """Let the client's next EXEC fail with an error."""
-        self.transaction.is_behind = False
+        self.link.is_watch_behind = False
         if not self.transaction.has_lost_watch:
             self.transaction.has_lost_watch = True
             self.proxy.lost_watches += 1

@@ -42,8 +42,6 @@ class Transaction:
         # Each request WATCH, with its database.
         self.watches: list[tuple[bytes, Batch]] = []
         self.bookmark: bytes = b""
-        # The bookmarks of the link do not count, because it has not caught up with the old watch yet.
-        self.is_behind: bool = False
         self.has_lost_watch: bool = False
 
     def note_plain(self, replies_bytes: i64, count: i64) -> None:

@@ -10,19 +10,12 @@ from typing import Final, final
 from trivet_proxy.machine import answers, draining, handshake, notifications
 from trivet_proxy.machine.breaks import break_link
 from trivet_proxy.machine.incoming import receive
+from trivet_proxy.machine.link import UNUSED, UP
 from trivet_proxy.machine.outcomes import may_block, may_take_element
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.replies import NotResp
 from trivet_proxy.machine.sending import advance
-from trivet_proxy.machine.state import (
-    COLLECTING,
-    DOWN,
-    FINISHING,
-    LINGERING,
-    UNAUTHENTICATED_MAX_BYTES,
-    UP,
-    TunnelState,
-)
+from trivet_proxy.machine.state import COLLECTING, FINISHING, LINGERING, UNAUTHENTICATED_MAX_BYTES, TunnelState
 
 # A client that leaves within the first time has not waited. The link for its requests may take the second.
 AT_ONCE_MS: Final = 20
@@ -37,9 +30,9 @@ ENDING_MS: Final = 5000
 class Tunnel(TunnelState):
     """After each call, the driver does these things, in this order:
 
-    1. It sends and clears `to_primary` and `to_client`.
-    2. If `drops_link` is set, it closes the link and clears the flag.
-    3. If `link` is WANTED, it connects, and then calls connected() or broken().
+    1. It sends and clears `to_client`, and the `output` of the Link for which it has a socket.
+    2. If `link` is another object than that Link, it closes the socket.
+    3. If the status of `link` is WANTED, it connects, and then calls connected() or broken().
     4. If `is_closed` is set, it closes the client's connection after the output.
 
     `is_remote`: protected mode applies to the client.
@@ -65,8 +58,8 @@ class Tunnel(TunnelState):
         self.ending_since_ms = self.proxy.now_ms
         self.hold.keep_ticking()
         waited_ms = max(self.proxy.now_ms - self._heard_at_ms, self.hold.duration_ms())
-        has_given_up = waited_ms >= AT_ONCE_MS or self.link == DOWN or len(self.in_doubt) != 0
-        waiting = self.in_flight + self.unsent
+        has_given_up = waited_ms >= AT_ONCE_MS or self.link.status == UNUSED or len(self.in_doubt) != 0
+        waiting = self.link.in_flight + self.unsent
         if may_block(waiting) if has_given_up else may_take_element(waiting):
             # Otherwise a blocked command could take an element that nobody receives.
             self.fail(self.refusal or answers.CLIENT_LEFT)
@@ -79,9 +72,9 @@ class Tunnel(TunnelState):
         self._advance()
 
     def from_primary(self, data: bytes) -> None:
-        if self.link != UP:
+        if self.link.status != UP:
             return
-        scanner = self.scanner
+        scanner = self.link.scanner
         self.ending_since_ms = self.proxy.now_ms
         try:
             frames = scanner.whole(data)
@@ -89,7 +82,7 @@ class Tunnel(TunnelState):
         except NotResp:
             self.warn("the primary has sent bytes that are not RESP")
             self.close()
-        if self.scanner.partial_bytes + self.bookmarks.held_bytes > self.proxy.reply_max_bytes:
+        if self.link.scanner.partial_bytes + self.link.held_bytes > self.proxy.reply_max_bytes:
             self.warn("a reply exceeds reply-buffer-limit")
             self.to_client.append(answers.error(answers.REPLY_TOO_LARGE))
             self.close()
@@ -101,7 +94,7 @@ class Tunnel(TunnelState):
         self._advance()
 
     def primary_changed(self) -> None:
-        if self.link != DOWN:
+        if self.link.status != UNUSED:
             break_link(self)
         self.hold.retry_at_ms = 0
         self._advance()
@@ -122,7 +115,7 @@ class Tunnel(TunnelState):
 
     def check_lateness(self) -> bool:
         """Call this every notifications.CHECK_MS. Return whether there is output."""
-        if self.announced != 0 or self.unsent or self.in_flight or self.in_doubt:
+        if self.announced != 0 or self.unsent or self.link.in_flight or self.in_doubt:
             notifications.check(self)
         return len(self.to_client) != 0
 
@@ -144,15 +137,15 @@ class Tunnel(TunnelState):
         """Return whether the driver should read more of the client."""
         if self.is_closed or self.has_left:
             return False
-        if self.is_admitted or len(self.refusal) != 0 or self.size() <= UNAUTHENTICATED_MAX_BYTES:
+        if self.state.is_admitted or len(self.refusal) != 0 or self.size() <= UNAUTHENTICATED_MAX_BYTES:
             return True
         # A client that waits may leave, and the end of its connection comes behind all its requests.
         return self.hold.duration_ms() >= AT_ONCE_MS
 
     def _counted_bytes(self) -> int:
-        """Return what counts towards the buffer limit. Held strangers share one, because they may have no password."""
+        """Return what counts towards the buffer limit. All held clients that are not admitted yet share one."""
         size = self.size()
-        if self.is_admitted or size <= UNAUTHENTICATED_MAX_BYTES or not self.hold.is_on:
+        if self.state.is_admitted or size <= UNAUTHENTICATED_MAX_BYTES or not self.hold.is_on:
             return size
         self.proxy.held_unauthenticated[self.id] = size
         return sum(self.proxy.held_unauthenticated.values())
@@ -167,5 +160,5 @@ class Tunnel(TunnelState):
             return
         if self.draining not in (COLLECTING, LINGERING):
             advance(self)
-        if self.has_left and not self.unsent and not self.in_flight:
+        if self.has_left and not self.unsent and not self.link.in_flight:
             self.close()

@@ -154,9 +154,9 @@ class ProxyDriver:
     async def _make_links(self) -> None:
         reactor = self._reactor
         while reactor.wanted:
-            pair, attempt = reactor.wanted.take()
-            if attempt == pair.attempt:
-                reactor.add_link(pair, attempt, await self._connect())
+            pair, link = reactor.wanted.take()
+            if link is pair.link:
+                reactor.add_link(pair, link, await self._connect())
         self._connectors -= 1
         reactor.lingers = self._connectors == 0
 

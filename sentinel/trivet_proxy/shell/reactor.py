@@ -17,9 +17,9 @@ from mypy_extensions import i64
 from trivet_proxy.config.settings import Config
 from trivet_proxy.machine.answers import error
 from trivet_proxy.machine.draining import has_settled
+from trivet_proxy.machine.link import CONNECTING, WANTED, Link
 from trivet_proxy.machine.notifications import may_time_out_early
 from trivet_proxy.machine.proxy import Proxy
-from trivet_proxy.machine.state import CONNECTING, WANTED
 from trivet_proxy.machine.tunnel import Tunnel
 from trivet_proxy.shell.peer import Peer
 from trivet_proxy.shell.wanted import WantedLinks, line_of
@@ -41,25 +41,25 @@ _READ_EVENTS: Final = READABLE | BROKEN
 
 @final
 class Pair:
-    """A tunnel and its sockets. `attempt` changes whenever the tunnel gives up a link, or the wish for one."""
+    """A tunnel and its sockets. `primary` is the socket of `link`, which the tunnel may have replaced meanwhile."""
 
     def __init__(self, tunnel: Tunnel, client: Peer) -> None:
         self.tunnel: Tunnel = tunnel
         self.client: Peer = client
-        self.link: Peer | None = None
-        self.attempt: int = 0
+        self.primary: Peer | None = None
+        self.link: Link = tunnel.link
 
 
 @final
 class Reactor:
     """A task waits for `poller` and then calls run(). The reactor calls `wake` when other tasks have work.
 
-    That work is to make a link for each (pair, attempt) in `wanted`, and to call tick() while Proxy.timed is not empty.
+    That work is to connect each (pair, link) in `wanted`, and to call tick() while Proxy.timed is not empty.
     """
 
     def __init__(self, host: Host, proxy: Proxy, config: Config, wake: Callable[[], None]) -> None:
         self.poller: Any = host.open_poller()
-        self.wanted: WantedLinks[tuple[Pair, int]] = WantedLinks()
+        self.wanted: WantedLinks[tuple[Pair, Link]] = WantedLinks()
         # False while other tasks make links.
         self.lingers: bool = True
         self._host: Host = host
@@ -144,16 +144,16 @@ class Reactor:
         self._set_time()
         self._proxy.follow(primary)
         for pair in list(self._by_id.values()):
-            if pair.link is not None:
+            if pair.primary is not None:
                 # The kernel must not deliver old requests when a partition heals.
-                set_reset_on_close(pair.link.sock, True)
+                set_reset_on_close(pair.primary.sock, True)
             pair.tunnel.primary_changed()
             self._flush(pair)
         self._report()
 
-    def add_link(self, pair: Pair, attempt: int, sock: socket.socket | None) -> None:
+    def add_link(self, pair: Pair, link: Link, sock: socket.socket | None) -> None:
         """Take the result of an entry of `wanted`. `sock` is None if the primary could not be reached."""
-        if attempt != pair.attempt:
+        if link is not pair.link:
             if sock is not None:
                 sock.close()
             return
@@ -163,7 +163,7 @@ class Reactor:
         else:
             with contextlib.suppress(OSError):
                 set_keepalive(sock, self._config.tcp_keepalive)
-            pair.link = Peer(sock, self.poller)
+            pair.primary = Peer(sock, self.poller)
             self._by_fd[sock.fileno()] = pair
             pair.tunnel.connected()
         self._flush(pair)
@@ -205,7 +205,7 @@ class Reactor:
 
     def _read(self, pair: Pair, fd: int) -> None:
         tunnel = pair.tunnel
-        link = pair.link
+        primary = pair.primary
         if fd == pair.client.fd:
             self._read_client(pair)
             return
@@ -214,8 +214,8 @@ class Reactor:
             for _ in range(_BACKLOG_READS):
                 if not self._read_client(pair):
                     break
-        if link is not None and not tunnel.drops_link:
-            data = link.receive()
+        if primary is not None and pair.link is tunnel.link:
+            data = primary.receive()
             if data:
                 tunnel.from_primary(data)
             elif data is not None:
@@ -233,28 +233,28 @@ class Reactor:
 
     def _flush(self, pair: Pair) -> None:
         """Carry out what the tunnel asks for, in the order that Tunnel describes."""
-        tunnel, client, link = pair.tunnel, pair.client, pair.link
+        tunnel, client, primary = pair.tunnel, pair.client, pair.primary
         if client.fd < 0:
             return
-        has_requests = link is not None and (len(tunnel.to_primary) != 0 or link.unsent_bytes != 0)
-        if link is not None and has_requests and not link.send(tunnel.to_primary) and not tunnel.drops_link:
+        has_requests = primary is not None and (len(pair.link.output) != 0 or primary.unsent_bytes != 0)
+        if primary is not None and has_requests and not primary.send(pair.link.output) and pair.link is tunnel.link:
             tunnel.broken()
         if (tunnel.to_client or client.unsent_bytes != 0) and not client.send(tunnel.to_client):
             self._abandon(pair)
             return
-        if tunnel.drops_link:
+        if pair.link is not tunnel.link:
             self._drop_link(pair)
-        if tunnel.link == WANTED:
-            tunnel.link = CONNECTING
-            self.wanted.add(line_of(tunnel), (pair, pair.attempt))
+        if tunnel.link.status == WANTED:
+            tunnel.link.status = CONNECTING
+            self.wanted.add(line_of(tunnel), (pair, pair.link))
         if tunnel.is_closed and client.unsent_bytes == 0:
             self._abandon(pair)
         else:
             self._watch(pair)
 
     def _watch(self, pair: Pair) -> None:
-        tunnel, client, link = pair.tunnel, pair.client, pair.link
-        has_room = link is None or link.unsent_bytes < _WINDOW_BYTES
+        tunnel, client, primary = pair.tunnel, pair.client, pair.primary
+        has_room = primary is None or primary.unsent_bytes < _WINDOW_BYTES
         # Otherwise a client that is collected for a shutdown would seem quiet.
         reads_client = tunnel.reads_client() and (has_room or not tunnel.reads_link())
         reads_link = True
@@ -267,26 +267,25 @@ class Reactor:
                 return
             # The replies to the proxy's own requests end a hold, and other tunnels may wait for them.
             reads_link = reads_link or tunnel.awaits_own_replies()
-            # Many clients write a whole pipeline before they read, so only a stranger's own output stops it.
-            reads_client = reads_client and tunnel.is_admitted
+            # Many clients write a whole pipeline before they read, so output stops only unauthenticated ones.
+            reads_client = reads_client and tunnel.state.is_admitted
         client.watch(READABLE if reads_client else 0)
-        if link is not None:
-            link.watch(READABLE if reads_link and tunnel.reads_link() else 0)
+        if primary is not None:
+            primary.watch(READABLE if reads_link and tunnel.reads_link() else 0)
 
     def _drop_link(self, pair: Pair) -> None:
-        pair.tunnel.drops_link = False
-        pair.attempt += 1
-        if pair.link is not None:
-            del self._by_fd[pair.link.fd]
-            pair.link.sock.close()
-            pair.link = None
+        pair.link = pair.tunnel.link
+        if pair.primary is not None:
+            del self._by_fd[pair.primary.fd]
+            pair.primary.sock.close()
+            pair.primary = None
 
     def _abandon(self, pair: Pair) -> None:
         """Close both sockets now."""
         tunnel, client = pair.tunnel, pair.client
         tunnel.close()
-        if pair.link is not None:
-            pair.link.send(tunnel.to_primary)
+        if pair.primary is not None:
+            pair.primary.send(pair.link.output)
         self._drop_link(pair)
         del self._by_fd[client.fd]
         del self._by_id[tunnel.id]

@@ -93,7 +93,7 @@ def test_a_request_in_doubt_gets_its_receipt_from_the_next_primary():
     client = scene.connect()
     client.send("PING")
     client.write("INCR n")
-    client.link.send(b"".join(client.tunnel.to_primary))
+    client.link.send(b"".join(client.tunnel.link.output))
     scene.fail_over()
     shut_down(client)
     for _ in range(50):

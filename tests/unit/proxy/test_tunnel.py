@@ -66,7 +66,7 @@ def test_a_transaction_with_a_write_stays_in_doubt_wherever_its_replies_end(answ
     client.send("PING")
     replies = [b"OK", b"QUEUED", b"QUEUED"][:answered]
     client.write("MULTI;INCR n;GET n;EXEC")
-    scene.budget = len(b"".join(client.tunnel.to_primary)) + sum(len(reply) + 3 for reply in replies)
+    scene.budget = len(b"".join(client.tunnel.link.output)) + sum(len(reply) + 3 for reply in replies)
     if not errors:
         scene.proxy.primary = None
     received = client.read()
