@@ -9,8 +9,8 @@ from trivet_proxy.machine import answers
 from trivet_proxy.machine.bookmarks import OF_MESSAGES
 from trivet_proxy.machine.delivery import deliver_frame
 from trivet_proxy.machine.link import ATTACHED, UNATTACHED, UP
-from trivet_proxy.machine.outcomes import may_block
 from trivet_proxy.machine.replies import ERROR
+from trivet_proxy.machine.requests import may_block
 from trivet_proxy.machine.state import TunnelState
 
 # A request can be the cause of a break, for example by exceeding a limit of the node.

@@ -82,6 +82,16 @@ def batch_of(kind: i64, arguments: list[bytes]) -> Batch:
     return Batch(kind, encode_command(arguments), 1, arguments)
 
 
+def may_block(batches: deque[Batch]) -> bool:
+    """Return whether a request among `batches` can wait for other clients."""
+    return any(batch.wait is not None for batch in batches)
+
+
+def may_take_element(batches: deque[Batch]) -> bool:
+    """Return whether a request among `batches` can wait for an element, and then removes it."""
+    return any(batch.wait is not None and batch.wait.takes_element for batch in batches)
+
+
 @final
 class RequestSplitter:
     """The requests of one client. After bytes that are not RESP it adds a MALFORMED batch, and ignores the rest."""

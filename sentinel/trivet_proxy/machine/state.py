@@ -13,20 +13,18 @@ What outlasts a break is here. The rest, with the queue `in_flight`, is in link.
 """
 
 from collections import deque
-from typing import Final
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.bookmarks import Bookmarks
 from trivet_proxy.machine.client_state import ClientState
-from trivet_proxy.machine.hold import Hold
 from trivet_proxy.machine.link import ATTACHED, ENDED, UNATTACHED, Link
-from trivet_proxy.machine.outcomes import can_repeat
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.requests import Batch, RequestSplitter
 from trivet_proxy.machine.session import Session, closing_request
-from trivet_proxy.machine.transaction import DISCARD_REQUEST, Transaction
+from trivet_proxy.machine.transaction import DISCARD_REQUEST, Transaction, can_repeat
 
 # The phases of a shutdown: see draining.py. Each request tests them, so they are no Enum.
 SERVING: Final = 0
@@ -38,6 +36,58 @@ LINGERING: Final = 3
 UNAUTHENTICATED_MAX_BYTES: Final = 256 * 1024
 # An error is larger than a small request, so only the first requests get one before the connection ends.
 _ERRORS_MAX: Final = 10_000
+_RETRY_STEP_MS: Final = 20
+_RETRY_MAX_MS: Final = 100
+
+
+@final
+class Hold:
+    """The time for which one client waits for a primary, and the pauses between its attempts to get a link.
+
+    A hold keeps the ID of its tunnel in the sets of Proxy: `held`, `resubscribing` and `timed`.
+    """
+
+    def __init__(self, proxy: Proxy, tunnel_id: int) -> None:
+        self.is_on: bool = False
+        # The links that have failed since the client was last served.
+        self.failures: int = 0
+        self.retry_at_ms: int = 0
+        self._proxy: Proxy = proxy
+        self._id: int = tunnel_id
+        self._since_ms: int = 0
+        self._keeps_ticking: bool = False
+
+    def begin(self) -> None:
+        if not self.is_on:
+            self.is_on = True
+            self._since_ms = self._proxy.now_ms
+            self._proxy.held.add(self._id)
+            self._proxy.timed[self._id] = None
+
+    def end(self) -> None:
+        """Note that the client is served, or has nothing to wait for."""
+        self.is_on = False
+        self._proxy.held.discard(self._id)
+        self._proxy.held_unauthenticated.pop(self._id, None)
+        self._proxy.resubscribing.discard(self._id)
+        if not self._keeps_ticking:
+            self._proxy.timed.pop(self._id, None)
+
+    def duration_ms(self) -> int:
+        return self._proxy.now_ms - self._since_ms if self.is_on else 0
+
+    def note_failure(self) -> None:
+        self.retry_at_ms = self._proxy.now_ms + min(self.failures * _RETRY_STEP_MS, _RETRY_MAX_MS)
+        self.failures += 1
+
+    def keep_ticking(self) -> None:
+        """Ask for ticks until close(), also outside a hold."""
+        self._keeps_ticking = True
+        self._proxy.timed[self._id] = None
+
+    def close(self) -> None:
+        self._keeps_ticking = False
+        self.end()
 
 
 class TunnelState:

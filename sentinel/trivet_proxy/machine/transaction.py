@@ -5,11 +5,13 @@ asks the node whether they have changed since the latest bookmark. If the node c
 gets an error. A null would claim that another client has changed a key.
 """
 
+from collections import deque
 from typing import Final, final
 
 from mypy_extensions import i64
 
 from trivet_proxy.machine.commands import (
+    ADMIN,
     DISCARD,
     EXEC,
     MULTI,
@@ -17,6 +19,8 @@ from trivet_proxy.machine.commands import (
     OWN_RESTORE,
     OWN_WATCH,
     OWN_WATCH_SINCE,
+    PLAIN,
+    READS,
     UNWATCH,
     WATCH,
 )
@@ -95,3 +99,30 @@ class Transaction:
         if self.is_spoiled:
             return [Batch(OWN_REPLAY, SPOILER, 1, [])]
         return [Batch(OWN_REPLAY, batch.data, batch.count, []) for batch in self.queued]
+
+
+def can_repeat(batches: deque[Batch], transaction: Transaction, has_receipts: bool) -> bool:
+    """Return whether none of `batches` can have changed the server. `transaction` is the state before the first.
+
+    `has_receipts`: the node has told that no write among them has run. A queued request runs only with its EXEC. But
+    an unanswered MULTI does not count: if the server has refused it, the next requests have run at once.
+    """
+    is_open = transaction.is_open
+    is_unsafe = any(_is_unsafe(batch, has_receipts, 0) for batch in transaction.queued)
+    for batch in batches:
+        if batch.kind == EXEC and is_unsafe and not batch.substitute:
+            return False
+        if batch.kind in (EXEC, DISCARD):
+            is_open = is_unsafe = False
+        # In a transaction, a request that has its reply is only queued.
+        elif _is_unsafe(batch, has_receipts, 0 if is_open else batch.answered):
+            if not is_open:
+                return False
+            is_unsafe = True
+    return True
+
+
+def _is_unsafe(batch: Batch, has_receipts: bool, answered: int) -> bool:
+    if batch.kind == PLAIN and not has_receipts:
+        return not READS.issuperset(batch.names()[answered:])
+    return batch.kind == ADMIN

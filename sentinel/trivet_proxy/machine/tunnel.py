@@ -7,13 +7,16 @@ closes its sending side right behind its requests. These run if the link is made
 
 from typing import Final, final
 
+from mypy_extensions import i64
+
 from trivet_proxy.machine import answers, draining, handshake, notifications
+from trivet_proxy.machine.bookmarks import OF_MESSAGES, text_in
 from trivet_proxy.machine.breaks import break_link
-from trivet_proxy.machine.incoming import receive
-from trivet_proxy.machine.link import UNUSED, UP
-from trivet_proxy.machine.outcomes import may_block, may_take_element
+from trivet_proxy.machine.delivery import deliver, deliver_frame
+from trivet_proxy.machine.link import RESUBSCRIBE, UNUSED, UP
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.replies import NotResp
+from trivet_proxy.machine.requests import may_block, may_take_element
 from trivet_proxy.machine.sending import advance
 from trivet_proxy.machine.state import COLLECTING, FINISHING, LINGERING, UNAUTHENTICATED_MAX_BYTES, TunnelState
 
@@ -78,7 +81,7 @@ class Tunnel(TunnelState):
         self.ending_since_ms = self.proxy.now_ms
         try:
             frames = scanner.whole(data)
-            receive(self, frames, scanner.count, scanner.has_push)
+            _receive(self, frames, scanner.count, scanner.has_push)
         except NotResp:
             self.warn("the primary has sent bytes that are not RESP")
             self.close()
@@ -162,3 +165,44 @@ class Tunnel(TunnelState):
             advance(self)
         if self.has_left and not self.unsent and not self.link.in_flight:
             self.close()
+
+
+def _receive(tunnel: TunnelState, frames: bytes, count: i64, has_push: bool) -> None:
+    """Sort `count` whole frames: replies to the proxy, frames for the client, and those that wait for a bookmark."""
+    if not (has_push or tunnel.link.is_alone or tunnel.state.is_subscribed):
+        deliver(tunnel, frames, count)
+        return
+    link = tunnel.link
+    position: i64 = 0
+    while count > 0 and link.status == UP:
+        start = position
+        position = link.scanner.end_of(frames, start, 1)
+        count -= 1
+        frame = frames[start:position]
+        if tunnel.bookmarks.are_sent and tunnel.state.is_message(frame):
+            if not link.needs(RESUBSCRIBE):
+                link.hold(frame)
+        elif frame.startswith(OF_MESSAGES):
+            if not link.needs(RESUBSCRIBE):
+                _release(tunnel, text_in(frame, OF_MESSAGES))
+        elif link.held:
+            link.hold(frame)
+        else:
+            _take(tunnel, frame)
+
+
+def _release(tunnel: TunnelState, bookmark: bytes) -> None:
+    tunnel.bookmarks.text = bookmark
+    for frame in tunnel.link.take_held():
+        # A reply can break the link. The bookmark covers the messages after it, too.
+        if tunnel.state.is_message(frame):
+            tunnel.to_client.append(frame)
+        elif tunnel.link.status == UP:
+            _take(tunnel, frame)
+
+
+def _take(tunnel: TunnelState, frame: bytes) -> None:
+    if tunnel.awaits_own_replies() and not tunnel.state.is_unasked(frame):
+        handshake.take_reply(tunnel, tunnel.link.in_flight[0], frame)
+    else:
+        deliver_frame(tunnel, frame)

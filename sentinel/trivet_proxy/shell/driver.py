@@ -6,13 +6,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from importlib.metadata import version
 from typing import Final
 
-from trivet_proxy.config.settings import Config
+from trivet_proxy.config.settings import Config, load
 from trivet_proxy.machine.notifications import CHECK_MS
 from trivet_proxy.machine.primary import PrimaryChoice
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.shell.reactor import Reactor
 from trivet_proxy.shell.sentinels import SentinelWatcher
-from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import CancelScope, Nursery
 from trivet_wire.host.tls import LinkContext
@@ -36,8 +35,8 @@ async def run_proxy(
     `arguments` are those of `trivet proxy`. `on_start` gets the driver before its first step. Raises ConfigError or
     ListenError.
     """
-    config = read_proxy(host, arguments)
-    sockets = listen_without_tls(host, config)
+    config = load(host.disk, arguments)
+    sockets = host.listen(config.bind, config.port, config.tcp_backlog)
     driver = ProxyDriver(host, config)
     if on_start is not None:
         on_start(driver)

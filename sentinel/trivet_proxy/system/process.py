@@ -6,9 +6,8 @@ from typing import Final
 
 import trio
 
-from trivet_proxy.config.settings import Config, ConfigError, defaults
+from trivet_proxy.config.settings import Config, ConfigError, defaults, load
 from trivet_proxy.shell.driver import VERSION, ProxyDriver
-from trivet_proxy.shell.startup import listen_without_tls, read_proxy
 from trivet_wire import fallbacks
 from trivet_wire.build import build_text
 from trivet_wire.host.sockets import ListenError
@@ -44,7 +43,7 @@ def main(argv: list[str]) -> int:
         print(_INFORMATION[argv[0]])  # noqa: T201
         return 0
     try:
-        config = read_proxy(SystemHost(), argv)
+        config = load(SystemHost().disk, argv)
         log.start_logging(config.logfile, config.loglevel, role="P")
     except (ConfigError, OSError) as error:
         print(f"trivet proxy: {error}", file=sys.stderr)  # noqa: T201
@@ -64,7 +63,7 @@ def _run_process(config: Config) -> int:
     try:
         tls = load_tls(config.tls, config.tls_port, resuming_context if config.tls_replication else None)
         driver = ProxyDriver(host, config, lambda: tls.get(resuming_context))
-        sockets = listen_without_tls(host, config)
+        sockets = host.listen(config.bind, config.port, config.tcp_backlog)
         sockets += map(tls.listener, host.listen(config.bind, config.tls_port, config.tcp_backlog))
     except (TlsError, ListenError) as error:
         log_failed_start(error, config.port)
