@@ -5,7 +5,7 @@ chosen with HELLO. Each method writes the same form as Redis 7.0 in that version
 (Redis serialization protocol specification.)
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, final
 
 from librt.strings import BytesWriter, write_i16_le
@@ -31,6 +31,8 @@ _GREATER: Final = 62
 
 # Values of this size and above are not copied.
 _LARGE_BYTES: Final = 64 * 1024
+# An array reports its progress after each this many strings.
+LONG_ARRAY_LENGTH: Final = 4096
 
 # Lines such as `$16\r\n` for small numbers, which nearly all replies need.
 _SMALL: Final = 1024
@@ -41,9 +43,10 @@ _ARRAY_LINES: Final[list[bytes]] = [b"*%d\r\n" % number for number in range(_SMA
 
 @final
 class ReplyBuffer:
-    """Encoded replies of one connection, oldest first."""
+    """Encoded replies of one connection, oldest first. `on_progress` is called while a long array is encoded."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_progress: Callable[[], None] | None = None) -> None:
+        self._on_progress: Callable[[], None] | None = on_progress
         self.protocol: i64 = RESP2
         # The number of errors so far, and the latest one. Statistics detect failed commands with them.
         self.errors: i64 = 0
@@ -283,6 +286,15 @@ class ReplyBuffer:
     def bulk_array(self, values: list[bytes]) -> None:
         """Append an array of bulk strings."""
         self._open(_STAR, len(values))
+        if len(values) <= LONG_ARRAY_LENGTH or self._on_progress is None:
+            self._bulks(values)
+            return
+        on_progress = self._on_progress
+        for start in range(0, len(values), LONG_ARRAY_LENGTH):
+            self._bulks(values[start : start + LONG_ARRAY_LENGTH])
+            on_progress()
+
+    def _bulks(self, values: list[bytes]) -> None:
         writer = self._writer
         for value in values:
             length: i64 = len(value)

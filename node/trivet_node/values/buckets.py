@@ -303,6 +303,7 @@ class Buckets:
             return draw_texts(random, self.keys(), count)
         sampled: dict[bytes, None] = {}
         while len(sampled) < count:
+            PROGRESS.step()
             sampled[self.random_key(random)] = None
         return list(sampled)
 

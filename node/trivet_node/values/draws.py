@@ -2,7 +2,7 @@
 
 from random import Random
 
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 
 
 def draw_positions(random: Random, size: int, count: int) -> list[int]:
@@ -22,4 +22,4 @@ def draw_positions(random: Random, size: int, count: int) -> list[int]:
 
 def draw_texts(random: Random, texts: list[bytes], count: int) -> list[bytes]:
     """Return `count` of the texts, in random order."""
-    return [texts[position] for position in draw_positions(random, len(texts), count)]
+    return [texts[position] for position in with_progress(draw_positions(random, len(texts), count))]

@@ -27,6 +27,7 @@ from trivet_node.values.digests import HASH_TYPE, hash_of, hash_of_digest, mix_p
 from trivet_node.values.draws import draw_texts
 from trivet_node.values.expiry_times import NO_EXPIRY, ExpiryTimes
 from trivet_node.values.hashes import NO_FIELDS, Hash
+from trivet_node.values.progress import with_progress
 from trivet_node.values.value import NOT_PACKED, TypeName, Value
 
 # Commands refuse later expiry times. (Redis: HFE_MAX_ABS_TIME_MSEC.)
@@ -91,7 +92,7 @@ class ExpiringHash(Value):
         """Return the expired fields among `fields`, without repeats."""
         if not self.expiry_times.has_due(now_ms):
             return []
-        return list(dict.fromkeys([field for field in fields if self.is_expired(field, now_ms)]))
+        return list(dict.fromkeys([field for field in with_progress(fields) if self.is_expired(field, now_ms)]))
 
     def expired_fields(self, now_ms: int) -> frozenset[bytes]:
         """Return all expired fields."""

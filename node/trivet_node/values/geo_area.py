@@ -14,7 +14,7 @@ from mypy_extensions import i64
 from trivet_node.values import geohash
 from trivet_node.values.geohash import EARTH_RADIUS_M, LATITUDE_MAX, LONGITUDE_MAX, RADIANS, STEP_MAX, Bounds
 from trivet_node.values.partial_sort import PartialSort
-from trivet_node.values.progress import PROGRESS, sort_in_runs
+from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 from trivet_node.values.ranked import Block
 from trivet_node.values.zsets import SortedSet
 
@@ -192,10 +192,10 @@ def search(members: SortedSet, area: Area, limit: int) -> list[Found]:
         start = members.rank_of_score(low, False) if whole is None else whole.position(low, b"")
         stop = members.rank_of_score(high, False) if whole is None else whole.position(high, b"")
         while start < stop:
-            PROGRESS.step()
             block, position = members.block_at(start) if whole is None else (whole, start)
             end = min(position + stop - start, len(block.members))
             _append_members(block, position, end, area, found)
+            PROGRESS.step_items(end - position)
             if limit != 0 and len(found) >= limit:
                 return found[:limit]
             start += end - position
@@ -209,9 +209,9 @@ def first_by_distance(found: list[Found], wanted: int, descending: bool) -> list
     if wanted >= len(found):
         return sort_in_runs(found, _distance_m, descending)
     sign = -1.0 if descending else 1.0
-    sorting = PartialSort([sign * item.distance_m for item in found], 0, wanted)
+    sorting = PartialSort([sign * item.distance_m for item in with_progress(found)], 0, wanted)
     sorting.sort(0, len(found))
-    return [found[position] for position in sorting.positions[:wanted]]
+    return [found[position] for position in with_progress(sorting.positions[:wanted])]
 
 
 def _distance_m(item: Found) -> float:

@@ -15,7 +15,7 @@ from trivet_node.values.buckets import Buckets
 from trivet_node.values.digests import HASH_TYPE, hash_of_digest, mix_pair, mix_type
 from trivet_node.values.draws import draw_positions, draw_texts
 from trivet_node.values.encoding_limits import EncodingLimits
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.value import NOT_PACKED, PACKED_HASH, TypeName, Value
 
 # No listpack exceeds this size, even if the limits allow it.
@@ -145,7 +145,7 @@ class Hash(Value):
     def fields(self, excluded: frozenset[bytes] = NO_FIELDS) -> list[bytes]:
         """Return all fields without those in `excluded`."""
         found = self.buckets.keys() if self.buckets is not None else _every_second(self.pack, listpack.FIRST)
-        return [field for field in found if field not in excluded] if excluded else found
+        return [field for field in with_progress(found) if field not in excluded] if excluded else found
 
     def values(self, excluded: frozenset[bytes] = NO_FIELDS) -> list[bytes]:
         """Return the values, in the order of fields(excluded)."""

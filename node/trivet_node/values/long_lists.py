@@ -312,11 +312,11 @@ class LongList:
         """Append the packed values from `start` to before `stop`."""
         number = self._find_node(start)
         while start < stop:
-            PROGRESS.step()
             node = self.nodes[number]
             index_in_node = self._index_in_node(node, start)
             count = min(node.count - index_in_node, stop - start)
             node.extend(found, index_in_node, count)
+            PROGRESS.step_items(count)
             start += count
             number += 1
 

@@ -59,11 +59,13 @@ class PartialSort:
         while True:
             PROGRESS.step()
             while left <= right and keys[left] <= pivot:
+                PROGRESS.step()
                 if keys[left] == pivot:
                     self._swap(left_equal, left)
                     left_equal += 1
                 left += 1
             while left <= right and keys[right] >= pivot:
+                PROGRESS.step()
                 if keys[right] == pivot:
                     self._swap(right, right_equal)
                     right_equal -= 1
@@ -108,6 +110,7 @@ class PartialSort:
     def _swap_runs(self, start: i64, stop: i64, length: i64) -> None:
         """Exchange the `length` elements from `start` on with those before `stop`."""
         for index in range(length):
+            PROGRESS.step()
             self._swap(start + index, stop - length + index)
 
     def _swap(self, one: i64, other: i64) -> None:

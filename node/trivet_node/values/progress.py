@@ -7,20 +7,28 @@ loop that can have millions of turns reports its progress here, and the server a
     PROGRESS.report()    a larger part is done, which took about a millisecond
     with_progress(items) each item is a small part: for comprehensions
 
+What Python does in one call can take too long as well: see sort_in_runs(), release() and encode_with_progress().
+
 There is one object in a process. If several nodes share the process, each attaches itself before it runs.
 """
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Final, TypeVar, final
 
 from mypy_extensions import i64
 
+from trivet_wire.replies import LONG_ARRAY_LENGTH, ReplyBuffer, encode_command
+
 # The number of small parts that are reported together.
 _STEPS: Final = 64
+# Sixteen items count as one such part.
+_ITEMS_SHIFT: Final = 4
 _UNREPORTED_ITEMS: Final = 1000
 _SMALL_BYTES: Final = 512
-# So many elements are sorted at once.
-_RUN_LENGTH: Final = 1 << 17
+# This many elements are sorted or freed at once.
+_RUN_LENGTH: Final = 1 << 14
+_SAMPLE_DISTANCE: Final = 128
 
 T = TypeVar("T")
 
@@ -44,6 +52,11 @@ class Progress:
             self._steps = 0
             self.report()
 
+    def step_items(self, count: i64) -> None:
+        """Count a part with `count` items, each of which is less work than a step()."""
+        self._steps += count >> _ITEMS_SHIFT
+        self.step()
+
     def step_bytes(self, count: int) -> None:
         """Do step() or report(), whichever fits work on each of `count` bytes."""
         if count < _SMALL_BYTES:
@@ -59,6 +72,10 @@ class Progress:
 PROGRESS: Final = Progress()
 
 
+def report_progress() -> None:
+    PROGRESS.report()
+
+
 def with_progress(items: Collection[T]) -> Iterable[T]:
     """Return the items for one loop, which then reports its progress if they are many."""
     return items if len(items) < _UNREPORTED_ITEMS else _stepping(items)
@@ -70,16 +87,58 @@ def _stepping(items: Iterable[T]) -> Iterator[T]:
         yield item
 
 
+def release(items: list[T]) -> None:
+    """Free most of a long list that nobody needs any more. A million tuples would take a third of a second at once."""
+    while len(items) > _RUN_LENGTH:
+        del items[-_RUN_LENGTH:]
+        PROGRESS.report()
+
+
+def encode_with_progress(arguments: list[bytes]) -> bytes:
+    """Do the same as encode_command(), and report progress."""
+    if len(arguments) <= LONG_ARRAY_LENGTH:
+        return encode_command(arguments)
+    encoded = ReplyBuffer(report_progress)
+    encoded.bulk_array(arguments)
+    return encoded.take()
+
+
 def sort_in_runs(items: list[T], key: Callable[[T], Any] | None = None, reverse: bool = False) -> list[T]:
-    """Do the same as sorted(), and report progress. Sorting finds the sorted runs in a list, and only merges them."""
+    """Do the same as sorted(), and report progress. No step sorts much more than one run.
+
+    Samples of the sorted runs give the bounds of ranges with about equally many items. Each range is then collected
+    from all runs, and sorted. This is a sample sort.
+    """
     if len(items) <= _RUN_LENGTH:
         return _sort(items[:], key, reverse)
-    starts = range(0, len(items), _RUN_LENGTH)
-    runs = [_sort(items[start : start + _RUN_LENGTH], key, reverse) for start in starts]
-    while len(runs) > 1:
-        pairs = [runs[index : index + 2] for index in range(0, len(runs), 2)]
-        runs = [_sort(pair[0] + pair[1], key, reverse) if len(pair) == 2 else pair[0] for pair in pairs]
-    return runs[0]
+    runs: list[list[Any]] = []
+    for start in range(0, len(items), _RUN_LENGTH):
+        run: list[Any] = items[start : start + _RUN_LENGTH]
+        # Equal items keep their order, because they are reversed twice.
+        runs.append(_sort(run[::-1] if reverse else run, key, False))
+    if reverse:
+        runs.reverse()
+    samples = sort_in_runs([item for run in runs for item in run[::_SAMPLE_DISTANCE]], key)
+    result: list[T] = []
+    for sample in samples[:: _RUN_LENGTH // _SAMPLE_DISTANCE]:
+        bound: Any = sample if key is None else key(sample)
+        below: list[T] = []
+        for run in runs:
+            _move_first(run, bisect_left(run, bound, key=key), below)
+        result += _sort(below, key, False)
+        # Any number of items can equal the bound. They need no sorting.
+        for run in runs:
+            _move_first(run, bisect_right(run, bound, key=key), result)
+    result += _sort([item for run in runs for item in run], key, False)
+    if reverse:
+        result.reverse()
+    return result
+
+
+def _move_first(source: list[T], count: int, target: list[T]) -> None:
+    PROGRESS.step_items(count)
+    target.extend(source[:count])
+    del source[:count]
 
 
 def _sort(items: list[T], key: Callable[[T], Any] | None, reverse: bool) -> list[T]:

@@ -302,13 +302,14 @@ class Ranked:
             PROGRESS.step()
             block = self._own_block(index)
             end = min(position + left, len(block.members))
-            removed.extend(block.remove(position, end))
+            part = block.remove(position, end)
+            self._member_bytes -= _members_bytes(part)
+            removed.extend(part)
             self._add(index, position - end)
             left -= end - position
             index += 1
             position = 0
         self.size -= stop - start
-        self._member_bytes -= _members_bytes(removed)
         self._drop_empty(first, index)
         self._repair_block(min(first, len(self.blocks) - 1))
         return removed

@@ -19,7 +19,7 @@ from trivet_node.values.digests import ZSET_TYPE, hash_of_digest, mix_pair, mix_
 from trivet_node.values.doubles import score_at
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.lex_range import LexRange
-from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
+from trivet_node.values.progress import PROGRESS, release, sort_in_runs, with_progress
 from trivet_node.values.ranked import COPIED_MAX_BYTES, Block, Ranked
 from trivet_node.values.value import NOT_PACKED, PACKED_SORTED_SET, TypeName, Value
 from trivet_wire.replies import format_double
@@ -231,8 +231,7 @@ class SortedSet(Value):
         members: list[bytes] = []
         scores: list[float] = []
         self.collect(0, len(self), members, scores)
-        PROGRESS.report()
-        return list(zip(members, scores, strict=True))
+        return list(zip(with_progress(members), scores, strict=True))
 
     def _update_packed(self, at: i64, member: bytes, score: float) -> i64:
         pack = self.pack
@@ -278,6 +277,11 @@ def fits(members: i64, longest: i64, limits: EncodingLimits) -> bool:
     return members <= limits.zset_max_listpack_entries and longest <= limits.zset_max_listpack_value
 
 
+def all_fit(items: list[tuple[bytes, float]], limits: EncodingLimits) -> bool:
+    """Return whether a set of these members and scores can be a listpack."""
+    return fits(len(items), 0, limits) and fits(0, max([len(member) for member, _ in items], default=0), limits)
+
+
 def from_listpack(pack: bytes) -> SortedSet:
     """Return the sorted set for a listpack that zset_packs.is_valid() accepts."""
     return SortedSet(pack)
@@ -287,11 +291,11 @@ def from_items(items: list[tuple[bytes, float]], limits: EncodingLimits) -> Sort
     """Return a set for distinct members with scores, in any order."""
     PROGRESS.report()
     pairs = sort_in_runs([(score, member) for member, score in with_progress(items)])
-    longest = max([len(member) for member, _ in items], default=0)
-    if fits(len(pairs), longest, limits):
+    if all_fit(items, limits):
         return SortedSet(zset_packs.build(pairs))
     large = SortedSet(b"")
     large._store_large(pairs)
+    release(pairs)
     return large
 
 

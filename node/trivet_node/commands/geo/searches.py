@@ -13,7 +13,7 @@ from trivet_node.commands.zsets.lookup import read_zset, store_zset
 from trivet_node.server.state import Server
 from trivet_node.values.geo_area import Area, Found, first_by_distance, search
 from trivet_node.values.geohash import decode
-from trivet_node.values.progress import PROGRESS, with_progress
+from trivet_node.values.progress import PROGRESS, release, with_progress
 from trivet_node.values.zsets import SortedSet, from_items
 from trivet_wire import errors
 
@@ -230,6 +230,7 @@ def _finish(server: Server, client: Client, request: Search) -> None:
         _reply(client, request, found)
     else:
         _store(server, client, request, request.target, found)
+    release(found)
 
 
 def _reply(client: Client, request: Search, found: list[Found]) -> None:
@@ -264,6 +265,7 @@ def _store(server: Server, client: Client, request: Search, target: bytes, found
     # Each member counts as a change. store_zset() counted one.
     server.keyspace.dirty += max(len(items) - 1, 0)
     client.reply.integer(len(items))
+    release(items)
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

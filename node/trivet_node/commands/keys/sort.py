@@ -21,7 +21,7 @@ from trivet_node.server.state import Server
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.lists import List, from_values
 from trivet_node.values.partial_sort import PartialSort
-from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
+from trivet_node.values.progress import PROGRESS, release, sort_in_runs, with_progress
 from trivet_node.values.sets import Set
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors
@@ -113,13 +113,16 @@ def sort(server: Server, client: Client, arguments: list[bytes]) -> None:
         _reply(client, elements, options)
     else:
         _store(server, client, elements, options, options.target)
+    release(elements)
 
 
 def sort_ro(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]."""
     options = SortOptions(server, arguments, False)
     _check_permission(client, options, arguments)
-    _reply(client, _sort_elements(client.database, arguments[1], options), options)
+    elements = _sort_elements(client.database, arguments[1], options)
+    _reply(client, elements, options)
+    release(elements)
 
 
 def _reply(client: Client, elements: list[bytes], options: SortOptions) -> None:
@@ -181,11 +184,16 @@ def _sort_elements(database: Database, key: bytes, options: SortOptions) -> list
         else _numeric_weights(database, elements, by)
     )
     if not alpha:
-        return [weight[1] for weight in sort_in_runs(weights, reverse=options.descending)[start:stop]]
-    if by is not None and stop - start != length:
-        return [elements[index] for index in _partial_order(weights, options.descending, start, stop)]
-    order = sort_in_runs(list(range(length)), key=weights.__getitem__, reverse=options.descending)
-    return [elements[index] for index in order[start:stop]]
+        weights = sort_in_runs(weights, reverse=options.descending)
+        found = [weights[index][1] for index in with_progress(range(start, stop))]
+    elif by is not None and stop - start != length:
+        found = [elements[index] for index in with_progress(_partial_order(weights, options.descending, start, stop))]
+    else:
+        order = sort_in_runs(list(range(length)), key=weights.__getitem__, reverse=options.descending)
+        found = [elements[order[index]] for index in with_progress(range(start, stop))]
+        release(order)
+    release(weights)
+    return found
 
 
 def _has_nul(elements: list[bytes]) -> bool:
@@ -203,8 +211,13 @@ def _partial_order(weights: list[tuple[float, bytes]], descending: bool, start: 
     agree.
     """
     sign = -1.0 if descending else 1.0
-    ranks = {weight: sign * rank for rank, weight in enumerate(with_progress(sort_in_runs(list(set(weights)))))}
-    sorting = PartialSort([ranks[weight] for weight in with_progress(weights)], start, stop)
+    order = sort_in_runs(list(range(len(weights))), key=weights.__getitem__)
+    ranks = [0.0] * len(weights)
+    for position in with_progress(range(1, len(order))):
+        index, previous = order[position], order[position - 1]
+        ranks[index] = ranks[previous] if weights[index] == weights[previous] else sign * position
+    release(order)
+    sorting = PartialSort(ranks, start, stop)
     sorting.sort(0, len(weights))
     return sorting.positions[start:stop]
 

@@ -12,7 +12,7 @@ from trivet_node.commands.key_changes import finish_removal
 from trivet_node.commands.sets.sets import find_set, read_set, reply_members
 from trivet_node.server.connections.notifications import SET, notify
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS, with_progress
+from trivet_node.values.progress import PROGRESS, release, with_progress
 from trivet_node.values.sets import Set, from_members
 from trivet_wire import errors
 
@@ -58,6 +58,7 @@ def _pop_some(server: Server, client: Client, arguments: list[bytes]) -> None:
         effects = [[b"SREM", key, member] for member in with_progress(popped)] if server.propagation.enabled else []
     reply_members(client, popped)
     server.propagation.rewrite_as(effects)
+    release(popped)
 
 
 def _pop_all(client: Client, key: bytes, members: Set) -> list[bytes]:

@@ -14,7 +14,7 @@ from trivet_node.commands.arguments import INTEGER_MAX, double, integer, integer
 from trivet_node.commands.zsets.lookup import reply_pairs, store_zset
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
+from trivet_node.values.progress import PROGRESS, release, sort_in_runs, with_progress
 from trivet_node.values.sets import Set
 from trivet_node.values.zsets import SortedSet, from_items
 from trivet_wire import errors
@@ -32,6 +32,7 @@ _COUNT: Final = 3
 _AGGREGATES: Final[dict[bytes, int]] = {b"SUM": _SUM, b"MIN": _MIN, b"MAX": _MAX, b"COUNT": _COUNT}
 _SET_SCORE: Final = 1.0
 _MEMBERS_PER_ZADD: Final = 1024
+_ITEMS_AT_ONCE: Final = 10_000
 
 
 @final
@@ -58,7 +59,7 @@ class Operand:
         """Return the members with their scores, without the weight."""
         if self.zset is not None:
             return self.zset.items()
-        return [] if self.set is None else [(member, _SET_SCORE) for member in self.set.members()]
+        return [] if self.set is None else [(member, _SET_SCORE) for member in with_progress(self.set.members())]
 
     def score(self, member: bytes) -> float | None:
         """Return the score of a member without the weight, or None if it is missing."""
@@ -129,31 +130,37 @@ class Operation:
         self.operands.sort(key=Operand.size)
         others = self.operands[1:]
         found = 0
-        for member, _ in self.operands[0].items():
+        items = self.operands[0].items()
+        for member, _ in items:
             if _is_in_all(others, member):
                 found += 1
                 if found == self.limit:
                     break
+        release(items)
         return found
 
     def _union(self) -> list[tuple[bytes, float]]:
         scores: dict[bytes, float] = {}
         for operand in self.operands:
-            for member, score in operand.items():
+            items = operand.items()
+            for member, score in items:
                 PROGRESS.step()
                 weighted = _zero_if_nan(self._weighted(operand, score))
                 known = scores.get(member)
                 scores[member] = weighted if known is None else self._combine(known, weighted)
-        return list(scores.items())
+            release(items)
+        return _take_items(scores)
 
     def _intersection(self) -> list[tuple[bytes, float]]:
         first = self.operands[0]
         found: list[tuple[bytes, float]] = []
-        for member, score in first.items():
+        items = first.items()
+        for member, score in items:
             PROGRESS.step()
             total = self._total(member, _zero_if_nan(self._weighted(first, score)))
             if total is not None:
                 found.append((member, total))
+        release(items)
         return found
 
     def _total(self, member: bytes, total: float) -> float | None:
@@ -169,15 +176,19 @@ class Operation:
         return total
 
     def _difference(self) -> list[tuple[bytes, float]]:
-        left = dict(self.operands[0].items())
+        items = self.operands[0].items()
+        left = dict(with_progress(items))
+        release(items)
         for operand in self.operands[1:]:
             if operand.size() < len(left):
-                for member, _ in operand.items():
+                items = operand.items()
+                for member, _ in items:
                     PROGRESS.step()
                     left.pop(member, None)
+                release(items)
             else:
                 left = {member: score for member, score in with_progress(left.items()) if operand.score(member) is None}
-        return list(left.items())
+        return _take_items(left)
 
     def _weighted(self, operand: Operand, score: float) -> float:
         return operand.weight if self.aggregate == _COUNT else score * operand.weight
@@ -188,6 +199,18 @@ class Operation:
         if self.aggregate == _MIN:
             return other if other < one else one
         return other if other > one else one
+
+
+def _take_items(scores: dict[bytes, float]) -> list[tuple[bytes, float]]:
+    """Return the items of a dict that nobody needs any more. A large one is emptied step by step."""
+    if len(scores) <= _ITEMS_AT_ONCE:
+        return list(scores.items())
+    items: list[tuple[bytes, float]] = []
+    while scores:
+        PROGRESS.step()
+        items.append(scores.popitem())
+    items.reverse()
+    return items
 
 
 def _zero_if_nan(value: float) -> float:
@@ -218,12 +241,16 @@ def zdiff(server: Server, client: Client, arguments: list[bytes]) -> None:
 def _reply_result(client: Client, arguments: list[bytes], kind: i64, name: bytes) -> None:
     operation = Operation(client.database, arguments, 1, kind, name)
     operation.parse_options(arguments, 2 + len(operation.operands), False)
-    pairs = sort_in_runs([(score, member) for member, score in operation.result()])
-    members = [member for _, member in pairs]
+    items = operation.result()
+    pairs = sort_in_runs([(score, member) for member, score in with_progress(items)])
+    members = [member for _, member in with_progress(pairs)]
     if operation.with_scores:
-        reply_pairs(client.reply, members, [score for score, _ in pairs])
+        reply_pairs(client.reply, members, [score for score, _ in with_progress(pairs)])
     else:
         client.reply.bulk_array(members)
+    release(members)
+    release(pairs)
+    release(items)
 
 
 def zintercard(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -259,6 +286,7 @@ def _store_result(server: Server, client: Client, arguments: list[bytes], kind: 
         option(word) == b"COUNT" for word in arguments[3 + len(operation.operands) :]
     ):
         server.propagation.rewrite_as(_storing_commands(arguments[1], items))
+    release(items)
 
 
 def _storing_commands(key: bytes, items: list[tuple[bytes, float]]) -> list[list[bytes]]:

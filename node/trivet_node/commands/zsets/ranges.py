@@ -27,7 +27,8 @@ from trivet_node.server.connections.notifications import ZSET, notify
 from trivet_node.server.state import Server
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
-from trivet_node.values.zsets import SortedSet, fits, from_items
+from trivet_node.values.progress import release, with_progress
+from trivet_node.values.zsets import SortedSet, all_fit, from_items
 
 
 @final
@@ -147,14 +148,14 @@ def _to_zset(selection: Selection, limits: EncodingLimits) -> SortedSet:
     a score of -0: in a listpack it becomes 0.
     """
     scores: list[float] = []
-    items = list(zip(selection.members(scores), scores, strict=True))
-    if selection.options.kind == BY_RANK and len(items) > limits.zset_max_listpack_entries:
-        return from_items(items, limits)
-    if fits(len(items), max([len(member) for member, _ in items], default=0), limits):
-        return from_items(items, limits)
-    zset = SortedSet(listpack.EMPTY)
-    for member, score in items:
-        zset.add(member, score, limits)
+    items = list(zip(with_progress(selection.members(scores)), scores, strict=True))
+    if (selection.options.kind == BY_RANK and len(items) > limits.zset_max_listpack_entries) or all_fit(items, limits):
+        zset = from_items(items, limits)
+    else:
+        zset = SortedSet(listpack.EMPTY)
+        for member, score in with_progress(items):
+            zset.add(member, score, limits)
+    release(items)
     return zset
 
 

@@ -8,7 +8,8 @@ from trivet_node.command import READONLY, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in, option
 from trivet_node.commands.zsets.lookup import read_zset, reply_pairs
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.draws import draw_positions
+from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors
 
@@ -50,9 +51,9 @@ def _reply_some(server: Server, client: Client, arguments: list[bytes]) -> None:
 def _random_ranks(random: Random, size: int, count: int) -> list[int]:
     """Return `count` different random ranks. If `count` is negative, return -count ranks that may repeat."""
     if count < 0:
-        return [random.randrange(size) for _ in range(-count)]
+        return [random.randrange(size) for _ in with_progress(range(-count))]
     if count < size:
-        return random.sample(range(size), count)
+        return draw_positions(random, size, count)
     return list(range(size - 1, -1, -1))
 
 

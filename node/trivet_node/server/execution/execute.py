@@ -20,8 +20,8 @@ from trivet_node.server.monitoring import monitor
 from trivet_node.server.monitoring.latency import record_duration
 from trivet_node.server.monitoring.metrics import count_key_command, count_slot_command
 from trivet_node.server.state import CHECK_METRICS, CHECK_MONITORED, Server
-from trivet_node.values.progress import PROGRESS
-from trivet_wire.replies import encode_command, encoded_size
+from trivet_node.values.progress import PROGRESS, encode_with_progress
+from trivet_wire.replies import LONG_ARRAY_LENGTH, encoded_size
 from trivet_wire.slots import key_slot
 
 # The bytes of MULTI. It arrives before the slot of its transaction is known.
@@ -133,7 +133,8 @@ def abandon_command(server: Server, depth: i64) -> None:
 def _propagate(server: Server, client: Client, arguments: list[bytes], database: i64, has_changed: bool) -> None:
     effect = b""
     if has_changed and not server.propagation.has_substitute():
-        effect = client.parser.raw() if server.call_depth == 1 else encode_command(arguments)
+        is_in_parser = server.call_depth == 1 and len(arguments) <= LONG_ARRAY_LENGTH
+        effect = client.parser.raw() if is_in_parser else encode_with_progress(arguments)
     finish_command(server, client, database, effect)
 
 

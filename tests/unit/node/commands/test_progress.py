@@ -1,12 +1,14 @@
 """Long commands report their progress, so that the node can answer others meanwhile."""
 
 import random
+from collections import Counter
 from collections.abc import Iterator
 
 import pytest
 
 from tests.support.node import TestNode
-from trivet_node.values.progress import PROGRESS, sort_in_runs
+from trivet_node.values.progress import PROGRESS, encode_with_progress, release, sort_in_runs
+from trivet_wire.replies import encode_command
 
 COUNT = 5000
 COMMANDS = [
@@ -81,6 +83,41 @@ def test_loops_over_arguments_report_progress(node: TestNode, reports: list[None
     assert len(reports) > 30
 
 
+@pytest.mark.long
+def test_sorting_reports_after_few_comparisons(reports: list[None]) -> None:
+    """The keys that are computed between two reports show how many items are sorted at once."""
+    source = random.Random(1)
+    keys_by_step: Counter[int] = Counter()
+
+    def key(item: float) -> float:
+        keys_by_step[len(reports)] += 1
+        return item
+
+    items = [source.choice([0.5, source.random()]) for _ in range(150_000)]
+    assert sort_in_runs(items, key) == sorted(items)
+    assert max(keys_by_step.values()) < 20_000
+
+
+def test_long_arrays_are_encoded_and_freed_in_steps(reports: list[None]) -> None:
+    words = [b"x" * 70_000, *[b"%d" % number for number in range(40_000)]]
+    assert encode_with_progress(words) == encode_command(words)
+    assert len(reports) == 10
+    release(words)
+    assert len(reports) == 12
+
+
+@pytest.mark.long
+def test_results_that_are_built_in_steps_are_whole() -> None:
+    node = TestNode()
+    numbers = [b"%d" % number for number in range(17_000)]
+    node.record_stream()
+    node.call("SADD", "set", *numbers)
+    assert node.take_stream()[-1] == [b"SADD", b"set", *numbers]
+    assert node.run("ZUNIONSTORE union 1 set") == node.run("ZRANGESTORE copy union 0 -1") == len(numbers)
+    assert node.run("ZDIFF 2 copy missing") == sorted(numbers)
+    assert node.run("SORT set DESC") == numbers[::-1]
+
+
 def test_leaving_out_fields_reports_progress(node: TestNode, reports: list[None]) -> None:
     hashed = node.database.find(b"hash")
     hashed.pairs()
@@ -90,9 +127,10 @@ def test_leaving_out_fields_reports_progress(node: TestNode, reports: list[None]
     assert len(reports) > for_all + 1
 
 
-def test_sorting_in_runs_is_sorting() -> None:
+@pytest.mark.parametrize("different", [1, 3, 1000, 10**9])
+def test_sorting_in_runs_is_sorting(different: int) -> None:
     source = random.Random(1)
-    items = [(source.randrange(1000), number) for number in range(200_000)]
+    items = [(source.randrange(different), number) for number in range(40_000)]
     for reverse in (False, True):
         assert sort_in_runs(items, lambda item: item[0], reverse) == sorted(
             items, key=lambda item: item[0], reverse=reverse
