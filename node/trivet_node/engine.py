@@ -57,6 +57,7 @@ from trivet_node.server.monitoring.metrics import count_queued_command
 from trivet_node.server.persistence.snapshots import replace_snapshot
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
+from trivet_node.server.replication.writes import is_write
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_CLUSTER,
@@ -459,6 +460,7 @@ class Engine:
                 if arguments is None:
                     break
                 errors_before = client.reply.errors
+                primary_link.has_write = primary_link.has_write or is_write(client.database, arguments)
                 self._apply(client, arguments)
                 if client.reply.errors != errors_before:
                     self._relay_stream(primary_link)
@@ -478,6 +480,7 @@ class Engine:
             client.flags |= CLOSE_NOW
         server.keyspace.expire_mode = EXPIRE_HIDES
         self._relay_stream(primary_link)
+        primary_link.has_write = primary_link.has_write and client.flags & IN_TRANSACTION != 0
         if primary_link.acknowledgement_due:
             # REPLCONF GETACK is part of the stream: acknowledge it, too.
             primary_link.acknowledgement_due = False
@@ -497,7 +500,7 @@ class Engine:
     def _relay_stream(self, primary_link: PrimaryLinkState) -> None:
         """Send the part of the stream that was applied to this node's replicas."""
         if primary_link.unforwarded_bytes():
-            self.server.feed_stream(primary_link.take_applied())
+            self.server.feed_stream(primary_link.take_applied(), primary_link.has_write)
 
     def _handle_exception(self, client: Client, depth: i64) -> None:
         """Log an exception of a command handler, reply with an error, and close the client.

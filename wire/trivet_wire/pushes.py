@@ -17,6 +17,8 @@ HANDOVER_PREFIX: Final = b"handover "
 BUSY_PONG_PREFIX: Final = b"PONG busy="
 # A node sends this and its run ID when a replica has connected or has taken over. Sentinels then ask for INFO.
 CHANGE_PREFIX: Final = b"changed "
+# After the first write since an INFO, a primary sends this, its run ID, a space, and the lineage of that write.
+WRITE_PREFIX: Final = b"written "
 
 
 def encode_message(parts: list[bytes]) -> bytes:

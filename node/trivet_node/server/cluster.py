@@ -45,6 +45,7 @@ from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT
 from trivet_node.cluster.machine import ClusterMachine
 from trivet_node.cluster.nodes import NEVER, NO_FAILOVER, new_id
 from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
+from trivet_node.cluster.sending import announce
 from trivet_node.cluster.slot_export import GRANTED
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slot_ranges, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState, new_state
@@ -368,6 +369,14 @@ def enqueue_answer(server: Server, link: int, message: bytes) -> None:
         server.held_replies.hold_publication(publication)
     else:
         send_publication(server, publication)
+
+
+def send_heartbeats(server: Server) -> None:
+    """Send this node's record to all nodes now. Unlike commit(), this is safe while a long command runs."""
+    if server.cluster is not None:
+        _report_replication(server, server.cluster.state)
+        announce(server.cluster.state)
+        _carry_out(server, server.cluster.take_effects(), True)
 
 
 def send_search_messages(server: Server, limit_bytes: int) -> None:

@@ -404,7 +404,8 @@ class Server:
                 self._append_to_aof(data)
             # A replica relays the stream of its primary instead.
             if self.role.is_primary:
-                self.feed_stream(data)
+                self.feed_stream(data, self.propagation.has_write)
+        self.propagation.has_write = False
         if writer is not None:
             writer.write_offset = self.replication.history.offset
             writer.aof_write = self.aof.next_write
@@ -437,9 +438,9 @@ class Server:
             self.aof.annotate(int(self.keyspace.now_ms))
         self.aof.append(data)
 
-    def feed_stream(self, data: bytes) -> None:
+    def feed_stream(self, data: bytes, has_write: bool = True) -> None:
         """Append encoded commands to the backlog and to the output of every replica."""
-        self.replication.append(data)
+        self.replication.append(data, has_write)
         for replica in self.replication.replicas.connected:
             if replica.state == ONLINE:
                 replica.client.reply.raw(data)

@@ -130,8 +130,8 @@ class Sighting:
 
     time_ms: int
     lineage: Lineage
-    # The ID of the subscription's link on which the primary reports its next write; 0 if it reports none.
-    report_link_id: int = 0
+    # The primary will report its next write. So while this sighting is the latest, there is no later write.
+    is_final: bool = False
 
 
 @attrs.define(eq=False)
@@ -159,6 +159,8 @@ class Node(Instance):
     final_point: FinalPoint | None = None
     # What the primary had, and this replica should have had by now; empty if it keeps up. See sightings.py.
     missed: Lineage = ()
+    # Its INFO says that the voters of its cluster know of no write of the failed primary that it lacks.
+    has_last_write: bool = False
     # The greatest offset that the nodes of its cluster have listed for it.
     gossiped_offset: int = 0
     # The offset of a snapshot that has fully arrived, while the replica loads it.
