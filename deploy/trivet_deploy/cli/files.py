@@ -23,7 +23,7 @@ from trivet_node.persistence.rdb_reader import RdbReader
 from trivet_node.server.drivers import Drivers, Log
 from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.state import Server
-from trivet_node.shell.aof_loading import load_files
+from trivet_node.shell.aof_loading import FileLoading, Repair
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_wire.process.host import SystemHost
 from trivet_wire.units import MS_PER_S
@@ -72,17 +72,23 @@ def rdb(*, file: Path, count: int, separator: str, as_json: bool) -> None:
 
 @click.command("aof")
 @click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.option("--repair", is_flag=True, help="Copy the files to FOLDER.damaged-N, and cut off all from the damage on.")
 @_options
-def aof(*, folder: Path, count: int, separator: str, as_json: bool) -> None:
-    """Check an append-only file, and show which keys need most memory.
+def aof(*, folder: Path, repair: bool, count: int, separator: str, as_json: bool) -> None:
+    """Check or repair an append-only file, and show which keys need most memory.
 
-    FOLDER is the folder `appendonlydir`. Its files are not changed. The command needs as much memory as a node with
-    these data. The exit status is 1 if the files are damaged, or if the last command is incomplete.
+    FOLDER is the folder `appendonlydir`. Only --repair changes its files, and their node must not run then. The command
+    needs as much memory as a node with these data. The exit status is 1 if the files remain damaged, or if the last
+    command is incomplete.
     """
     summary = Summary(count, separator.encode())
+    folder = folder.resolve()
     manifest = _manifest_in(folder)
+    host = SystemHost()
+    if repair and host.disk.claim_shared(folder / f"{manifest.name}{_SUFFIX}"):
+        raise click.ClickException(f"a node uses {folder}: stop it first, or let it write new files with BGREWRITEAOF")
     size = sum((folder / each.name).stat().st_size for each in manifest.files() if (folder / each.name).exists())
-    _show(summary, _read_aof(folder, manifest, summary), size, as_json)
+    _show(summary, _read_aof(host, folder, manifest, summary, repair), size, as_json)
 
 
 def _read_snapshot(path: Path, summary: Summary) -> Steps:
@@ -110,7 +116,7 @@ def _manifest_in(folder: Path) -> Manifest:
         raise click.ClickException(f"{found[0]}: {error}") from None
 
 
-def _read_aof(folder: Path, manifest: Manifest, summary: Summary) -> Steps:
+def _read_aof(host: SystemHost, folder: Path, manifest: Manifest, summary: Summary, repair: bool) -> Steps:
     """Run all commands of an append-only file, and summarize the keys at its end. Raises AofError."""
     # With aof-load-truncated, an incomplete command would be removed from the file.
     config = Config(aof_load_truncated=False, databases=_DATABASES)
@@ -118,8 +124,13 @@ def _read_aof(folder: Path, manifest: Manifest, summary: Summary) -> Steps:
     server = Server(config, Drivers(_QuietLog()), random.Random(), os.urandom(20).hex(), now_ms)
     # The engine knows the commands.
     Engine(server)
-    for _ in load_files(SystemHost(), server, folder, manifest, _KEYS_PER_STEP):
+    loading = FileLoading(host, server, folder, manifest, Repair.COMMANDS if repair else Repair.NONE)
+    for _ in loading.steps(_KEYS_PER_STEP):
         yield server.snapshots.loaded_bytes
+    if repair and loading.originals is None:
+        echo("the files need no repair", err=True)
+    if loading.edit:
+        echo(f"the append-only file was edited: {loading.edit}. Its node will need a full synchronization", err=True)
     summary.take(server.keyspace)
 
 

@@ -214,6 +214,10 @@ class AofMachine:
         self.buffer_bytes = len(data)
         return data
 
+    def count_annotations(self, size_bytes: int) -> None:
+        """Count bytes that the driver has added to a WRITE."""
+        self.size_bytes += size_bytes
+
     def flush(self, now_ms: int, at_once: bool) -> list[AofEffect]:
         """Write the buffer. While a sync runs, `everysec` waits for up to two seconds, unless `at_once`."""
         if not self.buffer:

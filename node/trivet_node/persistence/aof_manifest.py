@@ -4,10 +4,12 @@
     file appendonly.aof.4.incr.aof seq 4 type i     the commands since then, in one or more files
 
 Files of type h are no longer needed, and about to be deleted. (Redis 7.0: aof.c, "AOF Manifest file implementation".)
+
+Two comments, which Redis ignores, tell the next start about the files: `# ended` and `# repaired`.
 """
 
 import re
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from trivet_wire.config_text import quoted, to_bytes, to_text
 from trivet_wire.quoting import split_words
@@ -20,10 +22,20 @@ _LINE_MAX: Final = 1024
 _WORDS_MIN: Final = 6
 _PLAIN_NAME: Final = re.compile(r"[!-~]+")
 _NUMBER: Final = re.compile(rb"[+-]?[0-9]+")
+_ENDING: Final = re.compile(rb"# ended (\S+) ([0-9]{1,19}) ([0-9a-f]{8})\n")
+_REPAIRED: Final = b"# repaired\n"
 
 
 class ManifestError(Exception):
     """The manifest cannot be used. The message is that of Redis."""
+
+
+class Ending(NamedTuple):
+    """How a shutdown has left the files: see shell/aof_checksums.py. Size and checksum are those of the last file."""
+
+    summary: bytes
+    size_bytes: int
+    checksum: int
 
 
 @final
@@ -49,6 +61,10 @@ class Manifest:
         self.base: AofFile | None = None
         self.increments: list[AofFile] = []
         self.history: list[AofFile] = []
+        # A copy has no ending, because it is made for other files.
+        self.ending: Ending | None = None
+        # A repair has cut off the end, and no node has started with the files since.
+        self.is_repaired: bool = False
         self._base_number: int = 0
         self._increment_number: int = 0
 
@@ -58,6 +74,7 @@ class Manifest:
         other.base = self.base
         other.increments = list(self.increments)
         other.history = list(self.history)
+        other.is_repaired = self.is_repaired
         other._base_number = self._base_number
         other._increment_number = self._increment_number
         return other
@@ -65,6 +82,9 @@ class Manifest:
     def files(self) -> list[AofFile]:
         """Return the files with the data, in their order."""
         return [self.base, *self.increments] if self.base is not None else list(self.increments)
+
+    def base_number(self) -> int:
+        return self._base_number
 
     def next_base_name(self, extension: str) -> str:
         """Return the name that the next base file gets. The extension is `rdb` or `aof`."""
@@ -94,7 +114,9 @@ class Manifest:
 
     def encode(self) -> bytes:
         base = [self.base] if self.base is not None else []
-        return b"".join([file.encode() for file in [*base, *self.history, *self.increments]])
+        comments = b"" if self.ending is None else b"# ended %s %d %08x\n" % self.ending
+        comments += _REPAIRED * self.is_repaired
+        return comments + b"".join([file.encode() for file in [*base, *self.history, *self.increments]])
 
     def add(self, file: AofFile) -> None:
         """Add a file that a line of the manifest names. Raises ManifestError."""
@@ -121,6 +143,9 @@ def decode_manifest(name: str, data: bytes) -> Manifest:
         raise ManifestError("Found an empty AOF manifest")
     for number, line in enumerate(data.splitlines(keepends=True), start=1):
         if line.startswith(b"#"):
+            manifest.is_repaired = manifest.is_repaired or line == _REPAIRED
+            if found := _ENDING.fullmatch(line):
+                manifest.ending = Ending(found[1], int(found[2]), int(found[3], 16))
             continue
         try:
             if len(line) > _LINE_MAX or not line.endswith(b"\n"):

@@ -7,13 +7,20 @@ raise MalformedAof. Lines that begin with `#` are annotations, such as the time.
 from collections.abc import Callable
 from typing import Final, final
 
-from trivet_node.persistence.aux_fields import is_history_annotation, is_offset_annotation, joined_annotation
+from trivet_node.persistence.aux_fields import (
+    is_final_annotation,
+    is_history_annotation,
+    is_offset_annotation,
+    joined_annotation,
+    leads_to,
+)
 from trivet_node.values.strings import parse_integer
 from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
 
 _PIECE_BYTES: Final = 256 * 1024
 _STAR: Final = ord("*")
 _HASH: Final = ord("#")
+_NEWLINE: Final = ord("\n")
 # The annotation with the size of the next entry: see aof_tail.py.
 SIZE_MARK: Final = b"#bytes:"
 # A script has kept writes out of the file with redis.set_repl(). Later commands may need them.
@@ -21,6 +28,9 @@ OMISSION_MARK: Final = b"#omitted-writes"
 # Until the next line that names a history, each write of a session has its receipt. An older release, as a replica,
 # writes such lines without this mark, and the writes without their receipts.
 RECEIPTS_MARK: Final = b"#receipts"
+# See shell/aof_checksums.py.
+CHECKSUM_MARK: Final = b"#crc:"
+EARLIER_FILES_MARK: Final = b"#after:"
 
 
 class MalformedAof(Exception):
@@ -44,6 +54,14 @@ class AofReader:
         self.has_receipts: bool = False
         # The size of the last command.
         self.command_bytes: int = 0
+        # The texts after the last CHECKSUM_MARK and EARLIER_FILES_MARK, and the offset of the former.
+        self.checksum: bytes = b""
+        self.earlier_files: bytes = b""
+        self.checked_bytes: int = 0
+        self._has_offset_gap: bool = False
+        # The bytes that the parser has got last, and their offset.
+        self._piece: bytes = head
+        self._piece_offset: int = offset
         # The last annotation that names a history.
         self._history: bytes = b""
         self._read: Callable[[int], bytes] = read
@@ -68,24 +86,51 @@ class AofReader:
                 if not data:
                     self.is_cut_off = parser.buffered() > 0
                     return None
+                self._piece_offset += len(self._piece)
+                self._piece = data
                 parser.feed(data)
                 continue
             begin = self.offset
-            self.offset = self._begin + parser.consumed()
+            end: int = self._begin + parser.consumed()
+            # The parser skips the line break after a value unseen. Zeros that begin in the value would become data.
+            if self._piece[end - 1 - self._piece_offset] != _NEWLINE:
+                raise MalformedAof(f"in the command at offset {begin}: it does not end with a line break")
+            self.offset = end
             if first == _STAR or not arguments[0].startswith(b"#"):
-                self.command_bytes = self.offset - begin
+                self.command_bytes = end - begin
                 self.bytes_since_point += self.command_bytes
                 return arguments
-            if arguments[0].startswith(SIZE_MARK):
-                self.announced_end = self.offset + (parse_integer(arguments[0].removeprefix(SIZE_MARK)) or 0)
-            elif arguments[0] == OMISSION_MARK:
-                self.has_omissions = True
-            elif arguments[0] == RECEIPTS_MARK:
-                self.has_receipts = True
-            elif is_history_annotation(arguments[0]):
-                line = b" ".join(arguments)
-                self.point = joined_annotation(self._history, line)
-                if not is_offset_annotation(line):
-                    self._history = self.point
-                    self.has_receipts = False
-                self.bytes_since_point = 0
+            self._note_annotation(arguments, begin)
+
+    def has_wrong_offsets(self) -> bool:
+        """Return whether the offsets show an edit after a primary's shutdown, in a file without checksums.
+
+        After a crash, replicas may have newer data, and this evidence is too weak to give those up.
+        """
+        return self._has_offset_gap and not self.checksum and is_final_annotation(self.point)
+
+    def _note_annotation(self, words: list[bytes], begin: int) -> None:
+        mark = words[0]
+        if mark.startswith(CHECKSUM_MARK):
+            self.checksum = mark.removeprefix(CHECKSUM_MARK)
+            self.checked_bytes = begin
+        elif is_history_annotation(mark):
+            self._note_point(b" ".join(words))
+        elif mark.startswith(SIZE_MARK):
+            self.announced_end = self.offset + (parse_integer(mark.removeprefix(SIZE_MARK)) or 0)
+        elif mark.startswith(EARLIER_FILES_MARK):
+            self.earlier_files = mark.removeprefix(EARLIER_FILES_MARK)
+        elif mark == OMISSION_MARK:
+            self.has_omissions = True
+        elif mark == RECEIPTS_MARK:
+            self.has_receipts = True
+
+    def _note_point(self, line: bytes) -> None:
+        point = joined_annotation(self._history, line)
+        if not is_offset_annotation(line):
+            if not self.checksum and not leads_to(self.point, self.bytes_since_point, line):
+                self._has_offset_gap = True
+            self._history = point
+            self.has_receipts = False
+        self.point = point
+        self.bytes_since_point = 0

@@ -24,6 +24,9 @@ _SOURCE_MAX: Final = 262
 # Redis reads annotations of up to 1024 bytes.
 _ANNOTATED_IDS_MAX: Final = 8
 _LATER_OFFSET: Final = b"#repl-offset="
+# The commands that are in a primary's stream, but not in its file. A line with the new offset follows each.
+_PING_BYTES: Final = 14
+_GETACK_BYTES: Final = 37
 # Ends the validity of an earlier line of history_annotation() in an append-only file.
 NO_POINT: Final = b"#repl-id=\r\n"
 
@@ -169,6 +172,22 @@ def annotated_point(annotation: bytes, command_bytes: int, database: int) -> His
     else:
         point.has_more = True
     return point
+
+
+def leads_to(annotation: bytes, command_bytes: int, later: bytes) -> bool:
+    """Return False if this many bytes of commands cannot lie between these two lines of a primary's file."""
+    first = _annotated_fields(annotation)
+    if _CONTINUES not in first:
+        return True
+    begin, end = history_point(first), history_point(_annotated_fields(later))
+    if begin is None or end is None or begin.replication_id != end.replication_id:
+        return True
+    missing = end.offset - begin.offset - command_bytes
+    return missing in (0, _PING_BYTES, _GETACK_BYTES)
+
+
+def is_final_annotation(line: bytes) -> bool:
+    return _IS_FINAL in _annotated_fields(line)
 
 
 def history_point(aux_fields: dict[bytes, bytes]) -> HistoryPoint | None:

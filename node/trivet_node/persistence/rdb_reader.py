@@ -195,7 +195,9 @@ class RdbReader:
             return
         if index >= self._keyspace.database_count():
             raise RdbError(
-                begin, f"database {index} is out of range: this node has {self._keyspace.database_count()} databases"
+                begin,
+                f"database {index} is out of range: this node has {self._keyspace.database_count()} databases",
+                True,
             )
         self._database = self._keyspace.database(index)
 

@@ -21,8 +21,10 @@ from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.server.drivers import AofControl
 from trivet_node.server.persistence import aof
 from trivet_node.server.persistence.aof_loading import AofError
+from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
-from trivet_node.shell.aof_loading import load_files
+from trivet_node.shell.aof_checksums import Checksums, file_checksum, snapshot_checksum
+from trivet_node.shell.aof_loading import FileLoading, Repair
 from trivet_node.shell.large_files import write_in_steps
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.saving import KeyspaceSaver, KeyspaceWriter, Saving, delay_s
@@ -51,11 +53,16 @@ class AofFiles(AofControl):
         self._saver = saver
         # The point of the replication history at which the files end, or None.
         self.history_point: HistoryPoint | None = None
+        # Whether someone had edited the loaded files, and whether a repair had cut them.
+        self.was_edited = False
+        self.was_repaired = False
+        self._checksums = Checksums()
         # The folder stays the same if `dir` changes later.
         self._directory = Path()
         self._manifest = Manifest("")
-        # The file for commands, and its size. None: it is not open.
+        # The file for commands, its name and its size. None: it is not open.
         self._file: BinaryIO | None = None
+        self._file_name = ""
         self._size = 0
         # A failed write has left a part of its data behind that size.
         self._is_torn = False
@@ -73,6 +80,8 @@ class AofFiles(AofControl):
                 await self._host.sleep(math.inf)
         finally:
             self._nursery = None
+            if self._server.shutdown.state == FINISHED:
+                self._record_ending()
 
     async def load(self) -> bool:
         """Load all files. Return False if there are none. Raises AofError and OSError."""
@@ -82,13 +91,38 @@ class AofFiles(AofControl):
             return False
         delay = self._server.config.key_load_delay
         count = _SLOW_COUNT_PER_STEP if delay else _COUNT_PER_STEP
-        for point in load_files(self._host, self._server, self._directory, self._manifest, count):
-            self.history_point = point
+        server = self._server
+        repair = Repair.ALL if server.role.is_replica and server.config.aof_load_truncated else Repair.NONE
+        loading = FileLoading(self._host, server, self._directory, self._manifest, repair)
+        for _ in loading.steps(count):
             if delay:
                 await self._host.sleep(delay_s(delay, count))
             else:
                 await self._host.sleep(0)
+        self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
+        self.was_edited, self.was_repaired = bool(loading.edit), loading.manifest.is_repaired
+        if loading.edit:
+            result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
+            server.log.warning(
+                f"The append-only file was edited: {loading.edit}. So its offset does not count. {result} anew."
+            )
         return True
+
+    def finish_start(self) -> None:
+        """Remove the manifest's comments, because the node has drawn its conclusions. Raises OSError."""
+        if self.was_edited:
+            aof.withdraw_point(self._server)
+            if reason := self._server.aof.data_at_risk():
+                raise OSError(reason)
+        if self._manifest.ending is not None or self._manifest.is_repaired:
+            manifest = self._manifest.copy()
+            manifest.is_repaired = False
+            try:
+                self._save(manifest)
+            except OSError:
+                # An ending that was true stays true while the file grows, so a full disk need not fail the start.
+                if self.was_edited or self.was_repaired:
+                    raise
 
     def reload(self) -> bool:
         try:
@@ -96,7 +130,7 @@ class AofFiles(AofControl):
                 self._open_folder()
             if not self._manifest.files():
                 raise AofError("There is no append-only file to load")
-            for _ in load_files(self._host, self._server, self._directory, self._manifest, _COUNT_PER_STEP):
+            for _ in FileLoading(self._host, self._server, self._directory, self._manifest).steps(_COUNT_PER_STEP):
                 pass
         except (AofError, OSError) as error:
             self._server.log.warning(str(error))
@@ -127,14 +161,18 @@ class AofFiles(AofControl):
     def write(self, data: bytes) -> None:
         if self._is_torn:
             self._remove_torn_write()
+        server = self._server
+        lines, checksum = self._checksums.lines_after(data, has_history=server.replication.backlog is not None)
         try:
-            self._disk.write_all(self._open_file(), [data])
+            self._disk.write_all(self._open_file(), [data + lines] if len(data) < _COPY_BYTES else [data, lines])
         except OSError:
             self._is_torn = True
             with contextlib.suppress(OSError):
                 self._remove_torn_write()
             raise
-        self._size += len(data)
+        self._size += len(data) + len(lines)
+        self._checksums.written(lines, checksum)
+        server.aof.count_annotations(len(lines))
 
     def sync(self) -> None:
         with self._sync_lock:
@@ -206,6 +244,7 @@ class AofFiles(AofControl):
         manifest = self._manifest.copy()
         name = manifest.next_base_name("rdb")
         self._disk.rename(Path(snapshot), self._directory / name)
+        self._checksums.earlier[name] = snapshot_checksum(self._disk, self._directory / name)
         self._create_manifest(name)
         manifest.replace_base(name, kept_increments=0)
         self._open_increment(manifest.add_increment(), is_new=True)
@@ -225,6 +264,7 @@ class AofFiles(AofControl):
             for file in history:
                 self._server.log.notice(f"Removing the history file {file.name}")
                 self._disk.delete_if_possible(self._directory / file.name)
+                self._checksums.earlier.pop(file.name, None)
             try:
                 self._save(manifest)
             except OSError as error:
@@ -301,8 +341,28 @@ class AofFiles(AofControl):
         name = self._manifest.next_base_name(self._base_extension())
         with contextlib.closing(self._new_writer(in_frames=False)) as writer:
             await write_in_steps(self._host, self._directory / name, writer.chunks())
+        self._checksums.earlier[name] = await self._checksum_of(self._directory / name)
         self._create_manifest(name)
         self._server.log.notice(f"Creating AOF base file {name} on server start")
+
+    async def _checksum_of(self, path: Path) -> int:
+        steps = file_checksum(self._disk, path)
+        try:
+            while True:
+                next(steps)
+                await self._host.sleep(0)
+        except StopIteration as end:
+            return int(end.value)
+
+    def _record_ending(self) -> None:
+        """Write into the manifest how the files end, so that the next start notices if someone cuts the end away."""
+        # After a rewrite that could not start, the manifest can name a later file than the open one.
+        is_last = [file.name for file in self._manifest.increments[-1:]] == [self._file_name]
+        if is_last and self._server.replication.backlog is not None and self._server.aof.has_everything(True):
+            manifest = self._manifest.copy()
+            manifest.ending = self._checksums.ending(self._size)
+            with contextlib.suppress(OSError):
+                self._save(manifest)
 
     def _create_manifest(self, base: str) -> None:
         """Write a manifest with only a base, unless there is one. _open_folder() refuses commands without it."""
@@ -321,9 +381,20 @@ class AofFiles(AofControl):
             # The file was synced before, so this error tells nothing new.
             with contextlib.suppress(OSError):
                 self._file.close()
-        self._file = file
+        self._file, self._file_name = file, name
         self._size = self._disk.size(file)
+        if self._size == 0:
+            self._checksums.last = 0
+        self._summarize_earlier_files()
         self._is_torn = False
+
+    def _summarize_earlier_files(self) -> None:
+        """Call this when the manifest or the file for commands has changed."""
+        names = [file.name for file in self._manifest.files()]
+        if self._file_name in names:
+            self._checksums.summarize(self._manifest.base_number(), names[: names.index(self._file_name)])
+        else:
+            self._checksums.forget_summary()
 
     def _switch_increment(self) -> None:
         """Open the next file for commands, and name it in the manifest. Raises OSError; then the old one stays."""
@@ -332,6 +403,7 @@ class AofFiles(AofControl):
         # Create the file before the manifest names it.
         self._disk.open(self._directory / name, "wb").close()
         self._save(manifest)
+        self._checksums.earlier[self._file_name] = self._checksums.last
         self._open_increment(name, is_new=False)
 
     def _waiting_name(self) -> str:
@@ -343,12 +415,20 @@ class AofFiles(AofControl):
             succeeded = await self._saver.wait(rewrite, _NAME)
         finally:
             self._disk.delete_in_background(temporary_path(path, rewrite.child.pid))
+        checksum = 0
+        if succeeded:
+            try:
+                checksum = await self._checksum_of(path)
+            except OSError as error:
+                self._server.log.warning(f"Can't read the new AOF base file {name}: {error.strerror}")
+                succeeded = False
         if self._rewrite is not rewrite:
             # stop_rewrite() has killed it.
             self._disk.delete_in_background(path)
             return
         self._rewrite = None
         if succeeded:
+            self._checksums.earlier[name] = checksum
             try:
                 self._use_base(path, name)
             except OSError as error:
@@ -371,7 +451,8 @@ class AofFiles(AofControl):
         manifest = self._manifest.copy()
         if self._server.aof.state == WAITS_FOR_BASE:
             self._create_manifest(name)
-            self._disk.rename(self._directory / self._waiting_name(), self._directory / manifest.add_increment())
+            self._file_name = manifest.add_increment()
+            self._disk.rename(self._directory / self._waiting_name(), self._directory / self._file_name)
         # The manifest must not name a file before it is there.
         self._disk.sync_directory(self._directory)
         manifest.replace_base(name, kept_increments=0 if self._file is None else 1)
@@ -407,6 +488,7 @@ class AofFiles(AofControl):
         self._disk.replace_file(path, [manifest.encode()], durably=False, before_rename=self._disk.sync)
         # A restart can find the new manifest even if the next step fails. So its names must not be used again.
         self._manifest = manifest
+        self._summarize_earlier_files()
         self._disk.sync_directory(self._directory)
 
     def _size_of(self, name: str) -> int:

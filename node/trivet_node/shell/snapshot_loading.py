@@ -16,6 +16,7 @@ from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
+from trivet_node.server.synchronous.state_file import LoadedFiles
 from trivet_node.shell import backups
 from trivet_node.shell.aof import AofFiles
 from trivet_node.shell.foreign_keys import keep_foreign_keys
@@ -58,7 +59,10 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
     server.snapshots.loaded(int(server.keyspace.dirty))
     point = aof.history_point if reader is None else history_point(reader.aux_fields)
     # A replica cannot continue an open slot migration: it needs a full synchronization.
-    if not _resume(server, None if server.slot_imports and server.replication.primary_link else point, has_files):
+    if server.slot_imports and server.replication.primary_link:
+        point = None
+    files = LoadedFiles(has_files, aof.was_edited, aof.was_repaired, 0 if point is None else point.offset)
+    if not _resume(server, point, files) or not _finish_start(server, aof):
         # Clients may be served once more before the process ends.
         set_check(server, CHECK_LOADING, True)
         return False
@@ -73,6 +77,15 @@ async def load_dataset(host: Host, server: Server, path: Path, aof: AofFiles) ->
     return True
 
 
+def _finish_start(server: Server, aof: AofFiles) -> bool:
+    try:
+        aof.finish_start()
+    except OSError as error:
+        server.log.warning(f"Cannot record that the append-only file was edited or repaired: {error}. Exiting.")
+        return False
+    return True
+
+
 def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) -> None:
     """If the snapshot is a backup, keep the node's later snapshots from destroying it."""
     is_backup = backups.take_note(host.disk, path)
@@ -84,12 +97,12 @@ def _guard_backup(host: Host, server: Server, path: Path, *, is_loaded: bool) ->
             ReplacedFiles(host, server).keep_backup(path)
 
 
-def _resume(server: Server, point: HistoryPoint | None, has_files: bool) -> bool:
+def _resume(server: Server, point: HistoryPoint | None, files: LoadedFiles) -> bool:
     """Take up replication with the loaded data. Return False if that fails."""
     if point is not None and (not point.has_more or recovery.may_keep_torn_point(server)):
         roles.resume_history(server, point)
     try:
-        has_record = synchronous.start(server, has_files)
+        has_record = synchronous.start(server, files)
     except (OSError, ValueError) as error:
         # With the new replication ID in them, the files would count as replaced.
         close_unchanged(server)

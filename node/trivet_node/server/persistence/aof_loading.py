@@ -31,19 +31,19 @@ _REPLIES_MAX_BYTES: Final = 64 * 1024
 
 
 class AofError(Exception):
-    """The append-only file cannot be loaded. The message is for the log. `is_unsupported`: see RdbError."""
+    """The append-only file cannot be loaded. The message is for the log. `is_unsupported`: see RdbError.
 
-    def __init__(self, message: str, is_unsupported: bool = False) -> None:
+    `is_damage`: the bytes are no commands or no snapshot, so no setting and no other release would help.
+    """
+
+    def __init__(self, message: str, is_unsupported: bool = False, is_damage: bool = False) -> None:
         super().__init__(message)
         self.is_unsupported = is_unsupported
+        self.is_damage = is_damage
 
 
-def bad_format(name: str, reason: str) -> str:
-    """Return the log line for a damaged file."""
-    return (
-        f"Bad file format reading the append only file {name}: {reason}. The file was not changed. Copy the folder, "
-        "then repair it with redis-check-aof --fix, which cuts off everything from that point on."
-    )
+def bad_format(name: str, reason: str) -> AofError:
+    return AofError(f"Bad file format reading the append only file {name}: {reason}", False, True)
 
 
 @final
@@ -88,7 +88,7 @@ class AofLoader:
                 self._load_keys(snapshot, count)
             except RdbError as error:
                 message = f"Error reading the RDB data of the append only file {self.name}: {error}"
-                raise AofError(message, error.is_unsupported) from None
+                raise AofError(message, error.is_unsupported, not error.is_unsupported) from None
             return True
         if self._commands is None:
             self._commands = AofReader(self._read_all)
@@ -99,6 +99,14 @@ class AofLoader:
         if self._snapshot is not None:
             return self._snapshot.source.offset()
         return 0 if self._commands is None else self._commands.offset
+
+    def commands(self) -> AofReader | None:
+        """Return the reader of the commands; None until the snapshot is loaded."""
+        return self._commands
+
+    def intact_bytes(self) -> int:
+        """Return `valid_bytes` with the annotations that follow, which name a replica's offset."""
+        return self.valid_bytes if self._queued is not None or self._commands is None else self._commands.offset
 
     def announced_end(self) -> int:
         """Return the size that the file has at least, unless a crash has cut it off."""
@@ -156,7 +164,7 @@ class AofLoader:
                     return False
                 self._handle(arguments, commands)
         except MalformedAof as error:
-            raise AofError(bad_format(self.name, str(error))) from None
+            raise bad_format(self.name, str(error)) from None
         finally:
             keyspace.expire_mode = expire_mode
             server.call_depth = depth

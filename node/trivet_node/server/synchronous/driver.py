@@ -39,9 +39,9 @@ from trivet_wire.record.messages import PUSH, VOTERS_MIN, Member, Record, Report
 _ASKS_TO_ACCEPT: Final = declare_step("sync: a node asks a sentinel to accept its proposal")
 
 
-def start(server: Server, has_files: bool) -> bool:
+def start(server: Server, files: state_file.LoadedFiles) -> bool:
     """Return whether the sentinels decide when this node serves. Raises OSError and ValueError for the state file."""
-    state_file.restore(server, has_files)
+    state_file.restore(server, files)
     server.synchronous.start(server.stopwatch.clock.monotonic_ms())
     advance(server)
     return bool(server.synchronous.in_sync.members())

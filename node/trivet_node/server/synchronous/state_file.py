@@ -14,9 +14,21 @@ from trivet_node.server.synchronous.machine.identity import LoadedData, SavedSta
 from trivet_wire.host.steps import declare_step
 
 _SAVED: Final = declare_step("sync: a node has saved its state file")
+# An edited primary has loaded what the operator wants the shard to have, so no member counts as ahead of it.
+_BEYOND_ALL_OFFSETS: Final = 1 << 62
 
 
-def restore(server: Server, has_files: bool) -> None:
+@attrs.frozen
+class LoadedFiles:
+    """What a start knows about the append-only file. `offset` is the last one that it names, or 0."""
+
+    exist: bool
+    was_edited: bool
+    was_repaired: bool
+    offset: int
+
+
+def restore(server: Server, files: LoadedFiles) -> None:
     """Read the state file. Raises OSError, and ValueError with a text for the log."""
     host = server.drivers.in_sync
     text = host.load()
@@ -29,15 +41,25 @@ def restore(server: Server, has_files: bool) -> None:
         raise ValueError(f"this node is in the in-sync set, and {conflict}")
     history = server.replication.history
     history_id = "" if server.replication.backlog is None else history.resume_id().decode()
-    has_data = has_files and (history_id != "" or server.keyspace.size() > 0 or saved.offset == 0)
-    loaded = LoadedData(has_data, host.boot_id(), host.files_id(), history_id, history.offset)
+    has_data = files.exist and (history_id != "" or server.keyspace.size() > 0 or saved.offset == 0)
+    offset = history.offset if history_id else files.offset
+    loaded = LoadedData(
+        has_data, host.boot_id(), host.files_id(), history_id, offset, files.was_edited, files.was_repaired
+    )
     myself, reason = identity.member_after_start(saved, loaded, server.random)
-    if saved.history_id and not reason:
+    if files.was_edited or files.was_repaired:
+        # The next start no longer sees what has happened to the files.
+        host.store(
+            encode_state(attrs.evolve(saved, node_id=myself.node, data_id=myself.data_id, offset=0, history_id=""))
+        )
+    elif saved.history_id and not reason:
         # The append-only file is about to get a new replication ID. After a crash, it would count as replaced.
         host.store(encode_state(attrs.evolve(saved, history_id="")))
     if reason and is_active:
         server.log.warning(f"This node is no member of the in-sync set: {reason}")
     loaded_offset = history.offset if history_id or myself.node != saved.node_id else saved.offset
+    if files.was_edited and not reason:
+        loaded_offset = _BEYOND_ALL_OFFSETS
     if not history_id:
         # Data without a history counts from 0 again. Without a boot ID, the next save() writes the file.
         saved = attrs.evolve(saved, offset=0, boot_id="", is_durable=False)

@@ -4,6 +4,9 @@ same       The process has crashed, or all that it has acknowledged was on disk.
 data id    The machine has started again, and the end of the append-only file may be lost. The data ID is new. The node
            is no member, but its history competes if all members return like this.
 replaced   The files are missing, are a copy, or end before a point that was on disk. The node ID is new, too.
+edited     The primary keeps both IDs, and its members copy its data: an operator has undone a FLUSHALL, for example.
+           On other nodes, and where a power failure can be the cause, the files count as replaced.
+repaired   A repair has cut off the end of the files. That counts as a power failure.
 """
 
 import json
@@ -43,6 +46,8 @@ class LoadedData:
     files_id: str
     history_id: str
     offset: int
+    was_edited: bool = False
+    was_repaired: bool = False
 
 
 def new_member(random: Random) -> Member:
@@ -52,15 +57,20 @@ def new_member(random: Random) -> Member:
 def member_after_start(saved: SavedState, loaded: LoadedData, random: Random) -> tuple[Member, str]:
     """Return who the node is now, and why that has changed; an empty text if it has not."""
     is_same_boot = loaded.boot_id != "" and loaded.boot_id == saved.boot_id
+    had_all_writes = (is_same_boot or saved.is_durable) and not loaded.was_repaired
     if not loaded.has_files:
         return new_member(random), "its append-only file is missing or empty"
-    if loaded.files_id != saved.files_id or saved.history_id not in ("", loaded.history_id):
-        return new_member(random), "its append-only file was replaced"
-    if loaded.history_id and loaded.offset < saved.offset:
-        return new_member(random), f"its append-only file ends at offset {loaded.offset}, before {saved.offset}"
-    if is_same_boot or saved.is_durable:
+    is_primary = saved.record is not None and saved.record.primary.node == saved.node_id
+    if loaded.was_edited and is_primary and had_all_writes and loaded.files_id == saved.files_id:
         return Member(saved.node_id, saved.data_id), ""
-    return Member(saved.node_id, new_member(random).data_id), "a power failure may have cost it the last writes"
+    if loaded.was_edited or loaded.files_id != saved.files_id or saved.history_id not in ("", loaded.history_id):
+        return new_member(random), f"its append-only file was {'edited' if loaded.was_edited else 'replaced'}"
+    if (loaded.history_id or loaded.was_repaired) and loaded.offset < saved.offset:
+        return new_member(random), f"its append-only file ends at offset {loaded.offset}, before {saved.offset}"
+    if had_all_writes:
+        return Member(saved.node_id, saved.data_id), ""
+    cause = "a repair" if loaded.was_repaired else "a power failure"
+    return Member(saved.node_id, new_member(random).data_id), f"{cause} may have cost it the last writes"
 
 
 def encode_state(saved: SavedState) -> str:
