@@ -24,8 +24,8 @@ x-image: &image
 x-server: &server
   <<: *image
   restart: unless-stopped
-  # Time for a primary to hand over, and to wait for its replicas.
-  stop_grace_period: 30s
+  # Time for a primary to hand over, to wait for its replicas, and to save a large snapshot. Docker cannot see progress.
+  stop_grace_period: 10m
 
 x-node: &node
   <<: *server

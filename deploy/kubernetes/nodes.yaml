@@ -49,7 +49,8 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: trivet, app.kubernetes.io/component: node}
     spec:
-      terminationGracePeriodSeconds: 60
+      # Time for a handover and a large final snapshot. The kubelet cannot see progress.
+      terminationGracePeriodSeconds: 600
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000

@@ -13,6 +13,8 @@ x-server: &server
   image: ${TRIVET_IMAGE:-trivet:latest}
   pull_policy: never
   restart: unless-stopped
+  # Time for a node to wait for its replicas, and to save a large snapshot. Docker cannot see progress.
+  stop_grace_period: 10m
   environment: *environment
 
 services:

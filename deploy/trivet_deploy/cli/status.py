@@ -24,14 +24,19 @@ from trivet_deploy.tables import Terminal, echo
 @cluster_options
 @click.option("--wipe", "delete", is_flag=True, help="Delete the data, logs and configuration, too.")
 def down(port: int | None, folder: Path | None, delete: bool) -> None:
-    """Stop a cluster that `trivet up` started. Its data stays, and `trivet up --dir FOLDER` starts it again."""
+    """Stop a cluster that `trivet up` started. Its data stays, and `trivet up --dir FOLDER` starts it again.
+
+    The command waits while servers save their data. The exit status is 1 if a server cannot save them and still runs,
+    or if it was killed because it made no progress.
+    """
     with errors_shown():
         cluster = find(port, folder)
         with state_file.locked(cluster.folder):
             running = cluster.running
-            stop(cluster.state.plan, running)
             if delete:
-                wipe(cluster.folder, cluster.state.plan)
+                wipe(cluster.folder, cluster.state.plan, running.values())
+            else:
+                stop(cluster.folder, cluster.state.plan, running)
     deleted = f"deleted its files in {cluster.folder}" if cluster.folder.exists() else f"deleted {cluster.folder}"
     stopped = f"stopped {len(running)} processes" if running else f"the cluster in {cluster.folder} is not running"
     restart = f"`trivet up --dir {shlex.quote(str(cluster.folder))}` starts the cluster again with its data"

@@ -22,12 +22,21 @@ from trivet_deploy.local.launcher import members, renames, settings
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.folders import saved_mode
 from trivet_deploy.local.launcher.known import default_cluster_folder, displaced_folder, folder_of, usual_folder
-from trivet_deploy.local.launcher.lifecycle import Cluster, LaunchError, launch, make_ready, prepare, stop, watch, wipe
+from trivet_deploy.local.launcher.lifecycle import (
+    Cluster,
+    LaunchError,
+    Missing,
+    launch,
+    make_ready,
+    prepare,
+    stop,
+    watch,
+    wipe,
+)
 from trivet_deploy.local.launcher.plan import (
     AUTHORITY,
     CERTIFICATE_FOLDER,
     TLS_PORT_OFFSET,
-    AddedNode,
     ClusterPlan,
     Options,
     PlanError,
@@ -71,7 +80,7 @@ _DOWN_AFTER_WITH_PROXY_MS = 1000
 
 
 class _Incomplete(click.ClickException):
-    """The servers run, but the cluster needs added nodes that the user must start."""
+    """Servers run, but the cluster lacks some that the user must repair or start."""
 
 
 @click.command("up")
@@ -130,6 +139,7 @@ def up(
     If there is one already, start its processes that do not run, with their data, and let paused ones continue. It
     keeps all options and settings that you do not give again.
     With --dir and other ports, a stopped cluster moves there.
+    If a server of an unchanged cluster cannot start, the others keep running, and --detach exits with 1.
     You start added nodes yourself. If one has slots and is down, --detach exits with 1.
     """
     given = {name for name in options if context.get_parameter_source(name) is not ParameterSource.DEFAULT}
@@ -149,8 +159,7 @@ def up(
         if sync:
             _check_sync(folder, existing, options)
         if fresh and folder is not None and state is not None:
-            stop(state.plan, state.running())
-            wipe(folder, state.plan)
+            wipe(folder, state.plan, state.running().values())
             state = None
         if state is None or folder is None:
             if "port" not in given:
@@ -274,7 +283,7 @@ def _start_or_undo(folder: Path, state: ClusterState, detach: bool, mode: str) -
     has_data = any((folder / name).exists() for name in names)
     undo_settings = settings.prepare_undo(folder, (former or state).plan, state.plan.options.settings)
     try:
-        _start(folder, state, detach, mode)
+        _start(folder, state, detach, mode, needs_all=_is_new_or_changed(folder, former, state.plan))
     except LaunchError:
         latest = state_file.load(folder)
         if latest is not None and latest.running():
@@ -294,7 +303,16 @@ def _start_or_undo(folder: Path, state: ClusterState, detach: bool, mode: str) -
         raise
 
 
-def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
+def _is_new_or_changed(folder: Path, former: ClusterState | None, plan: ClusterPlan) -> bool:
+    """Return whether this call's options can be the reason if a server does not start. Then they must be undone."""
+    if former is None or not former.formed:
+        return True
+    options = attrs.evolve(plan.options, settings=former.plan.options.settings)
+    is_same = attrs.evolve(plan, options=options) == former.plan
+    return not is_same or settings.would_change(folder, former.plan, plan.options.settings)
+
+
+def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_all: bool) -> None:
     """Start the processes that do not run. In the foreground, stay until all of them end."""
     before = state.running()
     # Processes that run already belong to another command.
@@ -311,7 +329,7 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
             reconfigure(folder, former, state.plan)
             if adopt_copy(folder, state.plan):
                 echo("the files of all nodes are copies: the cluster continues with their data")
-        before = _without_outdated_proxies((former or state).plan, state.plan, before)
+        before = _without_outdated_proxies(folder, (former or state).plan, state.plan, before)
         cluster = launch(folder, state, die_with_parent=not detach, mode=mode)
     for old, new in zip((former or state).plan.own_servers, state.plan.own_servers, strict=False):
         if old.port != new.port:
@@ -321,7 +339,7 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
     started = {name: process for name, process in cluster.processes.items() if name not in before}
     finished = False
     try:
-        if trio.run(_run_until_signal, cluster, detach) and detach:
+        if trio.run(_run_until_signal, cluster, detach, needs_all) and detach:
             raise click.Abort
         finished = True
     except _Incomplete:
@@ -334,17 +352,17 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str) -> None:
         raise NotReady(f"{error}\nlogs are in {folder}{advice}") from error
     finally:
         if not (detach and finished):
-            stop(cluster.plan, started if before else started | _running_in(folder))
+            stop(folder, cluster.plan, started if before else started | _running_in(folder))
     if before:
         echo(f"it was running already; {_changes(list(started), paused)}")
 
 
 def _without_outdated_proxies(
-    former: ClusterPlan, plan: ClusterPlan, running: dict[str, ProcessId]
+    folder: Path, former: ClusterPlan, plan: ClusterPlan, running: dict[str, ProcessId]
 ) -> dict[str, ProcessId]:
     """End the proxies if the password has changed, because they read it only at their start. Return what still runs."""
     names = {proxy.name for proxy in plan.proxies if former.options.password != plan.options.password}
-    stop(plan, {name: process for name, process in running.items() if name in names})
+    stop(folder, plan, {name: process for name, process in running.items() if name in names})
     return {name: process for name, process in running.items() if name not in names}
 
 
@@ -364,17 +382,19 @@ def _changes(started: list[str], continued: list[str]) -> str:
     return "; ".join(texts) or "started again: nothing, because all processes run"
 
 
-async def _run_until_signal(cluster: Cluster, detach: bool) -> bool:
+async def _run_until_signal(cluster: Cluster, detach: bool, needs_all: bool) -> bool:
     """Wait until the cluster is ready and show it. In the foreground, then wait for a signal or the cluster's end.
 
     Return whether a signal has ended the wait.
     """
     with unwrap_group(LaunchError, NotReady, _Incomplete):
         async with until_signal() as scope:
-            absent = await make_ready(cluster)
+            missing = await make_ready(cluster, needs_all=needs_all)
             ready_s = age_s(identify(os.getpid()))
-            await _show_status(cluster, ready_s, absent)
-            if detach and any(node.has_slots for node in absent):
+            await _show_status(cluster, ready_s, missing)
+            if detach and missing.failures:
+                raise _Incomplete(f"the other servers run, but not {', '.join(sorted(missing.failures))}")
+            if detach and missing.is_serious():
                 raise _Incomplete("the other servers run, but the slots of added nodes are not served")
             if not detach:
                 echo("press Ctrl-C to stop it")
@@ -392,13 +412,16 @@ async def _show_events(cluster: Cluster) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def _show_status(cluster: Cluster, ready_s: float, absent: list[AddedNode]) -> None:
+async def _show_status(cluster: Cluster, ready_s: float, missing: Missing) -> None:
     rows = await gather(cluster.plan, cluster.processes)
     console = Terminal()
     console.print(status_table(rows, str(cluster.folder)))
-    for node in absent:
+    for node in missing.added:
         echo(f"{node.name} was added to the cluster, and does not answer: start it with the command that you used")
-    if any(node.has_slots for node in absent):
+    for name, failure in sorted(missing.failures.items()):
+        command = f"trivet restart {name} --dir {shlex.quote(str(cluster.folder))}"
+        echo(f"{failure}\nRemove the cause, and then run `{command}`", err=True)
+    if missing.is_serious():
         return
     if notice := interpreted_notice():
         echo(notice)

@@ -215,8 +215,13 @@ class ServerGroup(ABC):
                 server.on_resume.pop(0)()
 
     def restart(self, node: Node | int | None = None) -> None:
-        """Start a node again with its data, and return when it answers. If it runs, end it with SIGTERM first."""
+        """Start a node again with its data, and return when it answers. If it runs, end it with SIGTERM first.
+
+        The call waits while the node saves. If the node makes no progress, it kills it and raises LocalServerError.
+        """
         server = self._server(node)
+        # A node that cannot save refuses to end.
+        self.environment.free_disk(server.process)
         server.process.stop()
         self._start_again([server])
         self._wait_until(lambda: "" if server.is_ready() else f"{server.name} does not answer", [server])

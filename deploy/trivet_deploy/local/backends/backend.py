@@ -40,7 +40,7 @@ class Instance(Protocol):
         """End it at once, as in a crash, and wait for that."""
 
     def stop(self) -> None:
-        """Let it shut down, and wait for that."""
+        """Let it shut down, and wait for that. Raises LocalServerError if it had to be killed."""
 
     def pause(self) -> None:
         """Stop it without closing its connections."""

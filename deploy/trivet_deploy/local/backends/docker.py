@@ -27,6 +27,9 @@ from trivet_wire.config_text import setting_lines
 _COMPOSE_FILE: Final = Path("docker-compose.yml")
 _NODE_CONFIG: Final = Path("deploy/image/node.conf")
 _DOWN: Final = ("down", "--volumes", "--remove-orphans", "--timeout", "0")
+# As stop_grace_period in the compose file.
+_GRACE_S: Final = 600
+_KILLED: Final = 137
 
 
 @contextmanager
@@ -54,7 +57,11 @@ class _Container:
 
     @_docker_errors()
     def stop(self) -> None:
-        self.container.stop()
+        if not self.is_running():
+            return
+        self.container.stop(timeout=_GRACE_S)
+        if self.container.wait()["StatusCode"] == _KILLED:
+            raise LocalServerError(f"{self.container.name} was killed. Writes that it had not saved are lost")
 
     @_docker_errors()
     def pause(self) -> None:

@@ -13,15 +13,13 @@ from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection
 from trivet_deploy.local.launcher import members
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.known import KnownCluster
-from trivet_deploy.local.launcher.lifecycle import launch
+from trivet_deploy.local.launcher.lifecycle import StopError, launch, stop
 from trivet_deploy.local.launcher.plan import AddedNode, ClusterPlan, ServerPlan
 from trivet_deploy.local.supervisor.port_holders import holder_of
-from trivet_deploy.local.supervisor.processes import ProcessId, identify, stop_all
+from trivet_deploy.local.supervisor.processes import ProcessId, identify
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
-
-_STOP_TIMEOUT_S = 10.0
 
 
 class ControlError(Exception):
@@ -88,13 +86,19 @@ def resume(cluster: KnownCluster, server: ServerPlan) -> str:
 
 
 def restart(cluster: KnownCluster, server: ServerPlan) -> str:
-    """Start a server with its data. If it runs, end it first. Raises lifecycle.LaunchError or ControlError."""
+    """Start a server with its data. If it runs, end it first. Raises LaunchError, StopError or ControlError."""
     if isinstance(server, AddedNode):
         raise ControlError(f"cannot restart {server.name}. {_way_back(server)}")
     with state_file.locked(cluster.folder):
         state = members.load(cluster.folder) or cluster.state
         if former := state.running().get(server.name):
-            stop_all([former], _STOP_TIMEOUT_S)
+            try:
+                stop(cluster.folder, state.plan, {server.name: former})
+            except StopError as error:
+                if former.is_running():
+                    raise
+                launch(cluster.folder, state, die_with_parent=False, only=[server.name])
+                raise StopError(f"{error}\n{server.name} was started again") from error
         started = launch(cluster.folder, state, die_with_parent=False, only=[server.name])
     return f"started {server.name} (process {started.processes[server.name].pid})"
 

@@ -5,7 +5,7 @@ launch()        checks the ports, writes the configuration files and starts the 
 make_ready()    forms the cluster, unless that has been done, and waits until it is ready
 watch()         reports processes that end
 stop()          ends all processes, the nodes last
-wipe()          deletes the files
+wipe()          kills the processes, and deletes the files
 """
 
 import contextlib
@@ -42,7 +42,7 @@ from trivet_deploy.local.launcher.plan import (
 from trivet_deploy.local.launcher.state import ClusterState
 from trivet_deploy.local.supervisor.fork import start_all
 from trivet_deploy.local.supervisor.port_holders import holder_of
-from trivet_deploy.local.supervisor.processes import ProcessId, how_it_ended, kill_all, log_tail, stop_all
+from trivet_deploy.local.supervisor.processes import Answer, ProcessId, how_it_ended, kill_all, log_tail, stop_all
 from trivet_deploy.local.supervisor.programs import Program
 from trivet_deploy.network import LOOPBACK, can_listen
 from trivet_deploy.signals import interrupt_delayed
@@ -51,15 +51,32 @@ from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
 from trivet_wire.process.linux import default_gateway
+from trivet_wire.reply_parsing import info_fields
 
 # For each step of the forming. The nodes of a large cluster share this machine, so it gets a second for each.
 _READY_TIMEOUT_S = 30.0
-_STOP_TIMEOUT_S = 10.0
+# If a server cannot start, the others may never get ready.
+_REST_READY_TIMEOUT_S = 10.0
 _POLL_INTERVAL_S = 0.2
 
 
 class LaunchError(Exception):
     """The cluster cannot start or has failed. The message names the port or process."""
+
+
+class StopError(Exception):
+    """Servers had to be killed, or still run. The message names them."""
+
+
+@attrs.frozen
+class Missing:
+    """The servers that a started cluster lacks: added nodes that do not answer, and why own servers have ended."""
+
+    added: list[AddedNode]
+    failures: dict[str, str]
+
+    def is_serious(self) -> bool:
+        return bool(self.failures) or any(node.has_slots for node in self.added)
 
 
 @attrs.frozen
@@ -139,20 +156,49 @@ def _other_ports(folder: Path, state: ClusterState) -> str:
     return f"move the cluster with its data to free ports: {'`trivet down`, then ' * bool(state.running())}{command}"
 
 
-async def make_ready(cluster: Cluster) -> list[AddedNode]:
+async def make_ready(cluster: Cluster, *, needs_all: bool) -> Missing:
     """Form the cluster, unless that has been done, and wait until it is ready.
 
-    Return the added nodes that do not answer. If one of them has slots, wait only until the other servers answer.
-    Raises LaunchError if a process ends, and formation.NotReady if this takes too long.
+    If a server ends, or an added node with slots does not answer, the other servers need only answer.
+    Raises LaunchError if all nodes end, or with `needs_all` any server, and formation.NotReady if this takes too long.
     """
-    with unwrap_group(LaunchError, NotReady):
-        async with trio.open_nursery() as nursery:
-            for name in cluster.processes:
-                nursery.start_soon(_fail_at_end, cluster, name)
-            absent = await _form_and_wait(cluster)
-            nursery.cancel_scope.cancel()
+    failures: dict[str, str] = {}
+    absent: list[AddedNode] | None = None
+
+    async def note_end(name: str, scope: trio.CancelScope) -> None:
+        process = cluster.processes[name]
+        how = await _end_of(cluster, process)
+        log = log_tail(cluster.log_path(name))
+        failures[name] = f"{name} (process {process.pid}) has ended ({how}). The end of its log:\n{log}"
+        if needs_all or all(node.name in failures for node in cluster.plan.nodes):
+            raise LaunchError(failures[name])
+        scope.cancel()
+
+    while absent is None:
+        with unwrap_group(LaunchError, NotReady):
+            async with trio.open_nursery() as nursery:
+                for name in cluster.processes.keys() - failures.keys():
+                    nursery.start_soon(note_end, name, nursery.cancel_scope)
+                absent = await (_wait_without(cluster, failures) if failures else _form_and_wait(cluster))
+                nursery.cancel_scope.cancel()
     state_file.save(cluster.folder, ClusterState(cluster.plan, formed=True, processes=cluster.processes))
-    return absent
+    return Missing(absent, failures)
+
+
+async def _wait_without(cluster: Cluster, failed: Collection[str]) -> list[AddedNode]:
+    layout = _layout_of(cluster.plan)
+    rest = attrs.evolve(
+        layout,
+        members=tuple(member for member in layout.members if member.name not in failed),
+        sentinels=tuple(sentinel for sentinel in layout.sentinels if sentinel[0] not in failed),
+        proxies=tuple(proxy for proxy in layout.proxies if proxy[0] not in failed),
+    )
+    await wait_until_answering(rest, max(_READY_TIMEOUT_S, len(layout.members)))
+    try:
+        await wait_until_ready(attrs.evolve(rest, sentinels=()), _REST_READY_TIMEOUT_S)
+    except NotReady as error:
+        echo(str(error), err=True)
+    return [node for node in cluster.plan.added if not await _answers(node, cluster.plan)]
 
 
 async def _form_and_wait(cluster: Cluster) -> list[AddedNode]:
@@ -236,14 +282,51 @@ async def _next_process(folder: Path, name: str, former: ProcessId) -> ProcessId
             return process
 
 
-def stop(plan: ClusterPlan, processes: dict[str, ProcessId]) -> None:
-    """End all processes. Sentinels end before the nodes, so that they do not start a failover."""
+def stop(folder: Path, plan: ClusterPlan, processes: dict[str, ProcessId]) -> None:
+    """End all processes, and show the progress of slow ones. Raises StopError after it has tried all.
+
+    Sentinels end before the nodes, so that they do not start a failover.
+    """
+    problems: dict[str, str] = {}
     for servers in ((*plan.proxies, *plan.sentinels), plan.own_nodes):
-        stop_all([processes[each.name] for each in servers if each.name in processes], _STOP_TIMEOUT_S)
+        chosen = {each.name: processes[each.name] for each in servers if each.name in processes}
+        problems |= stop_all(chosen, _show_progress, partial(trio.run, _ask_about_shutdown, plan))
+    lines = []
+    for name, problem in problems.items():
+        lines.append(f"{name} {problem}. The end of its log:\n{log_tail(log_path(folder, name))}")
+        if processes[name].is_running():
+            place = f"--dir {shlex.quote(str(folder))}"
+            lines.append(f"Remove the cause and stop it again, or give up those data: `trivet kill {name} {place}`")
+    if lines:
+        raise StopError("\n".join(lines))
 
 
-def wipe(folder: Path, plan: ClusterPlan) -> None:
-    """Delete the files of a cluster that does not run, and its folder if nothing else is in it."""
+def _show_progress(line: str) -> None:
+    # Ctrl-C also ends a reader such as `tee`, and the servers must still be stopped.
+    with contextlib.suppress(OSError):
+        echo(line, err=True)
+
+
+async def _ask_about_shutdown(plan: ClusterPlan, name: str) -> Answer:
+    nodes = [(name, node.address) for node in plan.own_nodes if node.name == name]
+    if not nodes:
+        return Answer.NONE
+    async with server_connections(nodes, plan.options.client_options()) as [node]:
+        try:
+            info = info_fields(await node.call("INFO"))
+        except (ErrorReply, ConnectionRejected, *UNREACHABLE):
+            return Answer.NONE
+    if "shutdown_in_milliseconds" in info:
+        return Answer.WAITS_FOR_REPLICAS if int(info["shutdown_in_milliseconds"]) > 0 else Answer.NONE
+    if info.get("loading") == "1":
+        return Answer.NONE
+    is_rewriting = "1" in (info.get("aof_rewrite_in_progress"), info.get("aof_rewrite_scheduled"))
+    return Answer.REWRITES if is_rewriting else Answer.SERVES
+
+
+def wipe(folder: Path, plan: ClusterPlan, processes: Collection[ProcessId] = ()) -> None:
+    """Kill the processes of a cluster. Delete its files, and its folder if nothing else is in it."""
+    kill_all(processes)
     for server in plan.own_servers:
         shutil.rmtree(folder / server.name, ignore_errors=True)
     shutil.rmtree(folder / CERTIFICATE_FOLDER, ignore_errors=True)
@@ -289,12 +372,6 @@ async def _end_of(cluster: Cluster, process: ProcessId) -> str:
     """Wait for the end of a process, and return the reason."""
     await process.ended(len(cluster.processes))
     return how_it_ended(process.pid)
-
-
-async def _fail_at_end(cluster: Cluster, name: str) -> None:
-    how = await _end_of(cluster, cluster.processes[name])
-    log = log_tail(cluster.log_path(name))
-    raise LaunchError(f"{name} (process {cluster.processes[name].pid}) has ended ({how}). The end of its log:\n{log}")
 
 
 def _layout_of(plan: ClusterPlan) -> Layout:

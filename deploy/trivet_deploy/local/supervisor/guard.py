@@ -1,11 +1,12 @@
 """A process that stops its siblings when their parent ends. On Linux, the kernel does that."""
 
 import os
+import signal
 import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from trivet_deploy.local.supervisor.processes import ProcessId, stop_all
+from trivet_deploy.local.supervisor.processes import ProcessId
 from trivet_deploy.local.supervisor.programs import Program
 
 _POLL_INTERVAL_S = 0.2
@@ -22,5 +23,8 @@ def main(argv: list[str]) -> int:
     children = [ProcessId(*map(int, name.split(":"))) for name in names]
     while os.getppid() == int(parent) and any(child.is_running() for child in children):
         time.sleep(_POLL_INTERVAL_S)
-    stop_all(children)
+    # Nobody could report a forced end, so the servers get only the signal that Linux would send.
+    for child in children:
+        child.send_signal(signal.SIGTERM)
+        child.resume()
     return 0

@@ -1,23 +1,38 @@
 """Identifies, watches and stops processes, also those that an earlier `trivet up` has started.
 
 Systems reuse process IDs. So a process is identified by its ID and its start time together.
+
+A server that gets SIGTERM may have to write all its data first, which can take minutes. So no fixed time ends the wait
+for it, but only a time without progress: see stop_all().
 """
 
 import contextlib
 import os
+import re
 import signal
+import sys
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Mapping
+from enum import Enum, auto
 from pathlib import Path
 
 import attrs
 import psutil
 import trio
 
+from trivet_deploy.errors import LocalServerError
 from trivet_wire.process import linux
 
 _LOG_TAIL_LINES = 15
 STOP_TIMEOUT_S = 10.0
+# With the default shutdown-timeout, a node waits up to 10 s for a handover, and 10 s more for its replicas.
+PATIENCE_S = 30.0
+# A process that computes or waits for the disk gets this much longer: it may be in a long command, or in an fsync.
+_BUSY_PATIENCE_FACTOR = 4
+_LOOK_INTERVAL_S = 0.5
+_LINE_INTERVAL_S = 2.0
+# A server can answer a request just before it handles the signal.
+_ANSWERS_FOR_REFUSAL = 3
 _WAIT_INTERVAL_S = 0.002
 # A process can be watched for days.
 _WATCH_INTERVAL_S = 0.2
@@ -64,7 +79,9 @@ class ProcessId:
         self.wait(STOP_TIMEOUT_S)
 
     def stop(self) -> None:
-        stop_all([self])
+        """Let the process shut down, and wait for that. Raises LocalServerError if it had to be killed."""
+        for name, problem in stop_all({f"process {self.pid}": self}, _show_on_stderr).items():
+            raise LocalServerError(f"{name} {problem}")
 
     def pause(self) -> None:
         self.send_signal(signal.SIGSTOP)
@@ -153,18 +170,129 @@ def age_s(process: ProcessId) -> float:
     return now_s - process.start_ticks / _TICKS_PER_S
 
 
-def stop_all(processes: Iterable[ProcessId], timeout_s: float = STOP_TIMEOUT_S) -> None:
-    """End all processes with SIGTERM, and after `timeout_s` the remaining ones with SIGKILL."""
-    remaining = [process for process in processes if process.is_running()]
-    for process in remaining:
-        process.send_signal(signal.SIGTERM)
+class Answer(Enum):
+    """What a server says about itself after SIGTERM."""
+
+    NONE = auto()
+    WAITS_FOR_REPLICAS = auto()
+    # It has refused to end, but writes the append-only file that it lacks.
+    REWRITES = auto()
+    # It has refused to end, because it cannot save its data.
+    SERVES = auto()
+
+
+def stop_all(
+    processes: Mapping[str, ProcessId],
+    show: Callable[[str], None],
+    ask: Callable[[str], Answer] = lambda _: Answer.NONE,
+) -> dict[str, str]:
+    """End processes with SIGTERM, and wait while they make progress. Return what has gone wrong, by their names.
+
+    A process without progress for PATIENCE_S gets SIGKILL. One that says that it goes on serving keeps running, because
+    only its memory has its data. `show` gets lines about the progress, and `ask` the name of a process that is slow.
+    """
+    stops = [_Stop(name, process, show, ask) for name, process in processes.items() if process.is_running()]
+    for stop in stops:
+        stop.process.send_signal(signal.SIGTERM)
         # A stopped process does not handle SIGTERM before SIGCONT.
-        process.send_signal(signal.SIGCONT)
-    deadline = time.monotonic() + timeout_s
-    for process in remaining:
-        if not process.wait(max(0.0, deadline - time.monotonic())):
-            process.send_signal(signal.SIGKILL)
-            process.wait(timeout_s)
+        stop.process.resume()
+    while waiting := [stop for stop in stops if not stop.is_over()]:
+        if not waiting[0].process.wait(_LOOK_INTERVAL_S):
+            for stop in waiting:
+                stop.look()
+    return {stop.name: stop.problem for stop in stops if stop.problem}
+
+
+class _Stop:
+    """The wait for the end of one process."""
+
+    def __init__(
+        self, name: str, process: ProcessId, show: Callable[[str], None], ask: Callable[[str], Answer]
+    ) -> None:
+        self.name = name
+        self.process = process
+        self.problem = ""
+        self._show = show
+        self._ask = ask
+        self._started_s = self._looked_s = self._shown_s = self._progress_s = time.monotonic()
+        self._used_patience_s = 0.0
+        # The sizes of the files that the process was writing at the last look.
+        self._files: dict[Path, int] = {}
+        self._refusals = 0
+        # The greatest size of a new append-only file, and the time since it was reached; 0 without a rewrite.
+        self._rewrite_bytes = 0
+        self._rewrite_s = 0.0
+
+    def is_over(self) -> bool:
+        if not self.problem and self.process.is_running():
+            return False
+        if not self.problem and any(path.exists() for path in self._files):
+            self.problem = "has died while it saved its data. Writes since its previous save may be lost"
+        return True
+
+    def look(self) -> None:
+        found = _inspect(self.process.pid)
+        if found is None or found[1] != self.process.start_ticks:
+            return
+        now_s = time.monotonic()
+        # If this process or the whole machine was suspended, the other one may not have had that time.
+        passed_s, self._looked_s = min(now_s - self._looked_s, PATIENCE_S / 3), now_s
+        is_busy = found[0] in (psutil.STATUS_RUNNING, psutil.STATUS_DISK_SLEEP)
+        if progress := self._progress(passed_s):
+            self._used_patience_s, self._progress_s = 0.0, now_s
+        else:
+            self._used_patience_s += passed_s / (_BUSY_PATIENCE_FACTOR if is_busy else 1)
+        if self._refusals >= _ANSWERS_FOR_REFUSAL:
+            self.problem = "still runs, because it cannot save its data"
+        elif self._used_patience_s >= PATIENCE_S and not self._refusals and self.process.is_running():
+            self.process.kill()
+            self.problem = (
+                f"was killed after {now_s - self._progress_s:.0f} s without progress. "
+                "Writes that it had not saved are lost"
+            )
+        elif now_s - self._shown_s >= _LINE_INTERVAL_S:
+            self._shown_s = now_s
+            state = progress or ("is busy" if is_busy else "has not ended yet")
+            self._show(f"after {now_s - self._started_s:.0f} s: {self.name} {state}")
+
+    def _progress(self, passed_s: float) -> str:
+        """Return what the process has done since the last look; empty if nothing."""
+        before, self._files = self._files, _unfinished_files(self.process.pid) or self._files
+        if self._files != before:
+            self._refusals = 0
+            return f"saves its data, and has written {sum(self._files.values()) / 2**20:,.1f} MB"
+        answer = self._ask(self.name)
+        self._refusals = self._refusals + 1 if answer in (Answer.SERVES, Answer.REWRITES) else 0
+        if answer is Answer.REWRITES and self._rewrite_advances(passed_s):
+            self._refusals = 0
+            return "writes its append-only file"
+        if answer is Answer.SERVES and self._rewrite_s:
+            self._rewrite_s = 0
+            self.process.send_signal(signal.SIGTERM)
+        return "waits for its replicas" if answer is Answer.WAITS_FOR_REPLICAS else ""
+
+    def _rewrite_advances(self, passed_s: float) -> bool:
+        """Return whether a child has written more than ever before, within the patience. Failed attempts do not."""
+        size = 0
+        with contextlib.suppress(psutil.Error):
+            children = psutil.Process(self.process.pid).children()
+            size = sum(sum(_unfinished_files(child.pid).values()) for child in children)
+        self._rewrite_s = passed_s if size > self._rewrite_bytes else self._rewrite_s + passed_s
+        self._rewrite_bytes = max(size, self._rewrite_bytes)
+        return self._rewrite_s < PATIENCE_S
+
+
+def _unfinished_files(pid: int) -> dict[Path, int]:
+    """Return the sizes of the files that a process is saving. Trivet and Redis name them `temp-PID.*`."""
+    try:
+        paths = [Path(file.path) for file in psutil.Process(pid).open_files()]
+        return {path: path.stat().st_size for path in paths if re.match(r"temp-\d+\.", path.name)}
+    except (psutil.Error, OSError):
+        return {}
+
+
+def _show_on_stderr(line: str) -> None:
+    sys.stderr.write(f"{line}\n")
 
 
 def kill_all(processes: Collection[ProcessId]) -> None:

@@ -31,7 +31,7 @@ from trivet_wire.units import MS_PER_S
 T = TypeVar("T")
 
 # A server that has not shut down after this time is killed.
-_STOP_TIMEOUT_S: Final = 15.0
+_STOP_TIMEOUT_S: Final = 30
 
 
 @attrs.frozen
@@ -53,10 +53,15 @@ class _Process:
         if self.is_running():
             self.resume()
             self.backend.runner.call(self.machine.terminate)
-        deadline_s = self.backend.monotonic_s() + _STOP_TIMEOUT_S
-        while self.is_running() and self.backend.monotonic_s() < deadline_s:
-            self.backend.sleep(self.backend.poll_interval_s)
+        for _ in range(_STOP_TIMEOUT_S):
+            deadline_s = self.backend.monotonic_s() + 1
+            while self.is_running() and self.backend.monotonic_s() < deadline_s:
+                self.backend.sleep(self.backend.poll_interval_s)
+            # A final save blocks the runner. This call waits for it, so that its time does not count.
+            if not self.is_running() or not self.backend.runner.call(self.is_running):
+                return
         self.kill()
+        raise LocalServerError(f"{self.machine.name} was killed after {_STOP_TIMEOUT_S} s without progress")
 
     def pause(self) -> None:
         if self.is_running():

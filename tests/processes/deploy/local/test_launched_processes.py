@@ -42,7 +42,7 @@ def test_the_start_time_is_that_of_the_state_files_of_earlier_releases(sleeper: 
 def test_another_process_that_was_given_the_id_is_left_alone(sleeper: subprocess.Popen[bytes]) -> None:
     earlier = ProcessId(sleeper.pid, identify(sleeper.pid).start_ticks - 1)
     earlier.send_signal(signal.SIGKILL)
-    stop_all([earlier], timeout_s=0.2)
+    assert stop_all({"earlier": earlier}, print) == {}
     assert earlier.wait(0.1), "the process that was meant ended long ago"
     assert sleeper.poll() is None
 
@@ -58,14 +58,16 @@ def test_an_ended_child_counts_as_ended_before_it_is_reaped(sleeper: subprocess.
 
 
 def test_processes_that_ignore_sigterm_or_are_paused_are_ended_too(
-    sleeper: subprocess.Popen[bytes], time_limit
+    sleeper: subprocess.Popen[bytes], time_limit, monkeypatch
 ) -> None:
+    monkeypatch.setattr("trivet_deploy.local.supervisor.processes.PATIENCE_S", 1.0)
     with subprocess.Popen([sys.executable, "-c", IGNORES_SIGTERM], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
         os.kill(sleeper.pid, signal.SIGSTOP)
         with time_limit(10):
-            stop_all([identify(process.pid), identify(sleeper.pid)], timeout_s=1.0)
+            problems = stop_all({"deaf": identify(process.pid), "paused": identify(sleeper.pid)}, print)
+        assert list(problems) == ["deaf"]
         assert process.wait() == -signal.SIGKILL
         assert sleeper.wait() == -signal.SIGTERM
 

@@ -1,0 +1,194 @@
+"""The launcher waits for servers that save, reports forced ends, and starts a cluster of which files are damaged."""
+
+import contextlib
+import signal
+import socket
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.commands import run_trivet
+from tests.support.forked_commands import run_forked
+from tests.support.processes import HOST, call, free_ports, wait_until
+from trivet_deploy.errors import LocalServerError
+from trivet_deploy.local.launcher import state as state_file
+from trivet_deploy.local.supervisor import processes
+from trivet_deploy.local.supervisor.processes import identify, kill_all, stop_all
+from trivet_deploy.testing.standalone import LocalServer
+from trivet_wire.connection import encode_request
+
+pytestmark = pytest.mark.long
+
+ONLY_SNAPSHOTS = ("--set", "appendonly=no", "--set", "save=3600 1")
+# At SIGTERM, it writes a file for some tenths of a second, and then runs a statement.
+SAVER = """
+import os, signal, sys, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print(flush=True)
+signal.sigwait([signal.SIGTERM])
+with open("temp-1.rdb", "wb", buffering=0) as file:
+    for _ in range(int(sys.argv[1])):
+        file.write(bytes(1000))
+        time.sleep(0.1)
+    exec(sys.argv[2])
+"""
+
+
+class Launcher:
+    def __init__(self, folder):
+        self.folder, self.port = folder, free_ports(2)
+
+    def up(self, *options, replicas=0, status=0):
+        shape = ("--no-cluster", "--replicas", replicas, "--sentinels", 0, "--port", self.port)
+        options += ("--set", "enable-debug-command=yes", "--dir", self.folder)
+        return checked(run_forked("up", "--detach", *map(str, shape + options)), status)
+
+    def down(self, *options, status=0):
+        return checked(run_trivet("down", "--dir", self.folder, *options), status)
+
+    def running(self):
+        state = state_file.load(self.folder)
+        return {} if state is None else state.running()
+
+    def home(self, number=0):
+        return self.folder / f"node-{self.port + number}"
+
+    def commands_file(self, number):
+        (path,) = self.home(number).glob("appendonlydir/*.incr.aof")
+        return path
+
+
+def checked(done, status):
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+@pytest.fixture
+def launcher(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    made = Launcher(tmp_path / "cluster")
+    yield made
+    kill_all(made.running().values())
+
+
+@pytest.fixture
+def _impatient(monkeypatch):
+    monkeypatch.setattr(processes, "PATIENCE_S", 2.0)
+
+
+@contextlib.contextmanager
+def saver(folder, tenths, last_statement):
+    command = [sys.executable, "-S", "-c", SAVER, str(tenths), last_statement]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE) as process:
+        try:
+            process.stdout.readline()
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.mark.usefixtures("_impatient")
+def test_a_save_may_take_longer_than_the_patience(tmp_path):
+    lines = []
+    with saver(tmp_path, 40, "os.rename('temp-1.rdb', 'dump.rdb')") as process:
+        assert stop_all({"node": identify(process.pid)}, lines.append) == {}
+        assert process.wait() == 0
+    assert any("node saves its data" in line for line in lines)
+
+
+@pytest.mark.parametrize("statement", ["time.sleep(600)", "while True: pass"])
+def test_a_save_that_stands_still_is_ended_with_an_error(tmp_path, monkeypatch, statement):
+    monkeypatch.setattr(processes, "PATIENCE_S", 0.2)
+    monkeypatch.setattr(processes, "_LOOK_INTERVAL_S", 0.05)
+    with saver(tmp_path, 1, statement) as process:
+        with pytest.raises(LocalServerError, match="without progress"):
+            identify(process.pid).stop()
+        assert process.wait() == -signal.SIGKILL
+
+
+def test_a_death_during_the_save_is_an_error(tmp_path, monkeypatch):
+    monkeypatch.setattr(processes, "_LINE_INTERVAL_S", 0)
+    with saver(tmp_path, 600, "") as process:
+        problems = stop_all({"node": identify(process.pid)}, lambda line: "saves" in line and process.kill())
+    assert "has died while it saved" in problems["node"]
+
+
+@pytest.mark.release
+def test_down_keeps_many_keys(launcher):
+    launcher.up(*ONLY_SNAPSHOTS)
+    for part in range(50):
+        assert call(launcher.port, "DEBUG", "POPULATE", 10_000, f"part{part}", 100) == b"OK"
+    launcher.down()
+    launcher.up()
+    assert call(launcher.port, "DBSIZE") == 500_000
+
+
+@pytest.mark.usefixtures("_impatient")
+def test_down_kills_a_node_that_hangs_and_fails(launcher):
+    launcher.up()
+    with socket.create_connection((HOST, launcher.port)) as client:
+        client.sendall(b"DEBUG LOG asleep\r\nDEBUG SLEEP 600\r\n")
+        wait_until(lambda: "asleep" in (launcher.home() / "log").read_text(), 30, "the node sleeps")
+        assert f"node-{launcher.port} was killed after" in launcher.down(status=1)
+    assert not launcher.running()
+
+
+def test_down_leaves_a_node_running_that_cannot_save(launcher):
+    launcher.up(*ONLY_SNAPSHOTS)
+    assert call(launcher.port, "SET", "only", "here") == b"OK"
+    (launcher.home() / "dump.rdb").mkdir()
+    assert "still runs, because it cannot save" in launcher.down(status=1)
+    assert call(launcher.port, "GET", "only") == b"here"
+    (process,) = launcher.running().values()
+    launcher.down("--wipe")
+    assert not process.is_running()
+
+
+def test_down_waits_for_the_first_append_only_file(launcher):
+    launcher.up("--set", "appendonly=no")
+    assert call(launcher.port, "SET", "only", "here") == b"OK"
+    assert call(launcher.port, "CONFIG", "SET", "rdb-key-save-delay", 2_000_000, "appendonly", "yes") == b"OK"
+    launcher.down()
+    assert "1 keys" in checked(run_trivet("aof", launcher.home() / "appendonlydir"), 0)
+
+
+def test_the_kit_restarts_a_node_on_a_full_disk_with_its_data():
+    with LocalServer(settings={"appendonly": "no", "save": "3600 1"}) as server:
+        assert call(server.port, "SET", "only", "here") == b"OK"
+        server.fill_disk()
+        server.restart()
+        assert call(server.port, "GET", "only") == b"here"
+
+
+@pytest.mark.needs("redis-check-aof")
+def test_an_edit_reaches_the_replica_and_redis_reads_the_files(launcher):
+    launcher.up(replicas=1)
+    for request in (("SET", "old", 1), ("FLUSHALL",), ("SET", "new", 2)):
+        assert call(launcher.port, *request) == b"OK"
+    launcher.down()
+    path = launcher.commands_file(0)
+    subprocess.run(["redis-check-aof", path.with_name("appendonly.aof.manifest")], capture_output=True, check=True)
+    path.write_bytes(path.read_bytes().replace(encode_request(["FLUSHALL"]), b""))
+    launcher.up(replicas=1)
+    assert [call(launcher.port + number, "DBSIZE") for number in (0, 1)] == [2, 2]
+
+
+def test_the_others_keep_running_until_a_damaged_primary_is_repaired(launcher):
+    launcher.up(replicas=1)
+    assert call(launcher.port, "SET", "kept", "yes") == b"OK"
+    folder = launcher.home() / "appendonlydir"
+    assert "stop it first" in checked(run_forked("aof", "--repair", str(folder)), 1)
+    launcher.down()
+    # The primary loses the write, and the replica only gets zeros after it.
+    path, other = launcher.commands_file(0), launcher.commands_file(1)
+    damaged = path.read_bytes().split(b"es\r\n#")[0] + bytes(4096)
+    path.write_bytes(damaged)
+    other.write_bytes(other.read_bytes() + bytes(4096))
+    assert f"trivet aof --repair {folder}" in launcher.up(replicas=1, status=1)
+    assert list(launcher.running()) == [launcher.home(1).name]
+    assert "The original files are in" in checked(run_forked("aof", "--repair", str(folder)), 0)
+    assert (launcher.home() / "appendonlydir.damaged-1" / path.name).read_bytes() == damaged
+    assert "need no repair" in checked(run_forked("aof", "--repair", str(folder)), 0)
+    launcher.up(replicas=1)
+    assert [call(launcher.port + number, "GET", "kept") for number in (0, 1)] == [b"yes", b"yes"]
