@@ -20,6 +20,8 @@ _EARLIER_IDS: Final = b"repl-earlier-ids"
 # Not in Redis either: Role.data_shard_id and Replication.source.
 _SHARD: Final = b"repl-shard"
 _SOURCE: Final = b"repl-source"
+# History.last_write and the offset, as `FROM:TO`, if they differ. It does not hold for the offset of a later line.
+_IDLE: Final = b"repl-idle"
 _SOURCE_MAX: Final = 262
 # Redis reads annotations of up to 1024 bytes.
 _ANNOTATED_IDS_MAX: Final = 8
@@ -39,6 +41,8 @@ class HistoryPoint:
         self.replication_id: bytes = replication_id
         self.offset: int = offset
         self.database: int = database
+        # See History.last_write.
+        self.last_write: int = offset
         # The node has ended cleanly at this point, so no replica has newer data.
         self.is_final: bool = is_final
         # See History.earlier_ids().
@@ -80,6 +84,8 @@ def _history_fields(replication: Replication, selected: int) -> list[tuple[bytes
         (b"repl-id", replication.history.id),
         (b"repl-offset", b"%d" % replication.history.offset),
     ]
+    if replication.history.last_write < replication.history.offset:
+        fields.append((_IDLE, b"%d:%d" % (replication.history.last_write, replication.history.offset)))
     if replication.role.data_shard_id:
         fields.append((_SHARD, replication.role.data_shard_id.encode()))
     source = replication.source
@@ -155,10 +161,11 @@ def is_history_annotation(line: bytes) -> bool:
     return line.startswith(_POINT_MARK + b"repl-")
 
 
-def annotated_point(annotation: bytes, command_bytes: int, database: int) -> HistoryPoint | None:
+def annotated_point(annotation: bytes, command_bytes: int, database: int, idle_bytes: int = 0) -> HistoryPoint | None:
     """Return the point after `command_bytes` bytes of commands behind a line with a point, or None.
 
-    If a field is there twice, the later one counts. `database` is the one that they have selected.
+    If a field is there twice, the later one counts. `database` is the one that they have selected. The last
+    `idle_bytes` bytes of the file's commands have no write.
     """
     fields = _annotated_fields(annotation)
     point = history_point(fields)
@@ -168,6 +175,8 @@ def annotated_point(annotation: bytes, command_bytes: int, database: int) -> His
         point.is_final = fields.get(_IS_FINAL) == b"1"
     elif _CONTINUES in fields:
         point.offset += command_bytes
+        if idle_bytes < command_bytes:
+            point.last_write = point.offset - idle_bytes
         point.database = database
     else:
         point.has_more = True
@@ -198,9 +207,17 @@ def history_point(aux_fields: dict[bytes, bytes]) -> HistoryPoint | None:
         return None
     point = HistoryPoint(replication_id, offset, stream_database(aux_fields))
     point.earlier_ids = earlier_ids(aux_fields)
+    point.last_write = last_write(aux_fields, offset)
     point.shard_id = aux_fields.get(_SHARD, b"").decode(errors="replace")
     point.source = aux_fields.get(_SOURCE, b"").decode(errors="replace")
     return point
+
+
+def last_write(aux_fields: dict[bytes, bytes], offset: int) -> int:
+    """Return History.last_write for the data at `offset`. Without the field, any byte may belong to a write."""
+    first, _, last = aux_fields.get(_IDLE, b"").partition(b":")
+    begin = parse_integer(first)
+    return begin if begin is not None and 0 <= begin <= offset and last == b"%d" % offset else offset
 
 
 def earlier_ids(aux_fields: dict[bytes, bytes]) -> list[tuple[bytes, int]]:

@@ -21,6 +21,7 @@ from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.receipts.records import MARK
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
+from trivet_node.server.replication.writes import is_write
 from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server
@@ -75,6 +76,9 @@ class AofLoader:
         # The commands since MULTI; None outside a transaction.
         self._queued: list[list[bytes]] | None = None
         self._queued_bytes: int = 0
+        # Whether the current command or transaction writes, and the bytes of the commands after the last one that did.
+        self._has_write: bool = False
+        self._idle_bytes: int = 0
         self._follows_omissions: bool = follows_omissions
         # The number of commands that have failed after omissions, and the name of the first one.
         self.skipped: int = 0
@@ -120,7 +124,7 @@ class AofLoader:
             return None
         # The commands of an incomplete transaction did not run.
         command_bytes = commands.bytes_since_point - self._queued_bytes
-        return annotated_point(commands.point, command_bytes, self._client.database.index)
+        return annotated_point(commands.point, command_bytes, self._client.database.index, self._idle_bytes)
 
     def has_omissions(self) -> bool:
         """Return whether a script has kept writes out of the files, up to the present offset."""
@@ -192,9 +196,12 @@ class AofLoader:
             for each in queued:
                 self._run(each)
         self.valid_bytes = commands.offset
+        self._idle_bytes = 0 if self._has_write else self._idle_bytes + self._queued_bytes
+        self._has_write = False
         self._queued_bytes = 0
 
     def _run(self, arguments: list[bytes]) -> None:
+        self._has_write = self._has_write or is_write(self._client.database, arguments)
         command = look_up(self._server.propagated_commands, arguments)
         if command is None:
             name = arguments[0].decode(errors="replace")
