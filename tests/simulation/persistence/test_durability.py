@@ -9,6 +9,7 @@ import errno
 import itertools
 import os
 import random
+import re
 
 import pytest
 
@@ -238,7 +239,8 @@ class History:
         self.cut_link()
         files = self.primary.storage.files()
         (path,) = [path for path, size in sizes.items() if len(files.get(path, b"")) > size]
-        self.primary.storage.put(path, files[path][: self.rng.randrange(sizes[path], len(files[path]))])
+        commands = re.sub(rb"(#(after|crc):\S+\r\n)+\Z", b"", files[path])
+        self.primary.storage.put(path, commands[: self.rng.randrange(sizes[path], len(commands))])
         self.restart()
 
 
