@@ -7,7 +7,7 @@ from typing import Any
 from tests.support.node import parse_replies
 from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.index import Index
-from trivet_node.search.requests import parse_request
+from trivet_node.search.parsers import parse_request
 from trivet_node.search.views import View
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.hashes import from_pairs

@@ -7,14 +7,12 @@
 Each shard parses the arguments itself. A part that comes from another node is encoded on its way.
 """
 
-import importlib
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from mypy_extensions import mypyc_attr
 
-from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.views import View
 from trivet_wire.replies import ReplyBuffer
 
@@ -23,15 +21,6 @@ if TYPE_CHECKING:
 
 PartT = TypeVar("PartT")
 ResultT = TypeVar("ResultT")
-
-# The module and the function that parse each command. They need the extra "search", so they are loaded at first use.
-_PARSERS: Final = {
-    b"FT.SEARCH": ("trivet_node.search.searching", "parse_search"),
-    b"FT.AGGREGATE": ("trivet_node.search.aggregation.request", "parse_aggregate"),
-    b"FT.INFO": ("trivet_node.search.info", "parse_info"),
-    b"FT.TAGVALS": ("trivet_node.search.tag_values", "parse_tag_values"),
-}
-_LOADED: Final[dict[bytes, Any]] = {}
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -57,14 +46,3 @@ class Request(Generic[PartT, ResultT]):
 
     def write_reply(self, reply: ReplyBuffer, result: ResultT) -> None:
         raise NotImplementedError
-
-
-def parse_request(definition: IndexDefinition, arguments: list[bytes], default_dialect: int = 1) -> Request[Any, Any]:
-    """Parse a whole FT.SEARCH, FT.AGGREGATE, FT.INFO or FT.TAGVALS. Raises CommandError."""
-    command = arguments[0].upper()
-    parse = _LOADED.get(command)
-    if parse is None:
-        module, function = _PARSERS[command]
-        parse = _LOADED[command] = getattr(importlib.import_module(module), function)
-    request: Request[Any, Any] = parse(definition, arguments, default_dialect)
-    return request

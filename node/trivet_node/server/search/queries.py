@@ -73,7 +73,7 @@ def _merge(server: Server, request: "Request[Any, Any]", parts: list[Any]) -> An
 
 def parse_query(server: Server, live: "LiveIndex", arguments: list[bytes]) -> "Request[Any, Any]":
     """Raises CommandError."""
-    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+    from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
 
     return parse_request(live.definition, arguments, server.config.search_default_dialect)
 

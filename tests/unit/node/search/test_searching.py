@@ -10,7 +10,7 @@ from tests.support.search_indexes import answer, value_of
 from trivet_node.search import finders
 from trivet_node.search.definitions import LANGUAGES, parse_create
 from trivet_node.search.index import Index
-from trivet_node.search.requests import parse_request
+from trivet_node.search.parsers import parse_request
 from trivet_node.search.views import View
 from trivet_wire.errors import CommandError
 from trivet_wire.slots import SLOT_COUNT, key_slot

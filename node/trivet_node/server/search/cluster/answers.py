@@ -161,7 +161,7 @@ def _table_version(server: Server, state: ClusterState) -> bytes:
 def _query(
     server: Server, state: ClusterState, live: "LiveIndex", shard_request: ShardRequest, response: ShardResponse
 ) -> Answer:
-    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+    from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
 
     request = parse_request(live.definition, shard_request.arguments, shard_request.dialect)
     if request.timeout_ms is None:

@@ -124,7 +124,7 @@ def _result_of(job: Job) -> Any:
 
 def _parse_known(server: Server, shard_request: ShardRequest) -> "Request[Any, Any] | None":
     """Parse a query for this node's version of the index. Only the shards can tell whether an error is real."""
-    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+    from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
 
     try:
         live = upkeep.open_index(server, upkeep.resolve(server, shard_request.arguments[0], shard_request.arguments[1]))
@@ -134,7 +134,7 @@ def _parse_known(server: Server, shard_request: ShardRequest) -> "Request[Any, A
 
 
 def _parse(server: Server, words: list[bytes], shard_request: ShardRequest) -> "Request[Any, Any]":
-    from trivet_node.search.requests import parse_request  # noqa: PLC0415 (loaded at first use)
+    from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
 
     # This names the extra if it is missing.
     definition = upkeep.load_definition(server, words)
