@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from trivet_deploy.pytest_plugin.hints import Hints as _Hints
+from trivet_deploy.pytest_plugin.replay import FIRST_ENVIRONMENT as FIRST_ENVIRONMENT
 from trivet_deploy.pytest_plugin.servers import FIXTURES, OPTIONS, SIMULATED, fixtures_of, seed_count
 from trivet_deploy.pytest_plugin.servers import Servers as _Servers
 
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
     from trivet_deploy.testing.cluster import LocalCluster
     from trivet_deploy.testing.standalone import LocalSentinels, LocalServer
 
-# The environment before any conftest.py or test has changed it. A replay is tried with it.
-FIRST_ENVIRONMENT = dict(os.environ)
 # The name under which pytest keeps the servers of a session.
 _SERVERS = "trivet-servers"
 _FLAGS_WITH_VALUE = [f"--trivet-{name.replace('_', '-')}" for name in ("server", "seed", "seeds", "report", *OPTIONS)]
@@ -190,7 +189,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 @pytest.fixture
 def trivet_seed(request: pytest.FixtureRequest) -> int:
     """The seed of the current run, for random choices of the test, and for servers that it starts itself."""
-    return _servers(request.config).seeds().run.story.seed or 0
+    return _servers(request.config).seeds().runner.run.story.seed or 0
 
 
 @pytest.fixture(scope="session")

@@ -7,11 +7,9 @@ from __future__ import annotations
 
 import importlib
 import sys
-from typing import Any
+from typing import Any, Protocol
 
 import pytest
-
-from trivet_deploy.pytest_plugin.servers import Servers
 
 _CLOCK_MOCKS = "trivet_deploy.testing.embedded.clock_mocks"
 _ANYIO = """\
@@ -28,10 +26,20 @@ expired when the freeze ends. For the real clock, use --trivet-real-clock, `triv
 the marker trivet_real_clock."""
 
 
+class _Servers(Protocol):
+    """What the hints need to know about the servers of the session."""
+
+    @property
+    def fixed(self) -> object:
+        """The fixed addresses of --trivet-at, or None."""
+
+    def is_embedded(self, item: pytest.Item, /) -> bool: ...
+
+
 class Hints:
     """A plugin. It also chooses the clock of embedded servers."""
 
-    def __init__(self, servers: Servers) -> None:
+    def __init__(self, servers: _Servers) -> None:
         self._servers = servers
         self._uses_real_clock = False
         self._seen_changes = 0

@@ -12,8 +12,9 @@ from typing import Any, Final
 
 import pytest
 
-from trivet_deploy.pytest_plugin import FIRST_ENVIRONMENT
-
+# The environment before any conftest.py or test has changed it, because the package imports this module at once. A
+# replay is tried with it.
+FIRST_ENVIRONMENT: Final = dict(os.environ)
 NOT_TRIED: Final = "This replay has not been tried in a new process."
 # In the new process, it names the file for the result.
 _RESULT_VARIABLE: Final = "TRIVET_REPLAY_RESULT"

@@ -1,21 +1,29 @@
-"""One run of a test, and how it has ended."""
+"""One run of a test: how it is made, how it has ended, and what its report says."""
 
 from __future__ import annotations
 
+import contextlib
+import shlex
 import sys
 import warnings
-from typing import Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 import attrs
 import pytest
+from _pytest.runner import runtestprotocol
 
-from trivet_deploy.pytest_plugin import remarks
+from trivet_deploy.pytest_plugin import remarks, subtests
+from trivet_deploy.pytest_plugin.hints import add_section
+from trivet_deploy.pytest_plugin.replay import replay_command
 from trivet_deploy.testing.chaos.story import Story
+from trivet_deploy.testing.chaos.telling import doubts, tell
 from trivet_deploy.testing.simulated.findings import Findings
 
 # The failure of a run whose commands have not reached the servers.
 UNTESTED: Final = ("untested",)
 _AT_LIMIT: Final = "TimeLimitReached"
+_SECTION: Final = "Story of the faults"
 
 
 @attrs.define
@@ -77,6 +85,83 @@ class Run:
             if report.when == "call" and report.passed:
                 report.outcome, report.longrepr = "failed", "\n".join(remarks.missed_servers(self.story, self.findings))
                 self.failure = UNTESTED
+
+
+class Runner:
+    """Makes the runs of a session. `run` is the one that goes on, or the last one."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self.run = Run(Story())
+        # The settings of pytest-timeout for the current test, or None.
+        self.timeout: object = None
+        self._config = config
+
+    def replay_line(self, item: pytest.Item, run: Run) -> str:
+        return f"Replay: {shlex.join(replay_command(item, ['--trivet-seed', run.replay_value]))}"
+
+    def explain(
+        self, item: pytest.Item, report: pytest.TestReport, run: Run, lines: list[str], replay: list[str] | None
+    ) -> None:
+        """Add the story of a run to a report, after some lines and those about its replay."""
+        lines += [*remarks.missed_servers(run.story, run.findings), *doubts(run.story)]
+        lines += remarks.ended_threads(run.story)
+        lines += replay or [self.replay_line(item, run)]
+        if run.story.began_s is not None:
+            if folder := self._config.getoption("trivet_report"):
+                lines.append(self._write_page(folder, item, run))
+            lines += ["", tell(run.story)]
+        report.user_properties.append(("trivet_seed", run.replay_value))
+        add_section(report, _SECTION, "\n".join(lines))
+
+    def make_run(self, item: pytest.Item, story: Story, nextitem: Any, *, may_debug: bool) -> Run:
+        """Run a test with new fixtures, and without reports. Each run has the whole time of pytest-timeout."""
+        self.stop_timeout(item)
+        if self.timeout is not None:
+            self._config.hook.pytest_timeout_set_timer(item=item, settings=self.timeout)
+        with (
+            self.running(story),
+            contextlib.nullcontext() if may_debug else _without_debugger(self._config),
+            subtests.reports_held(item, self.run.take_subtest) as self.run.failed_subtests,
+        ):
+            self.run.reports = runtestprotocol(item, log=False, nextitem=nextitem)
+        return self.run
+
+    def stop_timeout(self, item: pytest.Item) -> None:
+        if self.timeout is not None:
+            self._config.hook.pytest_timeout_cancel_timer(item=item)
+
+    @contextlib.contextmanager
+    def running(self, story: Story) -> Iterator[None]:
+        outer, self.run = (Story.current, Findings.current), Run(story)
+        Story.current, Findings.current = story, self.run.findings
+        try:
+            yield
+        finally:
+            Story.current, Findings.current = outer
+
+    def _write_page(self, folder: str, item: pytest.Item, run: Run) -> str:
+        """Return a line that names the page."""
+        from trivet_deploy.drills.report.story import write_page  # noqa: PLC0415 (it imports jinja2)
+
+        try:
+            page = write_page(
+                self._config.invocation_params.dir / folder, str(item.nodeid), run.replay_value, run.story
+            )
+        except OSError as error:
+            return f"The timeline cannot be written: {error}"
+        return f"Timeline: {page}"
+
+
+@contextlib.contextmanager
+def _without_debugger(config: pytest.Config) -> Iterator[None]:
+    """Keep `--pdb` from stopping at a failure."""
+    if (plugin := config.pluginmanager.get_plugin("pdbinvoke")) is not None:
+        config.pluginmanager.unregister(plugin)
+    try:
+        yield
+    finally:
+        if plugin is not None:
+            config.pluginmanager.register(plugin, "pdbinvoke")
 
 
 def warn(item: pytest.Item, text: str) -> None:

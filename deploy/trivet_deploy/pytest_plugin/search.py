@@ -13,7 +13,7 @@ import shlex
 import time
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import pytest
 
@@ -21,12 +21,9 @@ from trivet_deploy.histories.shrinking import shrink
 from trivet_deploy.pytest_plugin import remarks, subtests
 from trivet_deploy.pytest_plugin.progress import Progress
 from trivet_deploy.pytest_plugin.replay import NOT_TRIED, NotTried, failure_in_new_process, replay_command
-from trivet_deploy.pytest_plugin.runs import UNTESTED, Run, warn
+from trivet_deploy.pytest_plugin.runs import UNTESTED, Run, Runner, warn
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.chaos.telling import doubts
-
-if TYPE_CHECKING:
-    from trivet_deploy.pytest_plugin.seeds import Seeds
 
 # A run that reaches the limit of virtual time takes long. So its shrinking ends after this real time, and these runs
 # get only a share of the limit. The last run checks their result with the whole limit.
@@ -41,9 +38,9 @@ _LEFT_BEHIND: Final = "such as a pool of connections, a cache or a thread. A fix
 class Search:
     """The runs of one test."""
 
-    def __init__(self, seeds: Seeds, item: pytest.Item, nextitem: pytest.Item | None, is_simulated: bool) -> None:
+    def __init__(self, runner: Runner, item: pytest.Item, nextitem: pytest.Item | None, is_simulated: bool) -> None:
         self.progress = Progress(item.config)
-        self._seeds = seeds
+        self._runner = runner
         self._item = item
         self._nextitem = nextitem
         self._is_simulated = is_simulated
@@ -79,13 +76,13 @@ class Search:
             if is_tried:
                 run, replay = self._tried_replay(run, first, stories[0].seed == 0)
             else:
-                replay = [self._seeds.replay_line(self._item, run), NOT_TRIED]
+                replay = [self._runner.replay_line(self._item, run), NOT_TRIED]
         for report in run.reports:
             report.duration = self._durations_s[report.when]
         reports = [*run.reports[:1], *run.subtests, *run.reports[1:]]
         subtests.count_failures(self._item, run.failed_subtests)
         if run.failure not in (None, UNTESTED) and (failed := next((each for each in reports if each.failed), None)):
-            self._seeds.explain(self._item, failed, run, lines, replay)
+            self._runner.explain(self._item, failed, run, lines, replay)
             reports[-1].user_properties = failed.user_properties
         for text in self._warnings if run.failure is None else ():
             warn(self._item, text)
@@ -141,12 +138,12 @@ class Search:
     def _tried_replay(self, shrunk: Run, first: Run, begins_at_0: bool) -> tuple[Run, list[str]]:
         """Return the run that a new process repeats, and the lines that say how. If there is none, they say so."""
         seed = first.story.seed or 0
-        self._seeds.stop_timeout(self._item)
+        self._runner.stop_timeout(self._item)
         self.progress.show(f"seed {seed} has failed, replaying it in a new process")
         try:
             for run in (shrunk, first) if shrunk.replay_value != first.replay_value else (shrunk,):
                 if self._fails_in_new_process(run, "--trivet-seed", run.replay_value):
-                    return run, [self._seeds.replay_line(self._item, run)]
+                    return run, [self._runner.replay_line(self._item, run)]
             text = "Alone in a new process, this seed does NOT fail in this way. The failure needs something that"
             all_seeds = "--trivet-seeds", str(seed + 1)
             if begins_at_0 and seed and self._fails_in_new_process(first, *all_seeds):
@@ -154,7 +151,7 @@ class Search:
                 return first, [f"{text} earlier seeds have left behind, {_LEFT_BEHIND}", f"Replay: {command}"]
             return shrunk, [f"{text} no seed decides, or that earlier runs have left behind, {_LEFT_BEHIND}"]
         except NotTried as error:
-            line = self._seeds.replay_line(self._item, shrunk)
+            line = self._runner.replay_line(self._item, shrunk)
             return shrunk, [line, f"A new process has not confirmed this replay: {error}."]
 
     def _fails_in_new_process(self, run: Run, *options: str) -> bool:
@@ -167,7 +164,7 @@ class Search:
         if self._durations_s:
             _renew(item, self._properties)
         # pytest keeps the fixtures that the next item shares. The parent shares all but those of the function.
-        run = self._seeds.make_run(item, story, self._nextitem if is_last else item.parent, may_debug=may_debug)
+        run = self._runner.make_run(item, story, self._nextitem if is_last else item.parent, may_debug=may_debug)
         for report in run.reports:
             self._durations_s[report.when] = self._durations_s.get(report.when, 0) + report.duration
         self._has_tested = self._has_tested or not remarks.has_tested_nothing(story, run.findings)

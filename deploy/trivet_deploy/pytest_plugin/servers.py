@@ -353,7 +353,7 @@ class Servers:
         if server := self.server_of(self._test, name):
             arguments["server"] = server
         has_seed = "seed" in arguments or arguments.get("server") == SIMULATED
-        if has_seed and self._test and (seed := self.seeds().run.story.seed) is not None:
+        if has_seed and self._test and (seed := self.seeds().runner.run.story.seed) is not None:
             arguments["seed"] = seed
         if settings := {key: value for each in sources for key, value in (each.get("settings") or {}).items()}:
             arguments["settings"] = settings
