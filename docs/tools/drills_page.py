@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 from typing import Final
 
+from trivet_deploy.drills.checkers.availability import unavailable_s
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
-from trivet_deploy.drills.checkers.outages import unavailable_s
 from trivet_deploy.drills.recording import Recording
 from trivet_deploy.drills.scenarios import SCENARIOS, Scenario
 from trivet_deploy.drills.targets.kinds import TARGETS, missing_ability

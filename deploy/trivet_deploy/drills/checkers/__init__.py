@@ -2,13 +2,6 @@
 
 findings         all results of one recording
 application      why the user's application has failed
-writes           lost writes and stale reads
-registers        whether an order of all operations on a register explains their results
-counters         lost and surplus increments
-appends          lost, doubled and reordered appends
-fencing          locks whose tokens did not protect the resource
-primaries        times with two primaries for the same slots
-outages          times without successful writes
-failovers        the time from a fault to each step of the failover
-latencies        latencies before, during and after the fault
+consistency      lost and doubled writes, stale reads, broken locks, and two primaries for the same slots
+availability     outages, the steps of failovers, and latencies
 """

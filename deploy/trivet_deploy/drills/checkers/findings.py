@@ -2,16 +2,29 @@
 
 import attrs
 
-from trivet_deploy.drills.checkers.appends import AppendCheck, check_appends
 from trivet_deploy.drills.checkers.application import application_failures
-from trivet_deploy.drills.checkers.counters import CounterCheck, check_counters
-from trivet_deploy.drills.checkers.failovers import Failover, measure_failovers
-from trivet_deploy.drills.checkers.fencing import FencingCheck, check_fencing
-from trivet_deploy.drills.checkers.latencies import Latencies, measure_latencies
-from trivet_deploy.drills.checkers.outages import Outage, find_outages
-from trivet_deploy.drills.checkers.primaries import double_primaries
-from trivet_deploy.drills.checkers.registers import check_registers
-from trivet_deploy.drills.checkers.writes import acknowledged_writes, lost_writes, stale_reads, unreadable_writes
+from trivet_deploy.drills.checkers.availability import (
+    Failover,
+    Latencies,
+    Outage,
+    find_outages,
+    measure_failovers,
+    measure_latencies,
+)
+from trivet_deploy.drills.checkers.consistency import (
+    AppendCheck,
+    CounterCheck,
+    FencingCheck,
+    acknowledged_writes,
+    check_appends,
+    check_counters,
+    check_fencing,
+    check_registers,
+    double_primaries,
+    lost_writes,
+    stale_reads,
+    unreadable_writes,
+)
 from trivet_deploy.drills.recording import DoublePrimary, Recording
 from trivet_deploy.histories.linearizability import RegisterCheck
 from trivet_deploy.histories.operations import Operation

@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.drills.checkers.latencies import latencies_ms, percentile
+from trivet_deploy.drills.checkers.availability import latencies_ms, percentile
 from trivet_deploy.drills.recording import Recording
 from trivet_deploy.histories.operations import Operation
 

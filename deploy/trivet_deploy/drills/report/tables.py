@@ -7,8 +7,8 @@ from typing import Final
 import attrs
 
 from trivet_deploy.drills.checkers.application import ending, has_failed
+from trivet_deploy.drills.checkers.availability import percentile
 from trivet_deploy.drills.checkers.findings import Findings
-from trivet_deploy.drills.checkers.latencies import percentile
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord
 from trivet_deploy.drills.report.timeline import SLOW_PROBE_MS, make_timeline, slots_text
 from trivet_deploy.tables import printable

@@ -12,7 +12,7 @@ from tests.support.processes import HOST
 from tests.support.tcp_proxy import TcpProxy, unchanged
 from trivet_client import Client
 from trivet_deploy import LocalServer
-from trivet_deploy.drills.checkers.fencing import check_fencing
+from trivet_deploy.drills.checkers.consistency import check_fencing
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.final_state import read_final_state
 from trivet_deploy.drills.recorder import Recorder

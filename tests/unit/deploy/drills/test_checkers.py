@@ -3,11 +3,15 @@
 import attrs
 import pytest
 
-from trivet_deploy.drills.checkers.failovers import Failover, measure_failovers
-from trivet_deploy.drills.checkers.latencies import measure_latencies
-from trivet_deploy.drills.checkers.outages import Outage, find_outages, unavailable_s
-from trivet_deploy.drills.checkers.primaries import DoublePrimary, double_primaries
-from trivet_deploy.drills.checkers.registers import check_registers
+from trivet_deploy.drills.checkers.availability import (
+    Failover,
+    Outage,
+    find_outages,
+    measure_failovers,
+    measure_latencies,
+    unavailable_s,
+)
+from trivet_deploy.drills.checkers.consistency import DoublePrimary, check_registers, double_primaries
 from trivet_deploy.drills.recording import FAULT, MINORITY, REPAIR, Event, Recording, Role, RoleChange
 from trivet_deploy.histories.operations import Kind, Operation
 
