@@ -403,7 +403,11 @@ def test_existing_data_is_kept_unless_told(saved: Saved, node: ServerProcess) ->
 def test_a_target_that_is_too_small(saved: Saved, node: ServerProcess, policy: str, problem: str) -> None:
     limit = int(info_fields(node.call("INFO", "memory"))["used_memory"]) + 400_000
     node.call("CONFIG", "SET", "maxmemory", limit, "maxmemory-policy", policy)
-    assert problem in trivet("restore", saved[0], at(node), status=1)
+    node.call("SET", "today", 1)
+    for options in (["--flush", "--dry-run"], ["--flush"], ["--replace"]):
+        assert "does not fit" in trivet("restore", saved[0], at(node), *options, status=1)
+    assert node.call("KEYS", "*") == [b"today"]
+    assert problem in trivet("restore", saved[0], at(node), "--flush", "--ignore-limits", status=1)
 
 
 def test_damaged_files_change_nothing(saved: Saved, node: ServerProcess, tmp_path: Path) -> None:

@@ -57,6 +57,7 @@ def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **co
 @click.argument("address")
 @click.option("--flush", is_flag=True, help="Delete all keys and functions of the target first.")
 @click.option("--replace", is_flag=True, help="Overwrite the keys and functions that the backup has. Keep the others.")
+@click.option("--ignore-limits", is_flag=True, help="Begin even if the data seem too large for the target.")
 @click.option("--dry-run", is_flag=True, help="Only verify the files and check the target.")
 @_timeout_option
 @connection_options
@@ -66,6 +67,7 @@ def restore(
     address: str,
     flush: bool,
     replace: bool,
+    ignore_limits: bool,
     dry_run: bool,
     timeout: float,
     **connection: Any,
@@ -80,7 +82,13 @@ def restore(
 
     async def work(servers: Servers, reporter: Reporter) -> str:
         files = await verify_sources(sources, reporter)
-        job = Restore(servers, files, reporter, "flush" if flush else "replace" if replace else "refuse")
+        job = Restore(
+            servers,
+            files,
+            reporter,
+            "flush" if flush else "replace" if replace else "refuse",
+            checks_limits=not ignore_limits,
+        )
         if dry_run:
             await servers.retry(job.check, timeout, reporter)
             return f"Verified {_summary(files)}. The target was not changed."

@@ -14,8 +14,9 @@ from trivet_node.cluster.slots import slot_flags
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import RdbReader, Record
-from trivet_node.search.catalog import SEARCH_MARK, Entry, decode_entries
+from trivet_node.search.catalog import SEARCH_MARK, Catalog, Entry, decode_entries
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.sizes import memory_bytes
 from trivet_wire.slots import key_slot
 
 # A batch ends after this many bytes of the file.
@@ -80,6 +81,15 @@ class Contents:
     search_entries: list[Entry] = attrs.Factory(list)
     # The classes of the values.
     classes: set[type] = attrs.Factory(set)
+    largest_value_bytes: int = 0
+
+
+def merged_catalog(files: list[Contents]) -> Catalog:
+    """Return the newest definition of each search index and alias in the files."""
+    catalog = Catalog(keeps_tombstones=True)
+    for contents in files:
+        catalog.store(catalog.newer_among(contents.search_entries))
+    return catalog
 
 
 async def verify(files: list[tuple[Path, int]], reporter: Reporter) -> list[Contents]:
@@ -105,4 +115,5 @@ def _count(contents: Contents, batch: list[Record], flags: bytes) -> None:
     contents.foreign_keys += len(batch) - len(own)
     contents.used_slots.update(slot for slot in set(slots) if flags[slot])
     contents.keys.update([record[0] for record in own])
+    contents.largest_value_bytes = max([contents.largest_value_bytes, *(memory_bytes(record[2]) for record in own)])
     contents.classes.update({type(record[2]) for record in own})

@@ -5,7 +5,7 @@ slot back has a new epoch, and a restarted one has a new run ID.
 """
 
 import math
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 import attrs
@@ -20,6 +20,7 @@ from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import SLOT_COUNT
+from trivet_wire.units import MS_PER_S
 
 ALL_SLOTS: Final = range_of_slots(0, SLOT_COUNT - 1)
 # How long a server may be silent during a transfer. It is the default of repl-timeout.
@@ -65,6 +66,15 @@ class Servers:
     async def call(self, address: Address, *arguments: Argument) -> Reply:
         with errors_of(address):
             return await self._connections.get(address).call(*arguments)
+
+    async def call_all(self, address: Address, requests: Sequence[Sequence[Argument]]) -> list[Reply]:
+        """Return the replies, errors included."""
+        with errors_of(address):
+            return await self._connections.get(address).call_all(requests)
+
+    async def now_ms(self, address: Address) -> int:
+        """Return the Unix time of a server. The clock of the target decides which keys have expired."""
+        return int((await self.call(address, "TIME"))[0]) * MS_PER_S
 
     async def layout(self) -> list[Primary]:
         """Return the primaries, also those without slots. Raises TemporaryError unless they agree on all owners."""

@@ -1,6 +1,6 @@
 """Restores a backup or plain RDB files.
 
-1. Verify all files, and that the target can store their data.
+1. Verify all files, and that the target can store their data: their types, their size, and the rights of the user.
 2. Set a marker key that is named after the files. It permits the same restore again on a target that has data.
 3. Load the functions on all primaries, send each key to the owner of its slot, and create the search indexes.
 4. Wait for the replicas. If the layout has changed, a failover may have lost keys: repeat from step 2.
@@ -20,7 +20,8 @@ import attrs
 import trio
 
 from trivet_deploy.admin.backup import loading
-from trivet_deploy.admin.backup.contents import Contents, RdbFile, verify
+from trivet_deploy.admin.backup.capacity import check_capacity
+from trivet_deploy.admin.backup.contents import Contents, RdbFile, merged_catalog, verify
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
 from trivet_deploy.admin.backup.manifest import verify_backup
@@ -28,7 +29,6 @@ from trivet_deploy.admin.backup.reporting import BackupError, Reporter, Temporar
 from trivet_deploy.tables import key_text
 from trivet_node.cluster.slots import slot_flags, slots_in
 from trivet_node.persistence.dump import dump_value
-from trivet_node.search.catalog import Catalog
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -74,12 +74,21 @@ async def verify_sources(sources: Sequence[Path], reporter: Reporter) -> list[Co
 class Restore:
     """A restore of verified files. `has_begun`: it may have changed the target. Raises BackupError and OSError."""
 
-    def __init__(self, servers: Servers, files: list[Contents], reporter: Reporter, existing: Existing) -> None:
+    def __init__(
+        self,
+        servers: Servers,
+        files: list[Contents],
+        reporter: Reporter,
+        existing: Existing,
+        *,
+        checks_limits: bool = True,
+    ) -> None:
         self.has_begun = False
         self._servers = servers
         self._files = files
         self._reporter = reporter
         self._existing = existing
+        self._checks_limits = checks_limits
         self._libraries = _merged_libraries(files, reporter)
         # One for each primary of the latest attempt, and the number of the batch that this attempt reads.
         self._loaders: list[Loader] = []
@@ -95,12 +104,33 @@ class Restore:
                 raise BackupError(f"{primary.address} is a replica; give the address of its primary")
             await self._require(f"database {last_database}", primary.address, "SELECT", last_database)
             await self._servers.call(primary.address, "SELECT", 0)
+            await self._check_rights(primary.address)
         for name, sample in _newer_values().items():
             if any(type(sample) in contents.classes for contents in self._files):
                 # This key has expired, so the server only decodes its value.
                 probe, payload = b"{%s}:probe" % self._marker, dump_value(sample, EncodingLimits(), False)
                 await self._require(name, self._marker_owner(layout), "RESTORE", probe, 1, payload, "ABSTTL")
-        if self._existing != "refuse" or await self._servers.call(self._marker_owner(layout), "EXISTS", self._marker):
+        if self._existing == "refuse":
+            await self._require_empty(layout)
+        if self._checks_limits:
+            await check_capacity(self._servers, layout, self._files, self._reporter, flushes=self._existing == "flush")
+
+    async def _check_rights(self, address: Address) -> None:
+        """Try the commands that follow the flush. A server checks rights first, and then refuses these arguments."""
+        trials: list[Sequence[Argument]] = [("SET", self._marker, "", "EX", 0), ("WAIT", "", ""), ("TIME",)]
+        if any(contents.classes - {bytes, int} for contents in self._files):
+            trials.append(("RESTORE", self._marker, -1, ""))
+        if self._existing == "flush":
+            trials.append(("FUNCTION", "FLUSH", "NEVER"))
+        if self._libraries:
+            trials.append(("FUNCTION", "LOAD", ""))
+        for trial, reply in zip(trials, await self._servers.call_all(address, trials), strict=True):
+            if str(reply).startswith(("NOPERM", "ERR unknown command")):
+                raise BackupError(f"a restore needs {trial[0]!s}, but {address} replied: {reply}")
+
+    async def _require_empty(self, layout: list[Primary]) -> None:
+        """The data of an interrupted restore of the same files are permitted."""
+        if await self._servers.call(self._marker_owner(layout), "EXISTS", self._marker):
             return
         for primary in layout:
             keys = sum(int(entry["keys"]) for entry in _numbered(primary.info, "db"))
@@ -194,10 +224,7 @@ class Restore:
 
     async def _create_indexes(self, address: Address, restored: Restored) -> None:
         """In a cluster, one node tells all shards. A target without search still gets the keys."""
-        catalog = Catalog(keeps_tombstones=True)
-        for contents in self._files:
-            catalog.store(catalog.newer_among(contents.search_entries))
-        for request in catalog.requests():
+        for request in merged_catalog(self._files).requests():
             is_index = request[0] == b"FT.CREATE"
             try:
                 if is_index and request[1] in await self._servers.call(address, "FT._LIST"):
@@ -214,8 +241,7 @@ class Restore:
     async def _send_file(self, contents: Contents, restored: Restored) -> None:
         by_slot = {slot: loader for loader in self._loaders for slot in slots_in(loader.primary.slots)}
         flags = slot_flags(contents.slots)
-        # The clock of the target decides what has expired.
-        now_ms = int((await self._servers.call(self._loaders[0].primary.address, "TIME"))[0]) * MS_PER_S
+        now_ms = await self._servers.now_ms(self._loaders[0].primary.address)
         file = RdbFile(contents.path, self._reporter)
         for batch in file.batches():
             for database, key, value, expires_at_ms in batch:

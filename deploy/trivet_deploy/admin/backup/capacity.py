@@ -1,0 +1,193 @@
+"""Finds out whether a backup fits into the limits of its target, before a restore deletes or overwrites anything.
+
+The size of a file says little, because it is compressed. So each key is measured as a node of Trivet would count it,
+and added to the primary that will get it. For Redis and Valkey, the result is an estimate that is rather too high. This
+takes a further pass over the files, which a target without limits does not need.
+"""
+
+import contextlib
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+import trio
+from librt.strings import BytesWriter
+from rich.filesize import decimal
+
+from trivet_deploy.admin.backup.contents import Contents, RdbFile, merged_catalog
+from trivet_deploy.admin.backup.layout import Primary, Servers
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter
+from trivet_deploy.tables import key_text
+from trivet_node.cluster.slots import slot_flags, slots_in
+from trivet_node.keyspace.entries import entry_bytes, new_entry, packed_entry
+from trivet_node.keyspace.segments import EXPIRY_BYTES, ROW_BYTES
+from trivet_node.persistence.dump import dump_value
+from trivet_node.persistence.rdb_reader import Record
+from trivet_node.search.catalog import INDEX
+from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.expiring_hash import ExpiringHash
+from trivet_node.values.expiry_times import NO_EXPIRY
+from trivet_node.values.sizes import memory_bytes
+from trivet_node.values.value import Value
+from trivet_wire.connection import Argument
+from trivet_wire.errors import CommandError
+from trivet_wire.slots import key_slot
+
+if TYPE_CHECKING:
+    from trivet_node.search.index import Index
+
+# The part of a key in the free places of a node's tables.
+_TABLE_BYTES: Final = 8
+# For the connections of the restore, with a batch of requests.
+_CONNECTION_BYTES: Final = 128 * 1024
+# What Redis 7.0 needs beyond Trivet. Its allocator rounds sizes up by as much as a quarter.
+_REDIS_ROUNDING: Final = 1.25
+_REDIS_KEY_BYTES: Final = 24
+_REDIS_EXPIRY_BYTES: Final = 32
+_REDIS_MEMBER_BYTES: Final = {b"hashtable": 48, b"skiplist": 16}
+# It stays after a flush, and has no field in INFO: above all a histogram of latencies for each command.
+_REDIS_UNLISTED_BYTES: Final = 512 * 1024
+# An index is built for this many documents of a shard. Each further document counts as their average.
+_SAMPLED_DOCUMENTS: Final = 5000
+_QUOTED_KEY_MAX: Final = 128
+
+
+async def check_capacity(
+    servers: Servers, layout: list[Primary], files: list[Contents], reporter: Reporter, *, flushes: bool
+) -> None:
+    """Raise BackupError if the files exceed `maxmemory` or `proto-max-bulk-len` of a primary. Raises OSError, too."""
+    shards = [_Shard(primary, await _bulk_max_bytes(servers, primary), files, flushes) for primary in layout]
+    largest_bytes = max((contents.largest_value_bytes for contents in files), default=0)
+    if not any(shard.limit_bytes or shard.may_refuse(largest_bytes) for shard in shards):
+        return
+    by_slot = {slot: shard for shard in shards for slot in slots_in(shard.primary.slots)}
+    now_ms = await servers.now_ms(layout[0].address)
+    reporter.begin("Measuring", sum(contents.size_bytes for contents in files))
+    for contents in files:
+        flags = slot_flags(contents.slots)
+        for batch in RdbFile(contents.path, reporter).batches():
+            parts: dict[_Shard, list[Record]] = {}
+            for record in batch:
+                slot, expires_at_ms = key_slot(record[1]), record[3]
+                if flags[slot] and (expires_at_ms == NO_EXPIRY or expires_at_ms >= now_ms):
+                    parts.setdefault(by_slot[slot], []).append(record)
+            for shard, records in parts.items():
+                await shard.add(servers, records)
+            await trio.lowlevel.checkpoint()
+    for shard in shards:
+        if 0 < shard.limit_bytes < shard.needed_bytes():
+            raise BackupError(
+                f"the backup does not fit: {shard.primary.address} would need about {decimal(shard.needed_bytes())}, "
+                f"but its maxmemory is {decimal(shard.limit_bytes)}. Nothing was changed. Raise maxmemory, or add "
+                "--ignore-limits if you know that this estimate is too high."
+            )
+
+
+async def _bulk_max_bytes(servers: Servers, primary: Primary) -> int:
+    """Return `proto-max-bulk-len`, or its default if the server does not tell it."""
+    [reply] = await servers.call_all(primary.address, [("CONFIG", "GET", "proto-max-bulk-len")])
+    return int(reply[1]) if isinstance(reply, list) and reply else 512 * 2**20
+
+
+class _Shard:
+    """The memory of one primary during the restore."""
+
+    def __init__(self, primary: Primary, bulk_max_bytes: int, files: list[Contents], flushes: bool) -> None:
+        self.primary = primary
+        self.limit_bytes = self._field("maxmemory")
+        self._bulk_max_bytes = bulk_max_bytes
+        self._is_trivet = "trivet_version" in primary.info
+        self._keeps_keys = not flushes and any(name.removeprefix("db").isdigit() for name in primary.info)
+        self._indexes = _sampled_indexes(files) if self.limit_bytes else []
+        self._writer = BytesWriter()
+        self._old_index_bytes = 0 if flushes else self._field("mem_search_indexes")
+        if flushes:
+            kept = ("used_memory_startup", "used_memory_scripts", "mem_clients_normal", "mem_replication_backlog")
+            self._used_bytes = sum(map(self._field, kept)) + (0 if self._is_trivet else _REDIS_UNLISTED_BYTES)
+        else:
+            self._used_bytes = self._field("used_memory") - self._field("mem_not_counted_for_evict")
+        self._peak_bytes = self._used_bytes
+        self._sent_bytes = 0
+        self._largest_bytes = 0
+
+    def _field(self, name: str) -> int:
+        return int(self.primary.info.get(name, 0))
+
+    def may_refuse(self, value_bytes: int) -> bool:
+        """Return whether a value with this much memory can be too large for a request."""
+        return 2 * value_bytes > self._bulk_max_bytes
+
+    def needed_bytes(self) -> int:
+        backlog_room = max(0, self._field("repl_backlog_size") - self._field("repl_backlog_histlen"))
+        backlog_bytes = min(backlog_room, self._sent_bytes) * self._field("repl_backlog_active")
+        index_bytes = max(0, sum(index.needed_bytes() for index in self._indexes) - self._old_index_bytes)
+        # A server has the request for a key in memory beside the value.
+        return self._peak_bytes + backlog_bytes + index_bytes + self._largest_bytes + _CONNECTION_BYTES
+
+    async def add(self, servers: Servers, records: list[Record]) -> None:
+        """Count keys that the primary will get. Raises BackupError for one that it would refuse."""
+        for database, key, value, expires_at_ms in records:
+            self._check_length(key, value)
+            size_bytes = self._key_bytes(key, value, expires_at_ms != NO_EXPIRY)
+            self._used_bytes += size_bytes
+            self._sent_bytes += size_bytes
+            self._largest_bytes = max(self._largest_bytes, size_bytes)
+            for index in self._indexes if database == 0 else ():
+                index.add(key, value)
+        if self._keeps_keys and self.limit_bytes:
+            self._used_bytes -= await self._overwritten_bytes(servers, records)
+        self._peak_bytes = max(self._peak_bytes, self._used_bytes)
+
+    def _check_length(self, key: bytes, value: object) -> None:
+        if not self.may_refuse(memory_bytes(value)):
+            return
+        length = len(value if isinstance(value, bytes) else dump_value(value, EncodingLimits(), False))
+        if length > self._bulk_max_bytes:
+            raise BackupError(
+                f"the key '{key_text(key[:_QUOTED_KEY_MAX])}' has {length:,} bytes, but proto-max-bulk-len of "
+                f"{self.primary.address} is {self._bulk_max_bytes:,}. Nothing was changed. Raise that setting."
+            )
+
+    def _key_bytes(self, key: bytes, value: object, expires: bool) -> int:
+        size_bytes = int(entry_bytes(packed_entry(new_entry(key, value, self._writer), self._writer)))
+        if self._is_trivet:
+            return size_bytes + ROW_BYTES + _TABLE_BYTES + expires * EXPIRY_BYTES
+        size_bytes = int(size_bytes * _REDIS_ROUNDING)
+        if isinstance(value, Value):
+            size_bytes += len(value) * _REDIS_MEMBER_BYTES.get(value.encoding(), 0)
+        return size_bytes + _REDIS_KEY_BYTES + expires * _REDIS_EXPIRY_BYTES
+
+    async def _overwritten_bytes(self, servers: Servers, records: list[Record]) -> int:
+        """Return the memory that the primary now uses for these keys. A key counts as 0 if the server does not tell."""
+        requests: list[Sequence[Argument]] = []
+        for database in sorted({record[0] for record in records}):
+            requests.append(("SELECT", database))
+            requests += [("MEMORY", "USAGE", record[1]) for record in records if record[0] == database]
+        replies = await servers.call_all(self.primary.address, [*requests, ("SELECT", 0)])
+        return sum(reply + _TABLE_BYTES for reply in replies if isinstance(reply, int))
+
+
+class _SampledIndex:
+    def __init__(self, index: "Index") -> None:
+        self._index = index
+        self._documents = 0
+
+    def add(self, key: bytes, value: object) -> None:
+        if isinstance(value, Value) and self._index.definition.covers(key):
+            self._documents += 1
+            if self._documents <= _SAMPLED_DOCUMENTS:
+                self._index.put(key, value.hash if isinstance(value, ExpiringHash) else value)
+
+    def needed_bytes(self) -> int:
+        return self._index.used_bytes() * max(self._documents, _SAMPLED_DOCUMENTS) // _SAMPLED_DOCUMENTS
+
+
+def _sampled_indexes(files: list[Contents]) -> list[_SampledIndex]:
+    """Return the search indexes of the files that this installation can build."""
+    indexes = []
+    for entry in merged_catalog(files).living(INDEX):
+        with contextlib.suppress(ImportError, CommandError):
+            from trivet_node.search.definitions import parse_create  # noqa: PLC0415 (few backups have an index)
+            from trivet_node.search.index import Index  # noqa: PLC0415 (needs the extra "search")
+
+            indexes.append(_SampledIndex(Index(parse_create(entry.words))))
+    return indexes
