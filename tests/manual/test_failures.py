@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.manual import Shell, examples
-from tests.support.processes import call, require_redis_server, start_trivet_node
+from tests.support.processes import call, start_trivet_node
 
 
 def test_the_safest_setup_has_both_settings(tmp_path):
@@ -17,7 +17,6 @@ def test_the_safest_setup_has_both_settings(tmp_path):
 
 
 def test_a_repair_drops_everything_after_the_damage(tmp_path):
-    require_redis_server()
     (repair,) = examples("docs/failures.md", "sh", "Errors and damage")
     with start_trivet_node(tmp_path, "--appendonly", "yes", "--appendfsync", "always") as node:
         for key in ("before", "broken", "behind"):
@@ -29,9 +28,8 @@ def test_a_repair_drops_everything_after_the_damage(tmp_path):
         with pytest.raises(RuntimeError, match=file.name):
             node.start()
 
-        # redis-check-aof asks before it cuts the file.
-        Shell(node.directory).run(f"{{\n{repair}}} <<< y")
+        Shell(node.directory).run(repair)
 
         node.start()
         assert node.call("KEYS", "*") == [b"before"]
-        assert (node.directory / "appendonlydir.damaged" / file.name).read_bytes() == damaged
+        assert (node.directory / "appendonlydir.damaged-1" / file.name).read_bytes() == damaged

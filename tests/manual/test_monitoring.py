@@ -12,7 +12,7 @@ from tests.support.promtool import find_promtool
 
 
 def test_top_and_check_of_a_new_cluster(tmp_path):
-    (commands,) = examples("docs/monitoring.md", "sh")
+    commands = "".join(examples("docs/monitoring.md", "sh"))
     up, top, check = commands.splitlines()
     with Shell(tmp_path, COLUMNS="80") as shell:
         shell.run(up)
