@@ -1,12 +1,17 @@
-"""Parses the reply to CLUSTER SHARDS, of Trivet and of Redis 7."""
+"""Parses the reply to CLUSTER SHARDS, of Trivet, Redis and Valkey."""
 
-from typing import Any, Final
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Any, Final, TypeVar
 
 import attrs
 
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.places import HOST_ID, ZONE
 from trivet_wire.reply_parsing import as_dict
+from trivet_wire.slots import SLOT_COUNT
+
+_T = TypeVar("_T")
 
 # A node that does not know its own host name sends this.
 _UNKNOWN_HOST: Final = b"?"
@@ -63,25 +68,51 @@ class Shard:
 def parse_shards(reply: Any, asked: Address) -> list[Shard]:
     """Return the shards in a reply to CLUSTER SHARDS, in RESP2 or RESP3 form, from the node at `asked`.
 
-    If a node uses the port of `asked` for TLS, the addresses have the ports for TLS. Nodes without an address (port 0)
-    are left out: their place belongs to another node.
+    If a node uses the port of `asked` for TLS, the addresses have the ports for TLS.
 
-    Raises LookupError, TypeError or ValueError if the reply has another form.
+    A node or a shard that cannot be read is left out, and so is a node without an address. For example, a node that
+    restarts without its files gets a new ID, and the others keep its old ID with the port 0 or with no port.
+
+    Raises TypeError or ValueError if the reply has another form, so that no shard can be read.
     """
-    shards = [as_dict(shard) for shard in reply]
-    nodes = [[as_dict(node) for node in shard[b"nodes"]] for shard in shards]
-    uses_tls = any(node.get(b"tls-port") == asked.port for shard_nodes in nodes for node in shard_nodes)
+    shards = readable_entries(_shard_fields, reply)
+    uses_tls = any(node.get(b"tls-port") == asked.port for _, nodes in shards for node in nodes)
     names = (b"tls-port", b"port") if uses_tls else (b"port", b"tls-port")
-    return [_parse_shard(shard, shard_nodes, asked, names) for shard, shard_nodes in zip(shards, nodes, strict=True)]
+    parsed = readable_entries(lambda shard: _parse_shard(shard[0], shard[1], asked, names), shards)
+    if reply and not parsed:
+        raise ValueError("the reply to CLUSTER SHARDS has no readable shard")
+    return parsed
+
+
+def readable_entries(parse: Callable[[Any], _T], entries: Iterable[Any]) -> list[_T]:
+    """Return `parse(entry)` for each entry of a reply, except for those that lack a field or have another form."""
+    parsed = []
+    for entry in entries:
+        with suppress(LookupError, TypeError, ValueError, AttributeError):
+            parsed.append(parse(entry))
+    return parsed
+
+
+def slot_range(bounds: Iterable[Any]) -> tuple[int, int]:
+    """Return the first and the last slot of a range in a reply. Raises TypeError or ValueError."""
+    first, last = map(int, bounds)
+    if not 0 <= first <= last < SLOT_COUNT:
+        raise ValueError(f"{first}-{last} is no range of slots")
+    return first, last
+
+
+def _shard_fields(shard: Any) -> tuple[dict[bytes, Any], list[dict[bytes, Any]]]:
+    fields = as_dict(shard)
+    return fields, readable_entries(as_dict, fields[b"nodes"])
 
 
 def _parse_shard(
     fields: dict[bytes, Any], node_fields: list[dict[bytes, Any]], asked: Address, port_names: tuple[bytes, bytes]
 ) -> Shard:
     bounds = fields[b"slots"]
-    nodes = [_parse_node(node, asked, port_names) for node in node_fields]
+    nodes = readable_entries(lambda node: _parse_node(node, asked, port_names), node_fields)
     return Shard(
-        slots=tuple(zip(bounds[::2], bounds[1::2], strict=True)),
+        slots=tuple(map(slot_range, zip(bounds[::2], bounds[1::2], strict=True))),
         nodes=tuple(node for node in nodes if node.address.port),
         id=fields.get(b"id", b"").decode(),
     )
@@ -90,7 +121,7 @@ def _parse_shard(
 def _parse_node(fields: dict[bytes, Any], asked: Address, port_names: tuple[bytes, bytes]) -> ShardNode:
     endpoint, ip = fields.get(b"endpoint"), fields.get(b"ip")
     preferred, other = port_names
-    port = fields[preferred] if preferred in fields else fields[other]
+    port = int(fields.get(preferred) or fields.get(other, 0))
     external = fields.get(b"external-endpoint")
     return ShardNode(
         id=fields[b"id"].decode(),
@@ -98,7 +129,7 @@ def _parse_node(fields: dict[bytes, Any], asked: Address, port_names: tuple[byte
         health=fields[b"health"].decode(),
         endpoint=Address(_host(endpoint, asked), port),
         address=Address(_host(ip or endpoint, asked), port),
-        other_port=fields.get(other, 0) if preferred in fields else 0,
+        other_port=fields.get(other, 0) if fields.get(preferred) else 0,
         external_endpoint=parse_address(external.decode()) if external else None,
         host_id=fields.get(HOST_ID.encode(), b"").decode(errors="replace"),
         zone=fields.get(ZONE.encode(), b"").decode(errors="replace"),
