@@ -46,6 +46,8 @@ class TopologyChanged:
     """The client has fetched a topology that differs from the one before."""
 
     topology: Topology
+    # None of the known nodes answers any longer, and the client has changed to a cluster of other nodes.
+    is_new_cluster: bool = False
 
 
 @frozen
@@ -72,6 +74,9 @@ def report(event: Event, hook: Callable[[Event], object] | None) -> None:
     match event:
         case Retry():
             LOGGER.debug("Retrying %d commands, first %s: %s", event.size, event.command, event.cause)
+        case TopologyChanged(is_new_cluster=True):
+            primaries = ", ".join(map(str, event.topology.primaries))
+            LOGGER.warning("No known node answers. The client now uses a new cluster with the primaries %s", primaries)
         case TopologyChanged():
             LOGGER.info("New topology with the primaries %s", ", ".join(map(str, event.topology.primaries)))
         case ConnectionFailed():

@@ -16,7 +16,7 @@ from attrs import field, frozen
 
 from trivet_client.slots import SLOT_COUNT
 from trivet_wire.addresses import Address
-from trivet_wire.cluster_shards import parse_shards
+from trivet_wire.cluster_shards import parse_shards, readable_entries, slot_range
 from trivet_wire.reply_reader import Reply
 
 
@@ -113,31 +113,64 @@ class NoSlots(ValueError):
     """The node knows no slot that is served: it has not joined the cluster, or has been reset."""
 
 
+@frozen
+class Member:
+    """A node of a shard that serves slots. Unlike a topology, the members include replicas that load or have failed."""
+
+    id: str
+    address: Address
+
+
 def topology_from_shards(reply: Reply, asked: Address) -> Topology:
     """Return the topology in a reply to CLUSTER SHARDS from the node at `asked`. Raises NoSlots."""
     owners: list[Shard | None] = [None] * SLOT_COUNT
-    failed: set[Address] = set()
-    for shard in parse_shards(reply, asked):
-        failed.update(node.endpoint for node in shard.nodes if node.has_failed)
+    shards = parse_shards(reply, asked)
+    for shard in shards:
         if shard.primary is None:
             continue
         replicas = tuple(sorted(node.endpoint for node in shard.nodes if node.is_online and not node.is_primary))
         owner = Shard(shard.primary.endpoint, replicas)
         for first, last in shard.slots:
             owners[first : last + 1] = [owner] * (last + 1 - first)
-    return _topology(owners, failed)
+    failed = {node.endpoint for shard in shards for node in shard.nodes if node.has_failed}
+    # The cluster can still list a failed node at the address that its successor has now.
+    serving = {node.endpoint for shard in shards if shard.slots for node in shard.nodes if node.is_online}
+    return _topology(owners, failed - serving)
+
+
+def members_from_shards(reply: Reply, asked: Address) -> list[Member]:
+    shards = parse_shards(reply, asked)
+    return [Member(node.id, node.endpoint) for shard in shards if shard.slots for node in shard.nodes]
 
 
 def topology_from_slots(reply: Reply, asked: Address) -> Topology:
     """Return the topology in a reply to CLUSTER SLOTS from the node at `asked`. Raises NoSlots."""
     owners: list[Shard | None] = [None] * SLOT_COUNT
-    for first, last, *nodes in reply:
-        # A node that does not know its own host has the host that we asked.
-        primary, *replicas = (
-            Address((host or b"").decode().strip("?") or asked.host, port) for host, port, *_ in nodes
-        )
-        owners[first : last + 1] = [Shard(primary, tuple(sorted(replicas)))] * (last + 1 - first)
+    for (first, last), (primary, *replicas) in _ranges_with_members(reply, asked):
+        owner = Shard(primary.address, tuple(sorted(replica.address for replica in replicas)))
+        owners[first : last + 1] = [owner] * (last + 1 - first)
     return _topology(owners, set())
+
+
+def members_from_slots(reply: Reply, asked: Address) -> list[Member]:
+    return [member for _, members in _ranges_with_members(reply, asked) for member in members]
+
+
+def _ranges_with_members(reply: Reply, asked: Address) -> list[tuple[tuple[int, int], list[Member]]]:
+    """Return the rows of CLUSTER SLOTS whose primary has an address. The primary is the first of the members."""
+
+    def member(node: Reply) -> Member:
+        host, port, *further = node
+        if not port:
+            raise ValueError("another node has taken the address")
+        # A node that does not know its own host has the host that we asked.
+        address = Address((host or b"").decode().strip("?") or asked.host, int(port))
+        # Some proxies send no IDs.
+        return Member(further[0].decode() if further and further[0] else str(address), address)
+
+    return readable_entries(
+        lambda row: (slot_range(row[:2]), [member(row[2]), *readable_entries(member, row[3:])]), reply
+    )
 
 
 def _topology(owners: list[Shard | None], failed: set[Address]) -> Topology:

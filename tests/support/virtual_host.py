@@ -14,6 +14,8 @@ DELAY_S = 0.002
 
 
 def encode(reply):
+    if isinstance(reply, Exception):
+        return f"-{reply}\r\n".encode()
     if isinstance(reply, list):
         return b"*%d\r\n%b" % (len(reply), b"".join(map(encode, reply)))
     return b":%d\r\n" % reply if isinstance(reply, int) else b"$%d\r\n%b\r\n" % (len(reply), reply)

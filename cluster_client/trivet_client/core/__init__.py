@@ -13,6 +13,7 @@ subscriber       keeps subscriptions on the right nodes
 raw_link         a connection that a caller drives itself
 scan             which nodes a scan must still visit while slots move
 discovery        when to fetch the topology; `sources` says how
+membership       tells the client's own cluster from another one
 router           chooses the node for a command
 calls            a command with its keys and attempts; `command_table` and `known_commands` find the keys
 index_waits      for how long a search may wait for its index

@@ -357,7 +357,7 @@ class Batch(Job):
                 call.decision, call.outcome = _RETURN, reply
 
     def _handle_error(self, call: Call, error: ErrorReply, link: Link) -> None:
-        call.decision = self.machine.router.handle_error(call, error, link.address)
+        call.decision = self.machine.router.handle_error(call, error, link.address, self._options.retry_timeout_s > 0)
         if call.decision is not _RETURN:
             self._needs_decisions = True
             if error.code in _NOT_PRIMARY_CODES and call.node is None and self._is_sent_again_over(call, link):
@@ -368,7 +368,8 @@ class Batch(Job):
             call.outcome = server_error(error)
 
     def _is_sent_again_over(self, call: Call, link: Link) -> bool:
-        return call.slot is None or self.machine.router.primary_of[call.slot] == link.address
+        router = self.machine.router
+        return call.slot is None or (router.primary_of[call.slot] == link.address and not router.unconfirmed)
 
     def _handle_failure(self, call: Call, failure: Exception, cause: str, was_sent: bool) -> None:
         self._needs_decisions = True

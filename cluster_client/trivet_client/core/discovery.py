@@ -5,6 +5,7 @@ request() at every attempt. So the client searches about twenty times a second u
 
 A search asks the servers in random order, and suspect ones last. It asks the next one as soon as one has failed, or has
 not answered for STAGGER_S seconds, but still accepts late answers. So a dead server costs a moment, not a timeout.
+The first answer ends the search, unless it may come from another cluster (see `membership`).
 """
 
 import math
@@ -15,7 +16,8 @@ from typing import Any, Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core.link import Exchange, Host, Link
-from trivet_client.core.nodes import Nodes
+from trivet_client.core.membership import SILENCE_S
+from trivet_client.core.nodes import SUSPECT_AFTER_S, Nodes
 from trivet_client.core.sources import Answer, NoAnswer, Question, Source
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionRejected, describe
 from trivet_client.options import Options
@@ -49,6 +51,8 @@ class Discovery:
         self.topology: Topology = EMPTY
         # Why the latest search has found nothing, or None.
         self.failure: ClientError | None = None
+        # The topology has no node in common with the one before it.
+        self.is_new_cluster = False
         self.searches_started = 0
         self.searches_ended = 0
         self._host = host
@@ -66,6 +70,14 @@ class Discovery:
         self._unasked: list[Address] = []
         self._asked: dict[Exchange, Link] = {}
         self._failures: dict[Address, Exception] = {}
+        # The answers of this search that may come from another cluster, and since when searches have had no others.
+        self._doubtful: dict[Address, Answer] = {}
+        self._doubtful_since = math.inf
+
+    @property
+    def has_doubts(self) -> bool:
+        """Whether the latest search has found only another cluster."""
+        return self.failure is not None and bool(self._doubtful)
 
     def request(self, pause_s: float = REFRESH_PAUSE_S) -> None:
         """Ask for a search that starts after now, and `pause_s` after the last one."""
@@ -82,7 +94,7 @@ class Discovery:
                 self._ask_next()
             else:
                 self._failures |= {link.address: TimeoutError("no reply in time") for link in self._asked.values()}
-                self._fail()
+                self._conclude()
         return self._next_step_at()
 
     def stop(self) -> None:
@@ -101,6 +113,9 @@ class Discovery:
         if self.searches_started > self.searches_ended:
             if self._unasked:
                 return self._asked_at + STAGGER_S
+            if self._doubtful and not self._source.membership.ids:
+                # Dead addresses in a URL must not delay the start.
+                return self._asked_at + SUSPECT_AFTER_S
             # The last server has time to connect, and as much to answer.
             lookup_s = max((link.lookup_s for link in self._asked.values()), default=0.0)
             return self._asked_at + lookup_s + 2 * self._nodes.options.connect_timeout_s
@@ -111,7 +126,10 @@ class Discovery:
     def _start(self, now: float) -> None:
         self._pause_s = math.inf
         self.searches_started += 1
-        self._failures = {}
+        self._failures, self._doubtful = {}, {}
+        if now - self._ended_at > SILENCE_S:
+            # The known nodes may have been well while nobody has asked them.
+            self._doubtful_since = math.inf
         # Sort first, so that equal seeds give equal orders: the order of a set differs between processes.
         self._unasked = sorted(self._source.candidates(self.topology))
         self._rng.shuffle(self._unasked)
@@ -147,16 +165,35 @@ class Discovery:
     def _use_answer(self, address: Address, answer: Answer) -> None:
         if answer.epoch < self._epoch:
             self._pass_over(address, _OlderEpoch("it does not know the latest failover"))
+        elif self._source.membership.is_confirmed_by(answer.membership, address):
+            self._accept(answer)
         else:
-            self.topology, self._epoch, self._older_since = answer.topology, answer.epoch, math.inf
-            self._end(None)
+            self._doubtful[address] = answer
+            self._pass_over(address, NoAnswer("it belongs to another cluster"))
+
+    def _accept(self, answer: Answer) -> None:
+        self.is_new_cluster = self._source.membership.is_foreign(answer.membership)
+        self.topology, self._epoch, self._source.membership = answer.topology, answer.epoch, answer.membership
+        self._older_since = self._doubtful_since = math.inf
+        self._end(None)
 
     def _pass_over(self, address: Address, failure: Exception) -> None:
         self._failures[address] = failure
         if self._unasked:
             self._ask_next()
         elif not self._asked:
+            self._conclude()
+
+    def _conclude(self) -> None:
+        """End a search in which no answer was good enough to be taken at once."""
+        known, now = self._source.membership, self._host.now()
+        best = max(self._doubtful.values(), key=lambda answer: known.likeness(answer.membership), default=None)
+        patience_s = math.inf if best is None else known.patience_s(best.membership, self._failures)
+        self._doubtful_since = math.inf if patience_s == math.inf else min(self._doubtful_since, now)
+        if best is None or now - self._doubtful_since < patience_s:
             self._fail()
+            return
+        self._accept(best)
 
     def _fail(self) -> None:
         now = self._host.now()

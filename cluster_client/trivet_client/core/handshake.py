@@ -11,7 +11,7 @@ from trivet_wire.reply_reader import ErrorReply, Reply
 # Yields requests and receives their replies. Raises ConnectionRejected, or ConnectionError if a retry may help.
 Handshake = Generator[tuple[str | int, ...], Reply, None]
 
-_PASSING_ERRORS: Final = ("ERR max number of clients", "LOADING", "BUSY", "MASTERDOWN", "TRYAGAIN")
+PASSING_ERRORS: Final = ("ERR max number of clients", "LOADING", "BUSY", "MASTERDOWN", "TRYAGAIN")
 _AUTHENTICATION_CODES: Final = ("NOAUTH", "WRONGPASS", "NOPERM")
 
 
@@ -59,14 +59,14 @@ def _without_hello(options: Options, credentials: Credentials) -> Handshake:
     else:
         # Without a first request, the caller's command would get the refusal of the connection as its reply.
         reply = yield ("PING",)
-        if isinstance(reply, ErrorReply) and str(reply).startswith(("NOAUTH", "DENIED", _PASSING_ERRORS[0])):
+        if isinstance(reply, ErrorReply) and str(reply).startswith(("NOAUTH", "DENIED", PASSING_ERRORS[0])):
             _check(reply, ConnectionRejected)
     if options.client_name is not None:
         _check((yield ("CLIENT", "SETNAME", options.client_name)), ConnectionRejected)
 
 
 def _may_pass(error: ErrorReply) -> bool:
-    return str(error).startswith(_PASSING_ERRORS)
+    return str(error).startswith(PASSING_ERRORS)
 
 
 def _check(reply: Reply, rejection: type[ConnectionRejected], password: str | None = None) -> None:

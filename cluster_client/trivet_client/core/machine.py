@@ -135,7 +135,8 @@ class Machine:
 
     def _search_ended(self) -> None:
         topology = self.discovery.topology
-        has_changed = topology != self.router.fetched
+        is_new_cluster = self.discovery.failure is None and self.discovery.is_new_cluster
+        has_changed = is_new_cluster or topology != self.router.fetched
         if self.discovery.failure is None:
             if has_changed or self.router.moves:
                 served_before = self.router.primary_of
@@ -143,8 +144,10 @@ class Machine:
                 if self.cache is not None and served_before != self.router.primary_of:
                     self.cache.clear()
             self.nodes.use_topology(topology, self.host.now())
+        if not self.discovery.has_doubts:
+            self.router.confirm_targets()
         if has_changed:
-            self.host.report(TopologyChanged(topology))
+            self.host.report(TopologyChanged(topology, is_new_cluster))
         for job in list(self.jobs):
             if not job.is_done:
                 job.search_ended(has_changed)

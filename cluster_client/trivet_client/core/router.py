@@ -2,6 +2,9 @@
 
 After an error such as MOVED, CLUSTERDOWN or LOADING a retry is safe, because the command has not run.
 (Redis Cluster specification, "Redirection and resharding".)
+
+MOVED to a node that the topology lacks waits for the next search. The sender may have joined another cluster since the
+last one, and would lead the call there.
 """
 
 import random
@@ -30,9 +33,15 @@ class Router:
         self._options = options
         self._rng = rng
         self._clustered = clustered
+        # The senders and targets of the redirections that wait for a search, and the targets that need no further one.
+        self.unconfirmed: set[tuple[Address, Address]] = set()
+        self._confirmed: set[Address] = set()
+        self.fetched = topology
         self.use_topology(topology)
 
     def use_topology(self, topology: Topology) -> None:
+        if topology != self.fetched:
+            self._confirmed = set()
         self.fetched = topology
         # A redirection changes one entry here. Making a new `Topology` for each would take a millisecond.
         self.moves: dict[int, Address] = {}
@@ -43,6 +52,11 @@ class Router:
         for (first, shard), end in zip(topology.ranges, ends, strict=True):
             primary = None if shard is None or shard.primary in topology.failed else shard.primary
             self.primary_of += [primary] * (end - first)
+
+    def confirm_targets(self) -> None:
+        """After a search, believe the redirections of the nodes that still belong to the cluster."""
+        self._confirmed |= {target for sender, target in self.unconfirmed if self._is_known(sender)}
+        self.unconfirmed = set()
 
     @property
     def topology(self) -> Topology:
@@ -72,13 +86,16 @@ class Router:
         shard = None if slot is None or slot in self.moves else self.fetched.owners[slot]
         return () if shard is None else shard.replicas
 
-    def handle_error(self, call: Call, error: ErrorReply, asked: Address) -> Decision:
-        """Decide about an error from the server. A redirection updates the slot's primary or the call."""
+    def handle_error(self, call: Call, error: ErrorReply, asked: Address, may_wait: bool = False) -> Decision:
+        """Decide about an error from the server. A redirection updates the slot's primary or the call.
+
+        Unless the call `may_wait` for a search, it follows each redirection at once.
+        """
         text = str(error)
         code, _, rest = text.partition(" ")
         if code in ("MOVED", "ASK") and self._clustered and call.node is None:
             call.last_cause = text
-            return self._redirect(call, code, rest, asked)
+            return self._redirect(call, code, rest, asked, may_wait)
         if code == "NOSCRIPT" and call.script is not None:
             call.last_cause = code
             call.send_source()
@@ -90,8 +107,14 @@ class Router:
     def backoff_s(self, attempts: int) -> float:
         return backoff_s(attempts, self._rng)
 
-    def _redirect(self, call: Call, code: str, rest: str, asked: Address) -> Decision:
+    def _is_known(self, address: Address) -> bool:
+        return address in self.fetched.addresses or address in self._confirmed
+
+    def _redirect(self, call: Call, code: str, rest: str, asked: Address, may_wait: bool) -> Decision:
         slot_text, _, target = rest.partition(" ")
+        if target.endswith(":0"):
+            # The slot's primary has lost its address to a new node. A failover will follow.
+            return retry_later(call, call.last_cause)
         try:
             slot = int(slot_text)
             address = self._redirection_targets.get((target, asked.host))
@@ -104,6 +127,9 @@ class Router:
             return Decision.RETURN
         # The server knows the keys of every command, also if the client has guessed wrong.
         call.slot = slot
+        if code == "MOVED" and may_wait and not self._is_known(address):
+            self.unconfirmed.add((asked, address))
+            return retry_later(call, call.last_cause)
         call.redirections += 1
         if code == "ASK":
             call.asking_at = address

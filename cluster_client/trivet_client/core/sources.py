@@ -3,12 +3,22 @@
 from collections.abc import Generator
 from typing import Final, Protocol
 
-from attrs import frozen
+from attrs import field, frozen
 
+from trivet_client.core.membership import Membership
 from trivet_client.errors import AuthenticationError
 from trivet_client.options import Options
-from trivet_client.topology import Topology, single_shard, topology_from_shards, topology_from_slots
+from trivet_client.topology import (
+    Member,
+    Topology,
+    members_from_shards,
+    members_from_slots,
+    single_shard,
+    topology_from_shards,
+    topology_from_slots,
+)
 from trivet_wire.addresses import Address
+from trivet_wire.cluster_shards import readable_entries
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, Reply
 
@@ -26,6 +36,8 @@ class Answer:
 
     topology: Topology
     epoch: int = 0
+    # Empty outside a cluster.
+    membership: Membership = field(factory=Membership)
 
 
 # Yields requests for one server, and receives their replies. Raises NoAnswer or AuthenticationError.
@@ -39,6 +51,8 @@ class Source(Protocol):
     refresh_every_s: float
     # The options for the servers that answer, if these are not the nodes.
     options: Options | None
+    # That of the latest topology. It is kept here, so that it still holds after a fork or in another event loop.
+    membership: Membership
 
     def candidates(self, known: Topology) -> set[Address]:
         """Return the servers that can answer."""
@@ -56,6 +70,7 @@ class FixedSource:
     options: Options | None = None
 
     def __init__(self, address: Address) -> None:
+        self.membership = Membership()
         self._address = address
 
     def candidates(self, known: Topology) -> set[Address]:
@@ -75,23 +90,33 @@ class ClusterSource:
     options: Options | None = None
 
     def __init__(self, startup_nodes: tuple[Address, ...]) -> None:
+        self.membership = Membership(frozenset(startup_nodes))
         self._startup_nodes = startup_nodes
 
     def candidates(self, known: Topology) -> set[Address]:
-        return {*self._startup_nodes, *known.addresses}
+        return {*self._startup_nodes, *self.membership.addresses, *known.addresses}
 
     def question(self, address: Address, options: Options) -> Question:
         """Ask by CLUSTER SHARDS, which names failed nodes, or by CLUSTER SLOTS if the server refuses that."""
-        ways = {"SHARDS": topology_from_shards, "SLOTS": topology_from_slots}
-        if options.tls is not None and options.address_remap is not None:
-            # SHARDS has two ports for a node, and a remapped address does not show which of them is for TLS.
-            del ways["SHARDS"]
-        for subcommand, parse in ways.items():
-            (reply,) = yield [("CLUSTER", subcommand)]
+        # SHARDS has two ports for a node, and a remapped address does not show which of them is for TLS.
+        if options.tls is None or options.address_remap is None:
+            (reply,) = yield [("CLUSTER", "SHARDS")]
             if not isinstance(reply, ErrorReply):
-                topology = parse(reply, address)
-                return Answer(topology if options.address_remap is None else topology.remapped(options.remap))
-        raise _refusal(reply)
+                return _answer(topology_from_shards(reply, address), members_from_shards(reply, address), options)
+        (reply,) = yield [("CLUSTER", "SLOTS")]
+        if isinstance(reply, ErrorReply):
+            raise _refusal(reply)
+        return _answer(topology_from_slots(reply, address), members_from_slots(reply, address), options)
+
+
+def _answer(topology: Topology, members: list[Member], options: Options) -> Answer:
+    primaries = set(topology.primaries)
+    membership = Membership(
+        addresses=frozenset(map(options.remap, {each.address for each in members} - topology.failed)),
+        ids=frozenset(each.id for each in members),
+        primary_ids=frozenset(each.id for each in members if each.address in primaries),
+    )
+    return Answer(topology if options.address_remap is None else topology.remapped(options.remap), 0, membership)
 
 
 class SentinelSource:
@@ -105,6 +130,7 @@ class SentinelSource:
         self.options: Options | None = options
         self._sentinels = sentinels
         self._name = name
+        self.membership = Membership()
 
     def candidates(self, known: Topology) -> set[Address]:
         return set(self._sentinels)
@@ -129,8 +155,7 @@ class SentinelSource:
         fields = {} if isinstance(state, ErrorReply) else as_dict(state)
         host, port = (fields[b"ip"], fields[b"port"]) if isinstance(primary, ErrorReply) else primary
         leader = Address(host.decode(), int(port))
-        rows = [] if isinstance(replicas, ErrorReply) else map(as_dict, replicas)
-        followers = {Address(row[b"ip"].decode(), int(row[b"port"])): row for row in rows}
+        followers = dict(readable_entries(_replica, [] if isinstance(replicas, ErrorReply) else replicas))
         followers.pop(leader, None)
         live = sorted(each for each, row in followers.items() if _DOWN_FLAGS.isdisjoint(row[b"flags"].split(b",")))
         # A node without a run ID has not answered since the last failover: it is the former primary.
@@ -141,6 +166,11 @@ class SentinelSource:
             cut_off = [each for each in cut_off if not is_refused and not _majority_outlasts(followers[each], peers)]
         topology = single_shard(options.remap(leader), map(options.remap, live), map(options.remap, cut_off))
         return Answer(topology, int(fields.get(b"config-epoch", 0)))
+
+
+def _replica(entry: Reply) -> tuple[Address, dict[bytes, Reply]]:
+    row = {b"flags": b"", **as_dict(entry)}
+    return Address(row[b"ip"].decode(), int(row[b"port"])), row
 
 
 def _refusal(error: ErrorReply) -> Exception:

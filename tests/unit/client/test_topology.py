@@ -156,3 +156,24 @@ def test_addresses_of_users() -> None:
     assert as_addresses("a:1") == (Address("a", 1),)
     with pytest.raises(ValueError, match="at least one"):
         as_addresses([])
+
+
+def without(fields: dict[bytes, Any], name: bytes) -> dict[bytes, Any]:
+    return {each: value for each, value in fields.items() if each != name}
+
+
+@pytest.mark.parametrize("form", [list, flat])
+def test_an_odd_entry_of_cluster_shards_spoils_nothing(form) -> None:
+    former = node(Address("10.0.0.1", 7005), b"replica")
+    nodes = [without(former, name) for name in (b"port", b"id", b"role", b"health")]
+    nodes += [former | {b"port": None}, former | {b"endpoint": b"\xff"}, node(A, b"replica", b"fail"), None]
+    shards = [shard([5], node(B)), shard([0, SLOT_COUNT], node(B)), shard([], *nodes), {b"slots": []}, None]
+    reply = three_shards()
+    reply[0][b"nodes"] += nodes
+    assert topology_from_shards(form(reply + shards), ASKED) == topology_from_shards(three_shards(), ASKED)
+
+
+def test_an_odd_entry_of_cluster_slots_spoils_nothing() -> None:
+    good, nowhere = [A.host.encode(), A.port, b"a"], [b"", 0, b"b"]
+    reply = [[0, 9, good, nowhere, None], [10, 19, nowhere, good], [20, SLOT_COUNT, good], [30, 39], None]
+    assert topology_from_slots(reply, ASKED).ranges == ((0, Shard(A)), (10, None))
