@@ -22,7 +22,7 @@ from trivet_client.errors import (
     WatchError,
     WrongTypeError,
 )
-from trivet_client.events import CallEnded, ConnectionFailed, Event, Gap, Retry, TopologyChanged
+from trivet_client.events import CallEnded, ConnectionFailed, CredentialsFailed, Event, Gap, Retry, TopologyChanged
 from trivet_client.options import NearCache, OptionArguments, Options
 from trivet_client.pipeline import Pipeline
 from trivet_client.promise import Promise
@@ -67,6 +67,7 @@ __all__ = [
     "ClientError",
     "ServerError",
     "ConnectionRejected",
+    "CredentialsFailed",
     "AuthenticationError",
     "DatabaseRefused",
     "CrossSlotError",

@@ -59,6 +59,13 @@ class ConnectionFailed:
 
 
 @frozen
+class CredentialsFailed:
+    """The function `credentials` has failed, or a server has refused its result on an open connection."""
+
+    cause: str
+
+
+@frozen
 class Gap:
     """A subscription may have missed messages, and receives again."""
 
@@ -66,7 +73,7 @@ class Gap:
 
 
 # What the option `on_event` receives. No event contains a key or a value.
-Event = CallEnded | Retry | TopologyChanged | ConnectionFailed | Gap
+Event = CallEnded | Retry | TopologyChanged | ConnectionFailed | CredentialsFailed | Gap
 
 
 def report(event: Event, hook: Callable[[Event], object] | None) -> None:
@@ -81,6 +88,8 @@ def report(event: Event, hook: Callable[[Event], object] | None) -> None:
             LOGGER.info("New topology with the primaries %s", ", ".join(map(str, event.topology.primaries)))
         case ConnectionFailed():
             LOGGER.warning("Connection to %s failed: %s. The client reconnects when needed", event.address, event.cause)
+        case CredentialsFailed():
+            LOGGER.warning("No new credentials: %s. The client will call the function again", event.cause)
         case Gap():
             LOGGER.warning("A subscription may have missed messages: %s. It receives again", event.cause)
     if hook is not None:

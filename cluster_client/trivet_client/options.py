@@ -1,6 +1,6 @@
 """The options of a client, and the forms in which users give addresses."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from inspect import iscoroutinefunction
 from ssl import SSLContext
 from typing import Any, Final, Literal, TypedDict
@@ -77,6 +77,12 @@ class NearCache:
     prefixes: tuple[bytes, ...] = field(default=(), converter=_as_prefixes)
 
 
+def _function(_options: object, attribute: "Attribute[Any]", value: object) -> None:
+    # The value may be a password, so the error does not show it.
+    if value is not None and not callable(value):
+        raise TypeError(f"{attribute.name} must be a function")
+
+
 def _plain_function(_options: object, attribute: "Attribute[Any]", value: object) -> None:
     if value is not None and (not callable(value) or iscoroutinefunction(value)):
         raise TypeError(f"{attribute.name} must be a function that is not async")
@@ -105,7 +111,8 @@ class OptionArguments(TypedDict, total=False):
     connect_timeout_s: float
     response_timeout_s: float
     max_connections_per_node: int
-    credentials: Callable[[], Credentials] | None
+    credentials: Callable[[], Credentials | Awaitable[Credentials]] | None
+    credentials_refresh_s: float
     address_remap: Callable[[Address], AddressLike] | None
     protocol: Literal[2, 3]
     near_cache: NearCache | None
@@ -143,8 +150,12 @@ class Options:
     max_connections_per_node  the most connections for commands to one node. Blocking commands, searches, WATCH and WAIT
                               need one each, and wait at this limit. All other calls share one, which is always
                               available.
-    credentials               a function that returns (username, password) for each new connection. It runs in a
-                              thread, and must return within `connect_timeout_s`.
+    credentials               a function that returns (username, password) within 30 seconds. A plain one runs in a
+                              thread, and an async one in the client's event loop, or by asyncio.run() if the client
+                              blocks. All connections share its result. The client calls it again when a server refuses
+                              that result, and with growing pauses if it fails.
+    credentials_refresh_s     the client also calls `credentials` this often, and sends a changed result on its open
+                              connections. The blocking client does so only during calls.
     address_remap             a function that takes an address that a node or a sentinel has named, and returns the
                               address at which the client can reach that server
     protocol                  2 for RESP2; 3 for RESP3, or RESP2 if the server lacks it
@@ -166,7 +177,10 @@ class Options:
     )
     fail_fast: bool = False
     max_connections_per_node: int = field(default=1024, validator=validators.ge(1))
-    credentials: Callable[[], Credentials] | None = field(default=None, repr=False, validator=_plain_function)
+    credentials: Callable[[], Credentials | Awaitable[Credentials]] | None = field(
+        default=None, repr=False, validator=_function
+    )
+    credentials_refresh_s: float = field(default=60.0, validator=validators.gt(0))
     address_remap: Callable[[Address], AddressLike] | None = field(default=None, repr=False, validator=_plain_function)
     protocol: Literal[2, 3] = field(default=3, validator=validators.in_((2, 3)))
     near_cache: NearCache | None = field(default=None, validator=_none_or(NearCache))

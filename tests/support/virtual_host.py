@@ -102,6 +102,12 @@ class VirtualHost:
     def connect(self, link):
         self.after(DELAY_S, self._open, link)
 
+    def fetch_credentials(self, options, on_end):
+        """Here the function returns its duration in seconds, and its result."""
+        duration_s, result = options.credentials()
+        self.after(duration_s, on_end, result)
+        return lambda: None
+
     def disconnect(self, link):
         if link in self.sockets:
             self.sockets.pop(link).is_open = False
@@ -131,7 +137,7 @@ class VirtualHost:
             return
         socket = self.sockets[link] = Socket(self, link)
         if self._accept(socket):
-            link.connected((None, None))
+            link.connected()
         else:
             link.close(ConnectionRefusedError("refused"))
 

@@ -37,6 +37,7 @@ from trivet_wire.reply_reader import ErrorReply
 
 _ASKING: Final = pack_command(("ASKING",))
 _CALLS_PER_PART: Final = 500
+_TOO_LATE: Final = "no reply in time"
 _RETURN: Final = Decision.RETURN
 # These say that this attempt has not run. They say nothing about an earlier attempt whose reply was lost.
 _REFUSAL_CODES: Final = frozenset({"OOM", "BUSY", "MISCONF", "NOREPLICAS", "NOPERM", "NOAUTH", "NOSCRIPT", "EXECABORT"})
@@ -81,7 +82,8 @@ class Batch(Job):
 
     def tick(self, now: float) -> float:
         if now >= self._deadline + self._block_s:
-            self._abort("no reply in time")
+            is_sent = any(exchange.is_sent for exchange in self._parts)
+            self._abort(_TOO_LATE if is_sent else self.machine.cause_of_delay(_TOO_LATE))
         elif now >= self._next_round_at:
             self._start_round()
         elif self._block_s and len(self._tried) == 1:
@@ -130,7 +132,7 @@ class Batch(Job):
             self._shorten_block(now - self._round_started_at)
         self._round_started_at = now
         if now >= self._deadline:
-            self._abort("no reply in time")
+            self._abort(_TOO_LATE)
             return
         self._tried = self._open
         self._needs_decisions = bool(self._postponed)
@@ -362,6 +364,10 @@ class Batch(Job):
             self._needs_decisions = True
             if error.code in _NOT_PRIMARY_CODES and call.node is None and self._is_sent_again_over(call, link):
                 self.machine.nodes.retire(link)
+        elif error.code == "NOAUTH" and self._options.credentials is not None and "NOAUTH" not in call.last_cause:
+            # The link's token has expired. A new link fetches another one.
+            self.machine.nodes.retire(link)
+            self._refuse([call], f"{link.address} answered {str(error)!r}")
         elif error.code in _REFUSAL_CODES:
             _reject(call, server_error(error))
         else:

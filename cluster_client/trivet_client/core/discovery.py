@@ -118,7 +118,8 @@ class Discovery:
                 return self._asked_at + SUSPECT_AFTER_S
             # The last server has time to connect, and as much to answer.
             lookup_s = max((link.lookup_s for link in self._asked.values()), default=0.0)
-            return self._asked_at + lookup_s + 2 * self._nodes.options.connect_timeout_s
+            started_at = max(self._asked_at + lookup_s, self._nodes.login.delayed_until)
+            return started_at + 2 * self._nodes.options.connect_timeout_s
         if self._pause_s < math.inf:
             return self._ended_at + self._pause_s
         return math.inf if self.topology is EMPTY else self._ended_at + self._source.refresh_every_s

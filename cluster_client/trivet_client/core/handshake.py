@@ -48,11 +48,16 @@ def handshake(options: Options, credentials: Credentials, purpose: Purpose) -> H
         _check((yield ("CLIENT", "TRACKING", "ON")), ConnectionRejected)
 
 
+def auth_request(credentials: Credentials) -> tuple[str, ...]:
+    username, password = credentials
+    user = (username,) if username and username != "default" else ()
+    return ("AUTH", *user, password or "")
+
+
 def _without_hello(options: Options, credentials: Credentials) -> Handshake:
     username, password = credentials
     if password is not None or username:
-        user = (username,) if username and username != "default" else ()
-        reply = yield ("AUTH", *user, password or "")
+        reply = yield auth_request(credentials)
         # A server without a password accepts any in HELLO, so it does here too.
         if not (isinstance(reply, ErrorReply) and "without any password configured" in str(reply)):
             _check(reply, AuthenticationError, password)

@@ -17,7 +17,7 @@ from typing import Any, Final, Protocol
 from trivet_client.arguments import pack_command
 from trivet_client.core.bookmarks.latest import Bookmarks
 from trivet_client.core.handshake import Handshake, Purpose, handshake
-from trivet_client.errors import ConnectionRejected
+from trivet_client.errors import AuthenticationError, ConnectionRejected
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
 from trivet_wire.addresses import Address
@@ -33,6 +33,8 @@ PING: Final = pack_command(("PING",))
 LONGEST_LOOKUP_S: Final = 15.0
 _WRITE_BYTES: Final = 1 << 20
 
+OnCredentials = Callable[[Credentials | Exception], None]
+
 
 class Host(Protocol):
     """What the core needs from a shell. Only read_now() calls back into the core before it returns."""
@@ -42,6 +44,9 @@ class Host(Protocol):
 
     def connect(self, link: "Link") -> None:
         """Open a socket. Then call link.connected() or link.close()."""
+
+    def fetch_credentials(self, options: Options, on_end: OnCredentials) -> Callable[[], object]:
+        """Start a call of `options.credentials`. Return a function that cancels it, if that is possible."""
 
     def disconnect(self, link: "Link") -> None:
         """Close the link's socket, if it has one."""
@@ -91,10 +96,20 @@ class Numbering(Protocol):
         """Note the exchanges that leave now, and return the bytes that precede them."""
 
 
+class Supplier(Protocol):
+    """What a link needs from `login`. The first two methods call link.log_in() or link.close(), now or later."""
+
+    def supply(self, link: "Link") -> None: ...
+
+    def refused(self, link: "Link", refusal: Exception) -> None: ...
+
+    def accepted(self, link: "Link") -> None: ...
+
+
 class Link:
     """A connection from before it opens until it closes. It never reconnects."""
 
-    def __init__(self, host: Host, address: Address, options: Options, purpose: Purpose = Purpose.PLAIN) -> None:
+    def __init__(self, host: Host, address: Address, options: Options, login: Supplier, purpose: Purpose) -> None:
         self.address = address
         self.options = options
         self.purpose = purpose
@@ -121,6 +136,11 @@ class Link:
         self.bookmarks: Bookmarks | None = None
         # What the shell sends, if it can, before it closes the socket.
         self.farewell = b""
+        self.credentials: Credentials = (None, None)
+        # False if the owner reads all replies, so that the client must not send an AUTH of its own.
+        self.renews_login = True
+        self._awaits_credentials = False
+        self._login = login
         self._host = host
         self._reader = reply_reader()
         self._handshake: Handshake | None = None
@@ -151,12 +171,19 @@ class Link:
         """Return for how long the server has owed an answer. It is not positive if none is due."""
         if self._sent:
             return now - self._progress_at - self._sent[0].block_s
-        return now - self._progress_at if self.is_opened and not self.is_ready else 0.0
+        is_connecting = self.is_opened and not self.is_ready and not self._awaits_credentials
+        return now - self._progress_at if is_connecting else 0.0
 
     def open(self) -> None:
         self.is_opened = True
         self._start_waiting()
         self._host.connect(self)
+
+    def log_in(self, credentials: Credentials) -> None:
+        self.credentials, self._awaits_credentials = credentials, False
+        self._handshake = handshake(self.options, credentials, self.purpose)
+        self._start_waiting()
+        self._greet(None)
 
     def submit(self, exchange: Exchange) -> None:
         assert not self.is_closed
@@ -219,10 +246,9 @@ class Link:
     def looking_up(self, lookup_s: float) -> None:
         self.lookup_s = lookup_s
 
-    def connected(self, credentials: Credentials) -> None:
-        self._handshake = handshake(self.options, credentials, self.purpose)
-        self._start_waiting()
-        self._greet(None)
+    def connected(self) -> None:
+        self._awaits_credentials = True
+        self._login.supply(self)
 
     def take_output(self) -> bytes:
         """Return the next bytes to send. Their requests count as sent from now on."""
@@ -310,6 +336,10 @@ class Link:
             self._greeting = Exchange(pack_command(request), 1, self._greet)
         except StopIteration:
             self.is_ready = True
+            self._login.accepted(self)
+        except AuthenticationError as error:
+            self._awaits_credentials = True
+            self._login.refused(self, error.with_traceback(None))
         except (ConnectionRejected, ConnectionError) as error:
             self.close(error.with_traceback(None))
         except (TypeError, UnicodeError):

@@ -96,6 +96,10 @@ class Machine:
         times.append(self.discovery.tick(now))
         self.host.tick_by(max(min(times), now + _SHORTEST_TICK_S))
 
+    def cause_of_delay(self, usual: str) -> str:
+        """Return the cause to name when a deadline has passed."""
+        return next(filter(None, (nodes.login.obstacle for nodes in self._all_nodes)), usual)
+
     def connect_to_primaries(self) -> None:
         """Open the shared links, so that the first calls need not wait for them."""
         for address in self.router.live_primaries:
@@ -169,6 +173,7 @@ class Refresh(Job):
 
     def tick(self, now: float) -> float:
         if now >= self._deadline:
+            self.failure = ClusterUnavailable(self.machine.cause_of_delay(str(self.failure)))
             self.finish()
         return self._deadline
 

@@ -21,6 +21,7 @@ from typing import Final
 from attrs import frozen
 
 from trivet_client.core.handshake import PASSING_ERRORS
+from trivet_client.core.login import NoCredentials
 from trivet_client.errors import ConnectionRejected
 from trivet_wire.addresses import Address
 
@@ -55,7 +56,11 @@ class Membership:
         if not self.is_foreign(best):
             return 0.0
         ours = [error for address, error in failures.items() if address in self.addresses]
-        if any(isinstance(error, ConnectionRejected) or str(error).startswith(PASSING_ERRORS) for error in ours):
+        if any(map(_shows_life, ours)):
             return math.inf
         may_be_cut_off = any(isinstance(error, TimeoutError) for error in ours)
         return SILENCE_S if may_be_cut_off or self.addresses.isdisjoint(best.addresses) else 0.0
+
+
+def _shows_life(failure: Exception) -> bool:
+    return isinstance(failure, ConnectionRejected | NoCredentials) or str(failure).startswith(PASSING_ERRORS)

@@ -14,6 +14,7 @@ from typing import Final
 
 from trivet_client.core.handshake import Purpose
 from trivet_client.core.link import HEARTBEAT_S, PING, TICK_S, Exchange, Host, Link
+from trivet_client.core.login import Login
 from trivet_client.errors import describe
 from trivet_client.events import ConnectionFailed
 from trivet_client.options import Options
@@ -90,6 +91,7 @@ class Nodes:
         on_refusal: Callable[[], None] = lambda: None,
     ) -> None:
         self.options = options
+        self.login = Login(host, options, self.retire)
         self._host = host
         self._track = track
         self._on_refusal = on_refusal
@@ -200,11 +202,12 @@ class Nodes:
                 pause_s = TICK_S
             elif node.spare:
                 pause_s = min(pause_s, _UNUSED_S)
-        return now + pause_s
+        return min(now + pause_s, self.login.tick(now))
 
     def close(self) -> None:
         for node in list(self._nodes.values()):
             node.close(None)
+        self.login.stop()
 
     def discard(self, failure: Exception) -> None:
         """Forget all links without calling their owners."""
@@ -212,6 +215,7 @@ class Nodes:
             for link in node.links:
                 link.discard(failure)
         self._nodes = {}
+        self.login.stop()
 
     def _node(self, address: Address) -> Node:
         if address not in self._nodes:
@@ -219,7 +223,7 @@ class Nodes:
         return self._nodes[address]
 
     def _new_link(self, node: Node, purpose: Purpose = Purpose.PLAIN) -> Link:
-        link = Link(self._host, node.address, self.options, purpose)
+        link = Link(self._host, node.address, self.options, self.login, purpose)
         link.on_close.append(partial(self._forget, node))
         node.links[link] = None
         return link
@@ -235,6 +239,7 @@ class Nodes:
         for links in (node.links, node.spare, node.waiting):
             links.pop(link, None)
         node.lent.discard(link)
+        self.login.forget(link)
         node.shared = {purpose: each for purpose, each in node.shared.items() if each is not link}
         if link.failure is not None:
             now = self._host.now()

@@ -18,6 +18,7 @@ class RawLink:
         self.replies: deque[Reply] = deque()
         self._signal = Signal()
         self.link = machine.nodes.dedicated(address)
+        self.link.renews_login = False
         self.link.intercept = self._take
         self.link.on_close.append(self._notify)
 

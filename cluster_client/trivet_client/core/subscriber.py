@@ -144,7 +144,8 @@ class Subscriber(Job):
             self._place()
         if now >= self._deadline:
             self._deadline = self._new_deadline()
-            self._fail(ClusterUnavailable(f"no node accepts the subscription; last: {self._cause}"))
+            cause = self.machine.cause_of_delay(self._cause)
+            self._fail(ClusterUnavailable(f"no node accepts the subscription; last: {cause}"))
         for feed in self._feeds.values():
             if feed.link.is_idle and now - feed.link.heard_at >= HEARTBEAT_S:
                 feed.link.submit(Exchange(PING, 1, None))

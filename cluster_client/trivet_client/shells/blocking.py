@@ -12,10 +12,11 @@ A signal handler or a finalizer can run at any point of a caller, and use the cl
 """
 
 import _thread
+import asyncio
 import socket
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
@@ -118,6 +119,13 @@ class BlockingShell(Shell):
         self._posted.append(function)
         self._sound_alarm()
         return not self.is_closed
+
+    def start_task(self, function: Callable[[], Awaitable[None]]) -> Callable[[], object]:
+        async def run() -> None:
+            await function()
+
+        self.start_thread(lambda: asyncio.run(run()))
+        return lambda: None
 
     def _new_lock(self) -> None:
         self._lock = threading.RLock()

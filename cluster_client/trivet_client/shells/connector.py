@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
-from trivet_client.options import Credentials, Options
+from trivet_client.options import Options
 from trivet_wire.addresses import Address
 
 # Keep-alive probes find a blocked connection that a firewall has forgotten.
@@ -15,18 +15,6 @@ _LONGEST_TIMEOUT_S: Final = 86400.0
 
 # The families and socket addresses of a server.
 Targets = list[tuple[int, str | tuple[object, ...]]]
-
-
-def fetch_credentials(options: Options) -> Credentials:
-    """Raises ConnectionError if the user's function fails."""
-    if options.credentials is None:
-        return options.username, options.password
-    try:
-        username, password = options.credentials()
-    except Exception as error:
-        # The text of the error can contain a secret.
-        raise ConnectionError(f"credentials() gave no (username, password): {type(error).__name__}") from None
-    return username, password
 
 
 def look_up(address: Address) -> Targets:

@@ -1,9 +1,9 @@
-"""The shell for asyncio. It needs no task: the loop calls it when a socket is ready."""
+"""The shell for asyncio. Its sockets need no task: the loop calls it when one is ready."""
 
 import asyncio
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from types import BuiltinFunctionType
 from typing import Final
@@ -68,6 +68,14 @@ class AsyncioShell(AsyncShell):
         except RuntimeError:
             return False
         return True
+
+    def start_task(self, function: Callable[[], Awaitable[None]]) -> Callable[[], object]:
+        async def run() -> None:
+            # An eager task would otherwise run the user's code inside apply().
+            await asyncio.sleep(0)
+            await function()
+
+        return self._loop.create_task(run()).cancel
 
     def _watch(self, channel: Channel) -> None:
         self._loop.add_reader(channel.fd, self.apply, self._read, channel)

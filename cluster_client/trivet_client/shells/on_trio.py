@@ -59,6 +59,16 @@ class TrioShell(AsyncShell):
             return False
         return True
 
+    def start_task(self, function: Callable[[], Awaitable[None]]) -> Callable[[], object]:
+        scope = trio.CancelScope()
+
+        async def run() -> None:
+            with scope:
+                await function()
+
+        self._spawn(run)
+        return scope.cancel
+
     def _spawn(self, function: Callable[[*Ts], Awaitable[None]], *arguments: *Ts) -> None:
         # No task starts while trio.run() ends.
         with suppress(RuntimeError):

@@ -18,17 +18,18 @@ import socket
 import ssl
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from trivet_client.clock import monotonic
-from trivet_client.core.link import LONGEST_LOOKUP_S, Host, Link
+from trivet_client.core.link import LONGEST_LOOKUP_S, Host, Link, OnCredentials
 from trivet_client.core.machine import Job, Machine
 from trivet_client.errors import ClusterUnavailable, describe
 from trivet_client.events import Event, report
-from trivet_client.options import Credentials
-from trivet_client.shells.connector import Targets, fetch_credentials, look_up, open_socket
+from trivet_client.options import Options
+from trivet_client.shells.connector import Targets, look_up, open_socket
+from trivet_client.shells.credentials import CredentialsCall
 from trivet_client.shells.polling import new_probe
 from trivet_wire.reply_reader import ConnectionClosed
 
@@ -106,6 +107,14 @@ class Shell(ABC):
             channel.sock.close()
         self._channels.clear()
 
+    def start_thread(self, function: Callable[[], object]) -> None:
+        try:
+            # Thread.start() would stop the event loop until the system has scheduled the thread.
+            _thread.start_new_thread(function, ())
+        except RuntimeError:
+            # No thread starts while the interpreter exits.
+            function()
+
     def _close(self) -> None:
         if not self._is_abandoned:
             self.is_closed = True
@@ -132,14 +141,12 @@ class Shell(ABC):
     # What the core asks for.
 
     def connect(self, link: Link) -> None:
-        if self.is_closed:
-            return
-        try:
-            # Thread.start() would stop the event loop until the system has scheduled the thread.
-            _thread.start_new_thread(self._open, (link,))
-        except RuntimeError:
-            # No thread starts while the interpreter exits.
-            self._open(link)
+        if not self.is_closed:
+            self.start_thread(partial(self._open, link))
+
+    def fetch_credentials(self, options: Options, on_end: OnCredentials) -> Callable[[], object]:
+        assert options.credentials is not None
+        return CredentialsCall(self, options.credentials, on_end).cancel
 
     def disconnect(self, link: Link) -> None:
         channel = self._channels.get(link)
@@ -183,6 +190,10 @@ class Shell(ABC):
         """From any thread: let the shell call the function. Return False if it no longer can."""
 
     @abstractmethod
+    def start_task(self, function: Callable[[], Awaitable[None]]) -> Callable[[], object]:
+        """Run an async function of the user soon. Return a function that cancels it, if the shell can."""
+
+    @abstractmethod
     def _watch(self, channel: Channel) -> None:
         """Call _read() whenever the socket is readable."""
 
@@ -215,13 +226,12 @@ class Shell(ABC):
 
     def _open(self, link: Link) -> None:
         try:
-            credentials = fetch_credentials(link.options)
             sock = open_socket(link.address, self._look_up(link), link.options)
         except Exception as error:
             failure = error.with_traceback(None) if isinstance(error, OSError) else ConnectionError(describe(error))
             self.post(partial(link.close, failure))
             return
-        opened = partial(self._opened, link, sock, credentials)
+        opened = partial(self._opened, link, sock)
         # The event loop can end before it has called the function.
         unclaimed = opened.keywords["unclaimed"] = weakref.finalize(opened, sock.close)
         if link.is_closed or not self.post(opened):
@@ -235,13 +245,13 @@ class Shell(ABC):
         self.post(partial(link.looking_up, self.now() - started_at))
         return targets
 
-    def _opened(self, link: Link, sock: socket.socket, credentials: Credentials, unclaimed: Any) -> None:
+    def _opened(self, link: Link, sock: socket.socket, unclaimed: Any) -> None:
         if link.is_closed or self.is_closed:
             unclaimed()
             return
         unclaimed.detach()
         channel = self._channels[link] = Channel(link, sock)
-        link.connected(credentials)
+        link.connected()
         if not link.is_closed:
             self._watch(channel)
             self._write(channel)

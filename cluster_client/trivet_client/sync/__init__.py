@@ -20,7 +20,7 @@ from trivet_client.errors import (
     WatchError,
     WrongTypeError,
 )
-from trivet_client.events import CallEnded, ConnectionFailed, Event, Gap, Retry, TopologyChanged
+from trivet_client.events import CallEnded, ConnectionFailed, CredentialsFailed, Event, Gap, Retry, TopologyChanged
 from trivet_client.options import NearCache, OptionArguments, Options
 from trivet_client.promise import Promise
 from trivet_client.slots import key_slot
@@ -68,6 +68,7 @@ __all__ = [
     "ClientError",
     "ServerError",
     "ConnectionRejected",
+    "CredentialsFailed",
     "AuthenticationError",
     "DatabaseRefused",
     "CrossSlotError",
