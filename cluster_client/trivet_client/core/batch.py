@@ -374,8 +374,7 @@ class Batch(Job):
             call.outcome = server_error(error)
 
     def _is_sent_again_over(self, call: Call, link: Link) -> bool:
-        router = self.machine.router
-        return call.slot is None or (router.primary_of[call.slot] == link.address and not router.unconfirmed)
+        return call.slot is None or self.machine.router.primary_of[call.slot] == link.address
 
     def _handle_failure(self, call: Call, failure: Exception, cause: str, was_sent: bool) -> None:
         self._needs_decisions = True

@@ -148,13 +148,12 @@ class Machine:
                 if self.cache is not None and served_before != self.router.primary_of:
                     self.cache.clear()
             self.nodes.use_topology(topology, self.host.now())
-        if not self.discovery.has_doubts:
-            self.router.confirm_targets()
+        has_moved = not self.discovery.has_doubts and self.router.confirm_moves()
         if has_changed:
             self.host.report(TopologyChanged(topology, is_new_cluster))
         for job in list(self.jobs):
             if not job.is_done:
-                job.search_ended(has_changed)
+                job.search_ended(has_changed or has_moved)
 
 
 class Refresh(Job):

@@ -33,8 +33,8 @@ class Router:
         self._options = options
         self._rng = rng
         self._clustered = clustered
-        # The senders and targets of the redirections that wait for a search, and the targets that need no further one.
-        self.unconfirmed: set[tuple[Address, Address]] = set()
+        # The sender and the target of each slot's MOVED that waits for a search, and the targets that have passed one.
+        self._unconfirmed: dict[int, tuple[Address, Address]] = {}
         self._confirmed: set[Address] = set()
         self.fetched = topology
         self.use_topology(topology)
@@ -53,10 +53,18 @@ class Router:
             primary = None if shard is None or shard.primary in topology.failed else shard.primary
             self.primary_of += [primary] * (end - first)
 
-    def confirm_targets(self) -> None:
-        """After a search, believe the redirections of the nodes that still belong to the cluster."""
-        self._confirmed |= {target for sender, target in self.unconfirmed if self._is_known(sender)}
-        self.unconfirmed = set()
+    def confirm_moves(self) -> bool:
+        """After a search, follow each waiting MOVED whose sender still has the slot. Return whether any has waited."""
+        waiting, self._unconfirmed = self._unconfirmed, {}
+        for slot, (sender, target) in waiting.items():
+            shard = self.fetched.owners[slot]
+            primary = None if shard is None or shard.primary in self.fetched.failed else shard.primary
+            if self._is_known(sender):
+                self._confirmed.add(target)
+            if primary == sender:
+                self.moves[slot] = target
+            self.primary_of[slot] = self.moves.get(slot, primary)
+        return bool(waiting)
 
     @property
     def topology(self) -> Topology:
@@ -128,7 +136,7 @@ class Router:
         # The server knows the keys of every command, also if the client has guessed wrong.
         call.slot = slot
         if code == "MOVED" and may_wait and not self._is_known(address):
-            self.unconfirmed.add((asked, address))
+            self._unconfirmed[slot], self.primary_of[slot] = (asked, address), None
             return retry_later(call, call.last_cause)
         call.redirections += 1
         if code == "ASK":

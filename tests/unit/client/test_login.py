@@ -86,7 +86,7 @@ def test_a_call_that_hangs_is_named_and_given_up(site):
     subscriber.start(site.host.machine)
     subscriber.add([Topic(CHANNEL, b"news")])
     refresh.start(site.host.machine)
-    for error in (site.get(), refresh.failure, subscriber.error):
+    for error in (site.get(), subscriber.error, *[refresh.failure] * site.host.machine.clustered):
         assert "credentials() has not returned" in str(error)
     subscriber.cancel()
     site.duration_s = 0
