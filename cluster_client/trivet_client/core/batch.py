@@ -21,7 +21,7 @@ from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core import order
-from trivet_client.core.bookmarks.asking import ask_for_commands
+from trivet_client.core.bookmarks import ask_for_commands
 from trivet_client.core.calls import Call, Decision, WaitCall
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import CLOSED, Job, Machine

@@ -21,11 +21,9 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.bookmarks.asking import ask_for_messages
-from trivet_client.core.bookmarks.latest import Bookmarks
-from trivet_client.core.bookmarks.missed import Break
+from trivet_client.core.bookmarks import Break, ask_for_messages
 from trivet_client.core.calls import RETRY_CODES
-from trivet_client.core.link import HEARTBEAT_S, PING, Exchange, Link
+from trivet_client.core.link import HEARTBEAT_S, PING, Bookmarks, Exchange, Link
 from trivet_client.core.machine import Job, Signal
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionRejected, describe, server_error
 from trivet_client.events import Gap

@@ -12,11 +12,10 @@ from typing import Final
 from trivet_client.arguments import pack_command
 from trivet_client.core import order
 from trivet_client.core.batch import Batch
-from trivet_client.core.bookmarks.asking import ask_for_watch
-from trivet_client.core.bookmarks.latest import Bookmarks
+from trivet_client.core.bookmarks import ask_for_watch
 from trivet_client.core.cached_batch import CachedBatch
 from trivet_client.core.calls import RETRY_CODES, Call, Decision, TransactionCall
-from trivet_client.core.link import Exchange, Link
+from trivet_client.core.link import Bookmarks, Exchange, Link
 from trivet_client.core.machine import Machine
 from trivet_client.errors import ClusterUnavailable, CrossSlotError, WatchError
 from trivet_client.options import Options

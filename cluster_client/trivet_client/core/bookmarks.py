@@ -1,21 +1,37 @@
-"""Lets a link ask for bookmarks, and notes the answer."""
+"""After a break, the client asks the primary what has happened since a bookmark (docs/specification/bookmarks.md).
 
+Only links that watch, subscribe or wait in XREAD with `$` ask for bookmarks. They ask in the same write as their first
+such request, so it costs no round trip. A link asks again with a later WATCH, to learn the current replication mode.
+
+A watch or a subscription continues only on a node that has all that the former node has shown to any client. That is
+the same process, or any primary if both use synchronous replication. Otherwise a failover can lose a write that the
+watcher has read, or a message that the subscriber has not got yet, and the new primary would report that all is well.
+
+A link keeps its latest bookmark in `link.Bookmarks`. This module asks for bookmarks, and for missed messages.
+`watch` continues a watch, `subscriber` a subscription, and `batch` a blocked XREAD.
+"""
+
+from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.bookmarks.latest import Bookmarks
 from trivet_client.core.calls import RETRY_CODES
-from trivet_client.core.link import Exchange, Link
+from trivet_client.core.link import Bookmarks, Exchange, Link
 from trivet_client.core.machine import Machine
 from trivet_client.options import Options
-from trivet_wire.reply_reader import ErrorReply
+from trivet_wire.bookmarks import MESSAGES
+from trivet_wire.reply_reader import ErrorReply, Reply
+
+T = TypeVar("T")
 
 # Without a session, only a refusal tells that a write has not run. A closed connection would leave that in doubt.
 _FOR_COMMANDS: Final = pack_command(("RECEIPTS", "BOOKMARKS", "UNORDERED"))
 _FOR_MESSAGES: Final = pack_command(("RECEIPTS", "BOOKMARKS"))
 # The answer has the replication mode, which an operator can change while the link is in the pool.
 _ANSWER_VALID_S: Final = 1.0
+# A node refuses missed messages above its hard output limit. Near that limit, it may still close each link that asks.
+_UNANSWERED_MAX: Final = 5
 
 
 def ask_for_watch(machine: Machine, link: Link, options: Options) -> Bookmarks | None:
@@ -65,3 +81,38 @@ def _answered(machine: Machine, link: Link, bookmarks: Bookmarks, exchange: Exch
         case _:
             bookmarks.refusal = ErrorReply("ERR the server does not understand RECEIPTS")
     offer.hang_ups = 0
+
+
+class Break(Generic[T]):
+    """What a subscription keeps from a broken link, until a primary has sent the messages that it has missed (B2).
+
+    `topics` were confirmed on the broken link. No bookmark has followed the messages in `held`.
+    """
+
+    def __init__(self, bookmarks: Bookmarks, topics: set[T], held: list[list[bytes]]) -> None:
+        self.topics = topics
+        self.held = held
+        self._bookmarks = bookmarks
+        self._asked: Link | None = None
+        self._questions = 0
+
+    def ask(self, link: Link, bookmarks: Bookmarks, on_answer: Callable[[Reply], None]) -> None:
+        """Ask once on a link that has all topics. `on_answer` gets `[bookmark, messages]` or an error, perhaps at once.
+
+        It gets nothing if the link breaks.
+        """
+        if link is self._asked:
+            return
+        self._asked = link
+        self._questions += 1
+        if (obstacle := bookmarks.obstacle(self._bookmarks)) is not None:
+            on_answer(obstacle)
+        elif self._questions > _UNANSWERED_MAX:
+            on_answer(ErrorReply("ERR the node does not send the missed messages (client-output-buffer-limit)"))
+        else:
+            request = pack_command(("RECEIPTS", "SINCE", MESSAGES, self._bookmarks.text))
+            link.submit(Exchange(request, 1, lambda it: on_answer(it.replies[0]) if it.replies else None))
+
+    def postpone(self) -> None:
+        """Do not count the latest question: the node has said that it can answer later."""
+        self._questions -= 1
