@@ -16,7 +16,6 @@ discovery        when to fetch the topology; `sources` says how
 membership       tells the client's own cluster from another one
 router           chooses the node for a command
 calls            a command with its keys and attempts; `command_table` and `known_commands` find the keys
-index_waits      for how long a search may wait for its index
 nodes            the connections to each server
 login            when to call the user's function for credentials, and new tokens for open links
 link             one connection: requests out, replies in; `handshake` opens it

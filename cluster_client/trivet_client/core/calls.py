@@ -4,11 +4,11 @@ import enum
 import hashlib
 import math
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any, Final
 
 from trivet_client.arguments import TEXT_TYPES, Argument, as_words, encode_argument, pack_command, pack_words
 from trivet_client.core.command_table import CommandInfo, CommandTable
-from trivet_client.core.index_waits import INDEX_COMMANDS, index_wait_s
 from trivet_client.core.known_commands import KNOWN_COMMANDS
 from trivet_client.core.link import Link
 from trivet_client.errors import CrossSlotError
@@ -34,6 +34,13 @@ _OWN_CONNECTION_CLIENT_SUBCOMMANDS: Final = frozenset(
 _WRITES_TO_ANY_KEY: Final = frozenset(
     {"FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL", "FT.DROPINDEX", "FT.DROP"}
 )
+_INDEX_COMMANDS: Final = frozenset(
+    {b"FT.SEARCH", b"FT.AGGREGATE", b"FT.TAGVALS", b"FT.INFO", b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP"}
+    | {b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL"}
+)
+# The default of `search-timeout`. The client does not ask the server for its setting.
+_SEARCH_TIMEOUT_MS: Final = 10_000
+_TIMEOUT_DIGITS_MAX: Final = 19
 
 
 class Decision(enum.Enum):
@@ -259,8 +266,8 @@ class CallMaker:
             elif name.lower() not in NAMES:
                 # The client does not know where a module's command has its timeout.
                 call.block_s = math.inf
-        elif name in INDEX_COMMANDS:
-            call.block_s, call.waits_for_index = index_wait_s(name, arguments), True
+        elif name in _INDEX_COMMANDS:
+            call.block_s, call.waits_for_index = _index_wait_s(name, arguments), True
         elif name in (b"DUMP", b"FUNCTION DUMP"):
             call.is_binary = True
         elif name == b"PUBLISH" and len(arguments) > 1:
@@ -288,3 +295,20 @@ def needs_own_connection(arguments: Sequence[bytes]) -> bool:
     if name == b"CLIENT" and len(arguments) > 1:
         return arguments[1].upper() in _OWN_CONNECTION_CLIENT_SUBCOMMANDS
     return name in _OWN_CONNECTION_COMMANDS
+
+
+def _index_wait_s(name: bytes, arguments: Sequence[bytes]) -> float:
+    """Return the longest delay of one of the _INDEX_COMMANDS. It is infinite if the server sets no limit.
+
+    Such a command can wait for the build of its index, or for other shards. So the client treats it as it treats BLPOP:
+    the command borrows a link, and heartbeats show meanwhile whether the server lives.
+    """
+    options = [word.upper() for word in arguments[2:] if len(word) <= _TIMEOUT_DIGITS_MAX]
+    if (name == b"FT.DROPINDEX" and b"DD" in options) or (name == b"FT.DROP" and b"KEEPDOCS" not in options):
+        return math.inf
+    # A field or a parameter can be named TIMEOUT too. Such a word only makes the client more patient.
+    timeouts_ms = [int(value) for word, value in pairwise(options) if word == b"TIMEOUT" and value.isdigit()]
+    if 0 in timeouts_ms:
+        return math.inf
+    # The limit holds for the wait, and again for the query.
+    return 2 * max([_SEARCH_TIMEOUT_MS, *timeouts_ms]) / MS_PER_S
