@@ -25,6 +25,8 @@ class EventsSetting:
 
     Applications set it once, before they subscribe. It belongs to one process, so after a failover or a restart their
     events would stop. The next link of the same user sets it again, unless the process has a value of its own.
+
+    Nodes after 0.6 also replicate the value from their next tick on, so that it outlasts this proxy (rule B6).
     """
 
     def __init__(self) -> None:

@@ -6,6 +6,7 @@ it logs in, and the parser limits the size of its requests.
 
 from typing import Final
 
+from trivet_node.clients.bookmarks import EVENTS_MARK
 from trivet_node.clients.client import (
     CLOSE_AFTER_REPLY,
     CLUSTER_ASKING,
@@ -28,6 +29,7 @@ from trivet_node.search.catalog import SEARCH_MARK
 from trivet_node.server.connections.acl import log_in
 from trivet_node.server.execution import receipts
 from trivet_node.server.modules import module_versions
+from trivet_node.server.replication import shared_events
 from trivet_node.server.scripting import sharing
 from trivet_node.server.search import sharing as search
 from trivet_node.server.state import Server
@@ -37,7 +39,7 @@ from trivet_wire.replies import RESP2
 
 
 def ping(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """PING [message]. In the stream and the append-only file, it can carry receipts, a script or a search index."""
+    """PING [message]. In the stream and the append-only file, it can carry receipts, scripts, indexes or a setting."""
     reply = client.reply
     if len(arguments) > 2:
         reply.error(errors.wrong_arity("ping"))
@@ -51,6 +53,9 @@ def ping(server: Server, client: Client, arguments: list[bytes]) -> None:
         server.propagation.rewrite_as([arguments])
     elif len(arguments) == 2 and client.flags & PRIMARY != 0 and arguments[1].startswith(SEARCH_MARK):
         search.apply(server, arguments[1])
+        server.propagation.rewrite_as([arguments])
+    elif len(arguments) == 2 and client.flags & PRIMARY != 0 and arguments[1].startswith(EVENTS_MARK):
+        shared_events.apply(server, arguments[1].removeprefix(EVENTS_MARK))
         server.propagation.rewrite_as([arguments])
     elif len(arguments) == 2:
         reply.bulk(arguments[1])

@@ -13,6 +13,7 @@ from trivet_node.config.settings import SETTINGS
 from trivet_node.metrics.counters import Stats
 from trivet_node.server.config import apply_settings
 from trivet_node.server.persistence import aof
+from trivet_node.server.replication import shared_events
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_wire import errors
@@ -60,6 +61,8 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
         attribute, reason = failure
         names = {row.attribute: name for name, row in rows}
         raise CommandError(to_bytes(_FAILED % (names[attribute], reason)))
+    if "notify_keyspace_events" in values:
+        shared_events.note_config_set(server, client)
     _warn_without_effect(server, rows)
     synchronous.advance(server)
     client.reply.ok()

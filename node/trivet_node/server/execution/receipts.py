@@ -19,6 +19,7 @@ from trivet_node.receipts.records import ALL_CLOSED, CLOSED, MARK, Record, decod
 from trivet_node.receipts.references import restore
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
 from trivet_node.server.execution import large_replies, old_receipts
+from trivet_node.server.replication import shared_events
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
@@ -125,6 +126,7 @@ def apply_record(server: Server, encoded: bytes) -> None:
 def load(server: Server, aux_fields: dict[bytes, bytes]) -> None:
     """Replace all sessions by those of a snapshot, which has none if another server has written it."""
     server.sessions.load(aux_fields.get(MARK, b""), _now_ms(server))
+    shared_events.load(server, aux_fields)
 
 
 def closes_instead(server: Server, client: Client, error: bytes) -> bool:
@@ -168,6 +170,7 @@ def tick(server: Server) -> bool:
     if server.role.is_replica or server.checks & (CHECK_LOADING | CHECK_PAUSED | CHECK_SUSPENDED) != 0:
         sessions.serves_since_ms = now_ms
         return False
+    shared_events.tick(server)
     old_receipts.tick(server, int(now_ms))
     for _ in range(min(len(sessions), _ENDED_EACH_TICK)):
         age_ms = now_ms - max(sessions.oldest().used_ms, sessions.serves_since_ms)
