@@ -77,14 +77,17 @@ class Scene:
         if self.replication is not None:
             self.replication.pump()
 
-    def wait(self, milliseconds):
+    def wait(self, milliseconds, checks_all=True):
         """Move the clock, and tick as the drivers do."""
         self.proxy.now_ms += milliseconds
         self.node.tick(milliseconds)
         if self.replication is not None:
             self.replication.replica.advance(milliseconds)
         for client in self.clients:
-            client.tunnel.check_lateness()
+            if checks_all:
+                client.tunnel.check_lateness()
+            if client.tunnel.id in self.proxy.expecting:
+                client.tunnel.check_new_lateness()
             if client.tunnel.id in self.proxy.timed:
                 client.tunnel.tick()
         self.settle()

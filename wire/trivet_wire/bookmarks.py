@@ -13,6 +13,8 @@ BOOKMARK: Final = b"bookmark"
 WATCH: Final = b"watch"
 MESSAGES: Final = b"messages"
 IDS: Final = b"ids"
+# It has no text, and says that the node holds replies because a member of synchronous replication is late.
+DELAY: Final = b"delay"
 # How each encoded bookmark begins.
 PREFIX: Final = b">3\r\n$8\r\nbookmark\r\n"
 

@@ -130,6 +130,8 @@ class Client:
         self.bookmarked_output: i64 = 0
         # The option UNORDERED of RECEIPTS BOOKMARKS.
         self.takes_refusals: bool = False
+        # With its option DELAYS: the monotonic time from which the client may get the next notice of a delay.
+        self.delay_notice_at_ms: int | None = None
 
     def set_user(self, user: User | None) -> None:
         """Make the client a user's, and apply the present rules of that user."""

@@ -35,6 +35,7 @@ def break_link(tunnel: TunnelState) -> None:
     tunnel.end_link()
     link.output.clear()
     tunnel.hold.note_failure()
+    tunnel.watch_lateness()
     if tunnel.has_left:
         tunnel.fail(answers.CLIENT_LEFT)
     elif obstacle is not None:

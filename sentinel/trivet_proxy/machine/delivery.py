@@ -3,7 +3,7 @@
 from mypy_extensions import i64
 
 from trivet_proxy.machine import commands, notifications, outdated
-from trivet_proxy.machine.bookmarks import OF_IDS, OF_WATCH, text_in
+from trivet_proxy.machine.bookmarks import OF_DELAY, OF_IDS, OF_WATCH, text_in
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.link import SET_EVENTS, UP, WAIT_FOR_OTHERS
 from trivet_proxy.machine.replies import ERROR, PUSH
@@ -42,6 +42,9 @@ def deliver_frame(tunnel: TunnelState, frame: bytes) -> None:
     elif frame.startswith(OF_IDS):
         if batch is not None and batch.wait is not None:
             batch.wait.fix_ids(text_in(frame, OF_IDS))
+    elif frame.startswith(OF_DELAY):
+        tunnel.link.delayed_at_ms = tunnel.proxy.now_ms
+        tunnel.watch_lateness()
     elif tunnel.state.is_unasked(frame):
         tunnel.to_client.append(frame)
     elif batch is None:

@@ -53,6 +53,8 @@ class Link:
         # The messages that no bookmark has followed yet, and the frames behind them.
         self.held: list[bytes] = []
         self.held_bytes: i64 = 0
+        # When the primary has last said that its replies wait for a replica.
+        self.delayed_at_ms: int = 0
 
         # The handshake is complete, so requests of all kinds skip it.
         self.is_ready: bool = False

@@ -6,7 +6,11 @@ slow one, so it announces every late reply. It pushes only while a reply is due,
 pool takes a connection with unread bytes for broken. Some clients count both pushes, so a renewal is a pair of them.
 
 A blocked request gets pushes only in trouble, because a client that waits for the socket by poll(), as Celery does,
-then reads until the reply comes.
+then reads until the reply comes. Trouble is a break, a silent primary, or the primary's notice that a replica is late.
+
+The first push must precede the client's read timeout, which may be a fraction of a second. To check thousands of idle
+or blocked clients that often would be expensive. So check_new() runs at each tick for the clients with a recent request
+or event, and check() runs less often for all.
 
 A new connection asks only after the reply to its HELLO. So the proxy answers a late HELLO 3 in advance, if a primary
 has accepted the same request before. The request still runs, and the connection ends with its error if it fails.
@@ -21,9 +25,13 @@ from trivet_proxy.machine.replies import ERROR
 from trivet_proxy.machine.requests import Batch
 from trivet_proxy.machine.state import TunnelState
 
-# The driver calls check() so often.
+# The driver calls check() this often.
 CHECK_MS: Final = 250
-LATE_MS: Final = 250
+LATE_MS: Final = 50
+# A healthy server ends a blocked request only at its next tick after the timeout.
+_TIMEOUT_LATE_MS: Final = 250
+# The primary repeats its notice of a delay twice in this time.
+_DELAY_NOTICE_MS: Final = 1000
 RENEWAL_MS: Final = 1000
 _BLOCKED_MS: Final = 2000
 _LONG_WAIT_MS: Final = 10_000
@@ -47,7 +55,7 @@ def check(tunnel: TunnelState) -> None:
     """Begin, renew or end the announcement."""
     first = None if tunnel.has_left else tunnel.first_waiting()
     proxy = tunnel.proxy
-    if first is not None and tunnel.waited_ms(first) >= _HELLO_LATE_MS:
+    if first is not None and _is_hello(first) and tunnel.waited_ms(first) >= _hello_late_ms(tunnel):
         _answer_hello(tunnel, first)
     if first is None or not _needs_announcement(tunnel, first) or not _is_wanted(tunnel, first):
         tunnel.end_announcement()
@@ -56,6 +64,34 @@ def check(tunnel: TunnelState) -> None:
         proxy.notifications += 1
         tunnel.announced, tunnel.announced_at_ms = proxy.notifications, proxy.now_ms
         tunnel.to_client.append(answers.failing_over(tunnel.announced))
+
+
+def check_new(tunnel: TunnelState) -> bool:
+    """Begin the announcement if it is due. Return whether one can become due before the next regular check()."""
+    first = tunnel.first_waiting()
+    if first is None or tunnel.announced != 0:
+        return False
+    if tunnel.waited_ms(first) < LATE_MS:
+        return True
+    check(tunnel)
+    if _is_hello(first):
+        return tunnel.waited_ms(first) < _HELLO_LATE_MS
+    # The request behind a blocked one can become the first at any time.
+    return first.wait is not None and len(tunnel.sent()) + len(tunnel.unsent) > 1
+
+
+def note_departure(tunnel: TunnelState) -> None:
+    """Tell the operator if a client has given up on a late write. The proxy cannot recognize the client's retry."""
+    first = tunnel.first_waiting()
+    if first is None or first.wait is not None or first.is_muted:
+        return
+    waited_ms = tunnel.waited_ms(first)
+    if waited_ms >= LATE_MS and tunnel.may_have_run(has_receipts=False):
+        tunnel.proxy.abandoned_writes += 1
+        tunnel.proxy.warnings.append(
+            f"Client {tunnel.name} has left after waiting {waited_ms} ms for the reply to a write. If it sends the "
+            "write again, that can run twice. Give it a read timeout above hold-timeout."
+        )
 
 
 def may_time_out_early(tunnel: TunnelState) -> bool:
@@ -89,13 +125,26 @@ def _needs_announcement(tunnel: TunnelState, first: Batch) -> bool:
     if first.wait is not None:
         late_ms = waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else 0
     proxy = tunnel.proxy
-    if late_ms >= LATE_MS:
+    if late_ms >= (LATE_MS if first.wait is None else _TIMEOUT_LATE_MS):
         proxy.note_silence(late_ms)
         return tunnel.hold.is_on or late_ms < proxy.hold_timeout_ms
     if first.wait is None:
         return False
     # It may have taken an element, which would be lost if the client gave up.
-    return tunnel.hold.is_on or proxy.suspects_primary() or (waited_ms >= _BLOCKED_MS and may_time_out_early(tunnel))
+    is_in_trouble = tunnel.hold.is_on or proxy.suspects_primary() or _is_delayed(tunnel)
+    return is_in_trouble or (waited_ms >= _BLOCKED_MS and may_time_out_early(tunnel))
+
+
+def _is_delayed(tunnel: TunnelState) -> bool:
+    """Return whether the primary has recently said that it holds replies, and has not replied since."""
+    return tunnel.link.delayed_at_ms > max(tunnel.replied_at_ms, tunnel.proxy.now_ms - _DELAY_NOTICE_MS)
+
+
+def _hello_late_ms(tunnel: TunnelState) -> int:
+    """A reply in advance lacks the connection's ID, so a primary that is merely busy gets more time."""
+    proxy = tunnel.proxy
+    is_outage = proxy.primary is None or tunnel.hold.failures != 0 or proxy.suspects_primary()
+    return LATE_MS if is_outage else _HELLO_LATE_MS
 
 
 def _is_wanted(tunnel: TunnelState, first: Batch) -> bool:
@@ -110,7 +159,7 @@ def _is_wanted(tunnel: TunnelState, first: Batch) -> bool:
 def _answer_hello(tunnel: TunnelState, batch: Batch) -> None:
     if batch.is_muted or tunnel.state.replies_are_off or tunnel.state.skips_reply or tunnel.transaction.is_open:
         return
-    reply = tunnel.proxy.hellos.get(_digest(batch)) if _is_hello(batch) else None
+    reply = tunnel.proxy.hellos.get(_digest(batch))
     if reply is not None and (batch.kind == commands.LOGIN or not tunnel.is_remote):
         # No connection has the ID 0.
         tunnel.reply(batch, _ID_FIELD.sub(b"$2\r\nid\r\n:0", reply))

@@ -83,6 +83,8 @@ class Proxy:
         self.timed: dict[int, None] = {}
         self.held: set[int] = set()
         self.resubscribing: set[int] = set()
+        # The IDs of the tunnels that need Tunnel.check_new_lateness().
+        self.expecting: dict[int, None] = {}
         # The bytes of the held tunnels that are not admitted yet and exceed UNAUTHENTICATED_MAX_BYTES, by their IDs.
         self.held_unauthenticated: dict[int, int] = {}
         self.warnings: list[str] = []
@@ -96,6 +98,7 @@ class Proxy:
         self.receipts_used: int = 0
         self.repeated_requests: int = 0
         self.unknown_outcomes: int = 0
+        self.abandoned_writes: int = 0
         self.hold_timeouts: int = 0
         self.recovered_messages: int = 0
         self.lost_subscriptions: int = 0
@@ -134,6 +137,7 @@ class Proxy:
             "total_receipts_used": self.receipts_used,
             "total_repeated_requests": self.repeated_requests,
             "total_unknown_outcomes": self.unknown_outcomes,
+            "total_abandoned_writes": self.abandoned_writes,
             "total_hold_timeouts": self.hold_timeouts,
             "total_recovered_messages": self.recovered_messages,
             "total_lost_subscriptions": self.lost_subscriptions,

@@ -111,6 +111,8 @@ class TunnelState:
         # The number of the FAILING_OVER that no FAILED_OVER has followed, or 0.
         self.announced: i64 = 0
         self.announced_at_ms: int = 0
+        # Whether the ID is in Proxy.expecting.
+        self.is_expecting: bool = False
         # For outdated.py: the client's result of CLIENT ID, and whether its next WAIT gets an error.
         self.known_id: bytes = b""
         self.may_have_lost_writes: bool = False
@@ -179,6 +181,13 @@ class TunnelState:
         if self.announced != 0:
             self.to_client.append(answers.failed_over(self.announced))
             self.announced = 0
+            self.watch_lateness()
+
+    def watch_lateness(self) -> None:
+        """Ask for a check at each tick, if the client wants notifications or may be about to ask for them."""
+        if not self.is_expecting and (self.state.wants_notifications or not self.link.is_ready) and not self.is_closed:
+            self.is_expecting = True
+            self.proxy.expecting[self.id] = None
 
     def count_replies(self, batch: Batch, count: i64) -> bool:
         """Count replies to the first batch in flight. Return whether it has all."""
@@ -278,6 +287,7 @@ class TunnelState:
         self.in_doubt.clear()
         self.hold.close()
         self.proxy.outdated_ids.pop(self.id, None)
+        self.proxy.expecting.pop(self.id, None)
         self.proxy.clients -= 1
 
     def warn(self, reason: str) -> None:

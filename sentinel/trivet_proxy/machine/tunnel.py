@@ -50,6 +50,7 @@ class Tunnel(TunnelState):
         if self.is_closed or self.refusal or self.draining >= FINISHING:
             return
         self.kept_bytes += self.splitter.split(data, self.unsent, self.proxy.now_ms)
+        self.watch_lateness()
         if self._counted_bytes() > self.proxy.requests_max_bytes:
             self.warn("its waiting requests exceed client-query-buffer-limit")
             self.refuse(answers.REQUESTS_TOO_LARGE)
@@ -63,6 +64,8 @@ class Tunnel(TunnelState):
         waited_ms = max(self.proxy.now_ms - self._heard_at_ms, self.hold.duration_ms())
         has_given_up = waited_ms >= AT_ONCE_MS or self.link.status == UNUSED or len(self.in_doubt) != 0
         waiting = self.link.in_flight + self.unsent
+        if has_given_up:
+            notifications.note_departure(self)
         if may_block(waiting) if has_given_up else may_take_element(waiting):
             # Otherwise a blocked command could take an element that nobody receives.
             self.fail(self.refusal or answers.CLIENT_LEFT)
@@ -120,6 +123,13 @@ class Tunnel(TunnelState):
         """Call this every notifications.CHECK_MS. Return whether there is output."""
         if self.announced != 0 or self.unsent or self.link.in_flight or self.in_doubt:
             notifications.check(self)
+        return len(self.to_client) != 0
+
+    def check_new_lateness(self) -> bool:
+        """Call this at each tick while the ID is in Proxy.expecting. Return whether there is output."""
+        if not notifications.check_new(self):
+            self.is_expecting = False
+            del self.proxy.expecting[self.id]
         return len(self.to_client) != 0
 
     def settle(self) -> None:

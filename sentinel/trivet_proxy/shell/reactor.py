@@ -54,7 +54,8 @@ class Pair:
 class Reactor:
     """A task waits for `poller` and then calls run(). The reactor calls `wake` when other tasks have work.
 
-    That work is to connect each (pair, link) in `wanted`, and to call tick() while Proxy.timed is not empty.
+    That work is to connect each (pair, link) in `wanted`, and to call tick() while Proxy.timed or Proxy.expecting
+    is not empty.
     """
 
     def __init__(self, host: Host, proxy: Proxy, config: Config, wake: Callable[[], None]) -> None:
@@ -101,6 +102,10 @@ class Reactor:
             pair = self._by_id[tunnel_id]
             pair.tunnel.tick()
             self._flush(pair)
+        for tunnel_id in list(self._proxy.expecting):
+            pair = self._by_id[tunnel_id]
+            if pair.tunnel.check_new_lateness():
+                self._flush(pair)
         self._report()
 
     def check_lateness(self) -> None:
@@ -177,7 +182,7 @@ class Reactor:
         for line in proxy.warnings:
             self._host.log("warning", line)
         proxy.warnings.clear()
-        if self.wanted or proxy.timed:
+        if self.wanted or proxy.timed or proxy.expecting:
             self._wake()
 
     def _burst(self, wait_s: float) -> bool:

@@ -3,7 +3,8 @@
 import pytest
 
 from tests.support.tunnels import Scene
-from trivet_proxy.machine.notifications import CHECK_MS, RENEWAL_MS
+from trivet_proxy.machine.notifications import CHECK_MS, LATE_MS, RENEWAL_MS
+from trivet_wire.bookmarks import DELAY, encode_bookmark
 
 ON = "HELLO 3;CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type none"
 BEGIN, END = b"FAILING_OVER", b"FAILED_OVER"
@@ -130,3 +131,53 @@ def test_after_an_announcement_a_long_blocked_request_keeps_its_client_waiting()
         assert names(client.read())[-1] == BEGIN
     scene.node.run("RPUSH l job")
     assert names(client.read()) == [END, b"l"]
+
+
+def test_a_tick_announces_a_late_reply_and_then_leaves_all_clients_to_the_regular_check():
+    scene = Scene()
+    client, worker, idle = (notified(scene) for _ in range(3))
+    worker.send("BLPOP l 0")
+    scene.is_frozen = True
+    client.send("INCR n")
+    scene.wait(LATE_MS - 1, checks_all=False)
+    assert client.read() == []
+    scene.wait(1, checks_all=False)
+    assert (names(client.read()), worker.read(), idle.read(), scene.proxy.expecting) == ([BEGIN], [], [], {})
+
+
+@pytest.mark.parametrize("is_outage", [False, True])
+def test_only_an_outage_hastens_the_reply_to_hello(is_outage):
+    scene = Scene()
+    notified(scene)
+    scene.is_frozen = True
+    if is_outage:
+        scene.interrupt()
+    client = scene.connect()
+    client.send("HELLO 3")
+    scene.wait(LATE_MS, checks_all=False)
+    assert [reply[b"id"] for reply in client.read()] == [0] * is_outage
+
+
+def test_a_blocked_client_is_kept_waiting_only_while_the_primary_reports_a_delay():
+    scene = Scene()
+    worker = notified(scene)
+    worker.send("BLPOP l 10")
+    wait(scene, 500)
+    worker.tunnel.from_primary(encode_bookmark(DELAY, b""))
+    scene.wait(20, checks_all=False)
+    assert names(worker.read()) == [BEGIN]
+    wait(scene, 3000)
+    assert names(worker.read()) == [END]
+
+
+@pytest.mark.parametrize(("line", "count"), [("INCR n", 1), ("GET n", 0), ("BLPOP l 0", 0)])
+def test_a_client_that_gives_up_on_a_write_is_logged_and_counted(line, count):
+    scene = Scene()
+    client = scene.connect()
+    client.send("PING")
+    scene.is_frozen = True
+    client.send(line)
+    scene.wait(5000)
+    client.tunnel.client_left()
+    assert b"total_abandoned_writes:%d" % count in scene.proxy.info()
+    assert sum("can run twice" in warning for warning in scene.proxy.warnings) == count

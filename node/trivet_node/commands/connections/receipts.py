@@ -92,14 +92,15 @@ def close(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def send_bookmarks(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """RECEIPTS BOOKMARKS [UNORDERED]. It needs no login, because it shows nothing that a client could use."""
-    options = _options(arguments[2:], [b"UNORDERED"])
+    """RECEIPTS BOOKMARKS [UNORDERED] [DELAYS]. It needs no login, because it shows nothing that a client could use."""
+    options = _options(arguments[2:], [b"UNORDERED", b"DELAYS"])
     if client.flags & (PRIMARY | REPLICA) != 0:
         raise CommandError(b"ERR This connection cannot have bookmarks")
     if server.role.is_replica:
         raise CommandError(errors.READ_ONLY)
     client.wants_bookmarks = True
-    client.takes_refusals = len(options) != 0
+    client.takes_refusals = b"UNORDERED" in options
+    client.delay_notice_at_ms = 0 if b"DELAYS" in options else None
     mode = b"sync" if server.held_replies.is_on else b"async"
     client.reply.bulk_array([server.run_id[:_PROCESS_DIGITS].encode(), mode])
 

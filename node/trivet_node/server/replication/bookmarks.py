@@ -2,7 +2,7 @@
 
 A bookmark names a position in the replication stream: `replication ID:offset:selected database:state`. Up to there, the
 client has all its messages, or its watch has the given state. To continue, the node reads in its backlog what has
-happened since (replication/digest.py). docs/specification/bookmarks.md has the protocol, and the rules B1 to B5.
+happened since (replication/digest.py). docs/specification/bookmarks.md has the protocol, and the rules B1 to B7.
 
     push_watch() push_messages()         before the reply to WATCH, and to each change of the subscriptions
     end_burst()                          after messages, and before the backlog forgets a client's bookmark
@@ -14,7 +14,7 @@ happened since (replication/digest.py). docs/specification/bookmarks.md has the 
 
 from typing import Final, final
 
-from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSING, PRIMARY, SUBSCRIBED, Client
+from trivet_node.clients.client import BLOCKED, CLOSE_AFTER_REPLY, CLOSING, GATED, PRIMARY, SUBSCRIBED, Client
 from trivet_node.command import CommandError
 from trivet_node.replication.digest import CHANGED, UNKNOWN, Digest
 from trivet_node.server.connections.notifications import KEY_MISS, may_receive_events
@@ -23,7 +23,7 @@ from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
-from trivet_wire.bookmarks import MESSAGES, WATCH, encode_bookmark
+from trivet_wire.bookmarks import DELAY, MESSAGES, WATCH, encode_bookmark
 from trivet_wire.glob import glob_match
 from trivet_wire.replies import encoded_size
 
@@ -46,6 +46,8 @@ _UNREAD_MAX_BYTES: Final = 64 * 1024
 _REPLY_START_BYTES: Final = 1024
 _DIGEST_KEPT_MS: Final = 2000
 _STRAY_MESSAGES_MS: Final = 30_000
+_DELAY_MS: Final = 50
+_DELAY_NOTICE_PERIOD_MS: Final = 500
 
 
 @final
@@ -111,6 +113,32 @@ def tick(server: Server) -> None:
     server.bookmarks.budget = _RENEWED_EACH_TICK
     if _is_stream_complete(server):
         _renew_older(server, replication.history.offset)
+    if server.held_replies.is_on and server.call_depth == 0:
+        _push_delays(server)
+
+
+def _push_delays(server: Server) -> None:
+    """Tell the clients with the option DELAYS that their replies wait for a member (rule B7).
+
+    A proxy cannot tell a BLPOP that still blocks from one whose reply is held. If its client gave up on the second, the
+    element would be lost. The notice shows no data, so it overtakes the held output, which consists of whole replies.
+    """
+    held = server.held_replies
+    now_ms = int(server.stopwatch.clock.monotonic_ms())
+    is_late = not held.is_drained() and held.waiting_ms() + now_ms - held.now_ms >= _DELAY_MS
+    # Then a blocked client learns of the delay in advance. It could get an element just before it gives up.
+    is_member_silent = held.is_serving and not held.has_leases()
+    if not is_late and not is_member_silent:
+        return
+    notice = encode_bookmark(DELAY, b"")
+    for client in server.session_clients.values():
+        due_ms = client.delay_notice_at_ms
+        is_concerned = client.held_chunks != 0 or (is_member_silent and client.flags & BLOCKED != 0)
+        if is_concerned and client.wants_bookmarks and due_ms is not None and now_ms >= due_ms:
+            client.delay_notice_at_ms = now_ms + _DELAY_NOTICE_PERIOD_MS
+            client.released.append(notice)
+            client.flags |= GATED
+            server.mark_pending(client)
 
 
 def step_down(server: Server) -> None:
