@@ -154,7 +154,7 @@ def test_from_the_wheel_with_the_lowest_dependencies(folder, source, built):
     python = sys.executable if sys.version.startswith(f"{oldest}.") else conda_program("python", oldest)
     optional = PROJECT["optional-dependencies"]
     # The README's test needs a newer redis-py than the benchmarks do, and Celery needs a newer click than Trivet does.
-    omitted = {"test", "docs", "bounds", "compile", "bench", "libraries", "training", "frameworks", "arq"}
+    omitted = {"quick", "test", "docs", "bounds", "compile", "bench", "libraries", "training", "frameworks", "arq"}
     extras = [each for name in optional.keys() - omitted for each in optional[name]]
     lowest = [each.replace(">=", "==") for each in (*SETTINGS["tool"]["trivet"]["dependencies"], *extras)]
     install(folder, built["wheel"], *lowest, "redis", "django==5.2", *TEST_PACKAGES, python=python)
