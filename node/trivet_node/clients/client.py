@@ -9,6 +9,7 @@ from trivet_node.command import Command
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.watches import Watch
 from trivet_node.receipts.numbering import Numbering
+from trivet_node.values.progress import report_progress
 from trivet_wire.acl.users import User
 from trivet_wire.addresses import came_through_unix_socket, parse_address
 from trivet_wire.replies import ReplyBuffer
@@ -75,7 +76,7 @@ class Client:
         self.flags: i64 = 0
         self.database: Database = database
         self.parser: RequestParser = RequestParser()
-        self.reply: ReplyBuffer = ReplyBuffer()
+        self.reply: ReplyBuffer = ReplyBuffer(report_progress)
         self.address: str = address
         self.local_address: str = local_address
         self.name: bytes = b""
