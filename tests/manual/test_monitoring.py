@@ -12,13 +12,14 @@ from tests.support.promtool import find_promtool
 
 
 def test_top_and_check_of_a_new_cluster(tmp_path):
-    commands = "".join(examples("docs/monitoring.md", "sh"))
+    commands, compare = examples("docs/monitoring.md", "sh")
     up, top, check = commands.splitlines()
     with Shell(tmp_path, COLUMNS="80") as shell:
         shell.run(up)
         # On a busy machine, a server can miss a timeout.
         wait_until(lambda: shell.run(check, check=False).startswith("no problems"), 120, "a check without problems")
         lines = shell.run(top).splitlines()
+        wait_until(lambda: shell.run(compare, check=False).startswith("no problems"), 120, "equal data")
     assert lines[0].startswith("0 operations/s, 0 keys")
     assert max(map(len, lines)) <= 80
 
