@@ -141,7 +141,7 @@ def _failover(server: Server, client: Client, arguments: list[bytes]) -> None:
     group = _find_group(server, client, arguments[2])
     if group is None:
         return
-    if group.failover is not None:
+    if group.failover is not None and not failover.is_stuck_in_election(server.sentinel, group):
         client.reply.error(b"INPROG Failover already in progress")
     elif select_replica(server.sentinel, group, is_forced=True) is None and not synchronizes_soon(
         server.sentinel, group

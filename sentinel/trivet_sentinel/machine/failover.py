@@ -126,10 +126,25 @@ def _may_return_soon(sentinel: Sentinel, group: Group, replica: Node) -> bool:
     return True
 
 
+def is_stuck_in_election(sentinel: Sentinel, group: Group) -> bool:
+    """Return whether SENTINEL FAILOVER may replace the running failover.
+
+    If the other sentinels hang or cannot save their votes, one election follows another. The operator's order, which
+    needs no votes, must not be refused for that.
+    """
+    if group.failover is None or group.failover.is_forced or not election.is_candidate(group):
+        return False
+    return (
+        group.failed_attempts > 0 or sentinel.now_ms - group.failover.started_ms > sentinel.timing.election_timeout_ms
+    )
+
+
 def force(sentinel: Sentinel, group: Group) -> None:
     """Start a failover without votes (SENTINEL FAILOVER)."""
     sentinel.log(f"Executing user requested FAILOVER of '{group.name}'")
     group.wait = None
+    if group.failover is not None:
+        _abort(sentinel, group, "-failover-abort-not-elected")
     election.start(sentinel, group, is_forced=True)
     sentinel.request_review(group)
 

@@ -106,6 +106,23 @@ def test_an_order_keeps_the_writes_of_work_that_ends_soon(simulate, shape):
     assert ending[0][-1] == int(system.call(replica, "GET", "{b}n")) == 40
 
 
+def test_sentinel_failover_ends_elections_that_nobody_wins(simulate):
+    system = simulate(PLAIN)
+    primary, replica = system.nodes
+    sentinel, *others = system.sentinels
+    group = sentinel.state.groups["group"]
+    system.expect(lambda: len(group.peers) == 2, "the sentinels to meet")
+    demand(system, sentinel, "SENTINEL", "SET", "group", "quorum", 1)
+    for each in others:
+        each.pause()
+    primary.kill()
+    system.expect(lambda: group.failover, "the first election")
+    assert str(system.call(sentinel, "SENTINEL", "FAILOVER", "group")).startswith("INPROG")
+    system.expect(lambda: group.failed_attempts and group.failover, "the second election")
+    demand(system, sentinel, "SENTINEL", "FAILOVER", "group")
+    system.expect(lambda: replica.is_primary, "a failover", 1000)
+
+
 def test_work_that_begins_outside_a_burst_has_the_same_limit(simulate):
     system = simulate(attrs.evolve(VOTING, settings={"busy-failover-timeout": 1000}))
     ending = begin_work(system, 15_000, ("BLPOP", "{b}list", "0.1"))
