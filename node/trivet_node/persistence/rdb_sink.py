@@ -44,6 +44,8 @@ FRAME_STRING: Final = -1
 FRAME_END: Final = -2
 FRAME_HEAD_BYTES: Final = 8
 _MARK_BYTES: Final = 4
+# DUMP takes a whole value at once.
+_CHECKED_AT_ONCE_BYTES: Final = 1024 * 1024
 
 # Shared by all sinks, because its table is large. Its output does not depend on earlier strings.
 _compressor: Final = Compressor()
@@ -83,7 +85,9 @@ class RdbSink:
         data = self._out.getvalue()
         self._out = BytesWriter()
         if self._checksum:
-            self.crc = crc64(data, self.crc)
+            for start in range(0, len(data), _CHECKED_AT_ONCE_BYTES):
+                self.crc = crc64(data[start : start + _CHECKED_AT_ONCE_BYTES], self.crc)
+                PROGRESS.report()
         return data
 
     def take_payload(self, version: int) -> bytes:

@@ -13,6 +13,7 @@ from typing import Final, final
 
 from mypy_extensions import i64
 
+from trivet_node.values.progress import PROGRESS, encode_with_progress, release, with_progress
 from trivet_wire.replies import encode_command
 
 # Where an effect goes. These are the flags of redis.set_repl().
@@ -22,6 +23,7 @@ TO_ALL: Final = 3
 
 _MULTI: Final = encode_command([b"MULTI"])
 _EXEC: Final = encode_command([b"EXEC"])
+_JOINED_COMMANDS: Final = 256
 
 
 @final
@@ -94,10 +96,17 @@ class Propagation:
         self._substitute = None
         if isinstance(commands, bytes):
             self.add(database, commands)
+        elif commands is not None and len(commands) > _JOINED_COMMANDS:
+            # XREADGROUP has a command for each entry. The result still has several effects, and so is a transaction.
+            for start in range(0, len(commands), _JOINED_COMMANDS):
+                part = commands[start : start + _JOINED_COMMANDS]
+                self.add(database, b"".join([encode_with_progress(command) for command in part]))
+                PROGRESS.report()
+            release(commands)
         elif commands is not None:
             had_write = self.has_write
             for command in commands:
-                self.add(database, encode_command(command))
+                self.add(database, encode_with_progress(command))
             if self._is_message:
                 self.has_write, self._is_message = had_write, False
 
@@ -170,7 +179,7 @@ class Propagation:
         if len(self._single) != 0:
             self._effects.append((self._single_database, self._single, TO_ALL))
             self._single = b""
-            for encoded in self._further:
+            for encoded in with_progress(self._further):
                 self._effects.append((self._single_database, encoded, TO_ALL))
             self._further.clear()
         return self._effects
@@ -181,7 +190,7 @@ class Propagation:
             # SELECT comes before MULTI, as in Redis.
             self._select(effects[0][0], parts)
             parts.append(_MULTI)
-        for database, encoded, _ in effects:
+        for database, encoded, _ in with_progress(effects):
             self._select(database, parts)
             parts.append(encoded)
         if len(effects) > 1:

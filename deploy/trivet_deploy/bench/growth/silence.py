@@ -29,8 +29,8 @@ from trivet_wire.units import MS_PER_S
 
 MEMBERS: Final = 1_000_000
 QUICK_MEMBERS: Final = 100_000
-# Half of the time after which the sentinels of `trivet up` regard a node as down.
-LIMIT_MS: Final = 1000
+# A quarter of the time after which the sentinels of `trivet up --proxy` regard a node as down.
+LIMIT_MS: Final = 250
 _PING_PAUSE_S: Final = 0.005
 _COMMAND_TIMEOUT_S: Final = 600.0
 _REQUESTS_AT_ONCE: Final = 200
@@ -121,6 +121,7 @@ def measure_silences(part: Part, command: list[str], members: int) -> Iterator[S
     ):
         connection.settimeout(_COMMAND_TIMEOUT_S)
         try:
+            _start_stream(server)
             yield from _measure_part(part, Player(server, 1, connection), members)
         except (ErrorReply, OSError) as error:
             raise BenchError(f"the node fails in the scene '{part.name}': {error}") from error
@@ -140,6 +141,17 @@ def bench_silence(command: list[str], members: int, only: str, console: Console)
     too_long = sum(each.elapsed_ms > LIMIT_MS for each in results)
     console.print(f"{too_long} of {len(results)} cases exceed {LIMIT_MS} ms.")
     return {"members": members, "silences": [attrs.asdict(each) for each in results]}
+
+
+def _start_stream(server: Server) -> None:
+    """Be a replica for a moment. From then on the node encodes its writes, which can take longer than the commands."""
+    with server.connect() as link, link.makefile("rb") as replies:
+        link.sendall(encode("PSYNC ? -1", {}))
+        for line in replies:
+            if line.startswith(b"-"):
+                raise BenchError(f"{server.name} answers a replica with {line!r}")
+            if line.startswith(b"$"):
+                return
 
 
 def _measure_part(part: Part, player: Player, members: int) -> Iterator[Silence]:

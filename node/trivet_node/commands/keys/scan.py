@@ -21,7 +21,7 @@ from trivet_node.keyspace.scan import matching_keys, scan_keys
 from trivet_node.server.execution.execute import propagate_expired
 from trivet_node.server.state import Server
 from trivet_node.values.buckets import Buckets
-from trivet_node.values.progress import PROGRESS, with_progress
+from trivet_node.values.progress import PROGRESS, release, with_progress
 from trivet_node.values.strings import parse_integer
 from trivet_node.values.types import type_name, type_named
 from trivet_wire import errors
@@ -44,6 +44,7 @@ def keys(server: Server, client: Client, arguments: list[bytes]) -> None:
             database.expire(key)
         _end_search(server)
     client.reply.bulk_array(found)
+    release(found)
 
 
 @final

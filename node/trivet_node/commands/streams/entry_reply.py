@@ -5,6 +5,7 @@ from typing import final
 from mypy_extensions import i64
 
 from trivet_node.values import listpack
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_ids import halves_text
 from trivet_node.values.stream_node import NodeCursor
 from trivet_node.values.streams import EntryCursor, Stream
@@ -16,6 +17,7 @@ def reply_range(reply: ReplyBuffer, stream: Stream, start: int, end: int, count:
     entries = EntryReply(reply.protocol)
     walk = EntryCursor(stream, start, end, backwards=backwards)
     while (count == 0 or entries.number < count) and walk.next():
+        PROGRESS.step()
         entries.add(walk.node)
     entries.append_to(reply)
 

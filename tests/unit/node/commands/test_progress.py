@@ -118,6 +118,16 @@ def test_results_that_are_built_in_steps_are_whole() -> None:
     assert node.run("SORT set DESC") == numbers[::-1]
 
 
+def test_many_effects_of_one_command_are_encoded_in_steps(reports: list[None]) -> None:
+    propagation = TestNode().server.propagation
+    commands = [[b"SREM", b"set", b"%d" % number] for number in range(1000)]
+    propagation.set_needed(True)
+    propagation.rewrite_as(commands[:])
+    propagation.add_substitute(0)
+    assert len(reports) >= 4
+    assert propagation.take() == b"".join(map(encode_command, [[b"SELECT", b"0"], [b"MULTI"], *commands, [b"EXEC"]]))
+
+
 def test_leaving_out_fields_reports_progress(node: TestNode, reports: list[None]) -> None:
     hashed = node.database.find(b"hash")
     hashed.pairs()
