@@ -1,13 +1,15 @@
-"""A real node accepts a sentinel in the middle of a command."""
+"""A real node accepts a sentinel in the middle of a command, and is replaced if that takes too long."""
 
 import socket
 import ssl
 
 import pytest
+import redis
 
 from tests.support.certificates import Certificates
 from tests.support.processes import HOST, free_port, wait_until
 from tests.support.servers import STARTERS
+from trivet_deploy import LocalCluster
 from trivet_wire.connection import encode_request
 
 
@@ -28,3 +30,26 @@ def test_a_sentinel_connects_with_tls_and_a_password(tmp_path, request):
         ):
             link.sendall(b"AUTH secret\r\nCLIENT SETNAME sentinel-01234567-cmd\r\nINFO\r\nPING\r\n")
             assert [replies.readline().split()[0] for _ in range(4)] == [b"+OK", b"+OK", b"-BUSY", b"+PONG"]
+
+
+@pytest.mark.long
+@pytest.mark.variants
+@pytest.mark.parametrize("sentinels", [3, 0])
+def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
+    with LocalCluster(sentinels=sentinels) as cluster:
+        old, (new,) = cluster.primary_of("cart"), cluster.replicas_of("cart")
+        with redis.Redis(HOST, old.port, socket_timeout=60) as client:
+            client.config_set("busy-failover-timeout", 1000)
+            client.mset({f"{{cart}}{number}": number for number in range(20_000)})
+            assert client.wait(1, 20_000) == 1
+        with (
+            socket.create_connection((HOST, old.port)) as worker,
+            redis.Redis(HOST, new.port, socket_timeout=60) as client,
+        ):
+            worker.sendall(b"MULTI\r\n" + b"KEYS *[x]*\r\n" * 50_000 + b"EXEC\r\n")
+            wait_until(lambda: client.info("replication")["role"] == "master", 60, "a failover")
+            assert client.dbsize() == 20_000
+            (line,) = [line for line in cluster.log(old).splitlines() if "exceeds busy-failover-timeout" in line]
+            assert "'exec' (50000 commands, most often 'keys')" in line
+            assert f":{worker.getsockname()[1]} " in line
+        cluster.kill(old)
