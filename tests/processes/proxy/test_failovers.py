@@ -17,7 +17,7 @@ from tests.support.processes import (
     start_trivet_node,
     wait_until,
 )
-from tests.support.proxies import start_proxy, start_sentinel_of
+from tests.support.proxies import Line, start_proxy, start_sentinel_of
 from tests.support.tunnels import UNKNOWN
 from trivet_deploy import LocalSentinels
 
@@ -180,3 +180,16 @@ def test_the_sentinel_with_the_newest_configuration_counts(tmp_path, stack):
     assert line.send("GET which") == [None]
     current.start()
     wait_until(lambda: line.send("GET which") == [b"new"], 30, "the proxy follows the newer epoch")
+
+
+def test_a_blocked_client_is_told_to_wait_while_only_a_replica_hangs(tmp_path, stack):
+    servers = stack.enter_context(LocalSentinels(sync=True, down_after_ms=60_000))
+    proxy = stack.enter_context(start_proxy(tmp_path, [port for _, port in servers.sentinels]))
+    worker, producer = stack.enter_context(proxy.connect()), stack.enter_context(Line(servers.primary.port))
+    worker.send("HELLO 3;PING")
+    worker.send("CLIENT MAINT_NOTIFICATIONS ON")
+    with servers.paused(next(node for node in servers.nodes if node.role == "replica")):
+        worker.write("BLPOP jobs 0")
+        producer.write("RPUSH jobs first")
+        assert next(worker.replies)[0] == b"FAILING_OVER"
+    assert next(reply for reply in worker.replies if not reply[0].startswith(b"FAIL")) == [b"jobs", b"first"]
