@@ -4,9 +4,10 @@ A background save and a snapshot for replicas can be written at the same time.
 """
 
 import math
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, Final
 
 from trivet_node.metrics import latency
 from trivet_node.server.drivers import SnapshotControl
@@ -20,6 +21,9 @@ from trivet_node.shell.saving import BACKGROUND_SAVING, SYNC_EVERY_BYTES, Keyspa
 from trivet_wire.host.disk import temporary_path
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import Nursery
+
+_REPORT_EVERY_S: Final = 5.0
+_EXTEND_TIMEOUT: Final = "EXTEND_TIMEOUT_USEC=120000000"
 
 
 class Snapshots(SnapshotControl):
@@ -57,12 +61,23 @@ class Snapshots(SnapshotControl):
                 closing(self._saver.new_writer(in_frames=False)) as writer,
                 self._disk.freed_in_background(self.path()),
             ):
-                self._disk.replace_file(self.path(), writer.chunks(), sync_every_bytes=sync_every_bytes)
+                self._disk.replace_file(self.path(), self._reported(writer.chunks()), sync_every_bytes=sync_every_bytes)
         except OSError as error:
             self.server.log.warning(f"Error trying to save the DB: {error.strerror}")
             return False
         self.server.log.notice("DB saved on disk")
         return True
+
+    def _reported(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        """Yield the chunks, and report the progress. Otherwise systemd would kill the node during a long final save."""
+        size_bytes, reported_s = 0, self._host.monotonic_s()
+        for chunk in chunks:
+            yield chunk
+            size_bytes += len(chunk)
+            if (now_s := self._host.monotonic_s()) - reported_s >= _REPORT_EVERY_S:
+                reported_s = now_s
+                self.server.log.notice(f"Saving the snapshot: {size_bytes >> 20} MB written")
+                self.server.drivers.process.notify_supervisor(_EXTEND_TIMEOUT)
 
     def start_background_save(self) -> bool:
         if self._nursery is None or self._background_save is not None:
