@@ -4,7 +4,7 @@ from enum import Enum
 
 
 class Replaced(Enum):
-    """What a file has. The value ends its name. At its limit, a node deletes files in the order of this list."""
+    """What a file has. The value ends its name."""
 
     # The data of the shard from which a replica has moved to another one.
     MOVED = "-moved.rdb"

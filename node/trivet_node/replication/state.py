@@ -43,8 +43,6 @@ class Replication:
         # has loaded as a primary, and whether it has handed over to a replica because that had later data.
         self.loaded_point: Position | None = None
         self.has_newer_replica: bool = False
-        # Keyspace.dirty at `loaded_point`.
-        self.loaded_dirty: int = 0
         # Until the next synchronization: someone had replaced the loaded snapshot. See shell/backups.py.
         self.has_loaded_backup: bool = False
         # Why data could not be set aside; empty if they could.
@@ -61,6 +59,11 @@ class Replication:
         self.old_replica_lost_ms: int | None = None
         self.last_cron_ms: int = 0
         self.last_ping_ms: int = now_ms
+        # For server/replication/witnesses.py: the last write that witnesses may know of, or -1; and since when, in
+        # monotonic time, the last write has been at `idle_offset`.
+        self.stated_write: int = -1
+        self.idle_offset: int = -1
+        self.idle_since_ms: int = 0
         # The offset at the last REPLCONF GETACK to all replicas.
         self.getack_offset: int = -1
         # False if no client waits for acknowledgements.

@@ -9,7 +9,7 @@ absence     Without it, a primary of a cluster that was stopped during a burst w
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, WITHHELD, Client
 from trivet_node.server.cluster import holds_writes, owns_slots, send_publication
 from trivet_node.server.persistence import aof
-from trivet_node.server.replication import bookmarks
+from trivet_node.server.replication import bookmarks, witnesses
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.output_commit import end_burst, sort_output
 
@@ -20,6 +20,8 @@ def prepare(server: Server) -> None:
         bookmarks.end_burst(server)
     if server.aof.buffer:
         aof.flush(server)
+    if server.replication.stated_write >= 0:
+        witnesses.report_write(server)
     held = server.held_replies
     if held.is_on or server.local_member.name:
         end_burst(server)

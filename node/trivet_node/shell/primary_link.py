@@ -19,7 +19,7 @@ from trivet_node.clients.client import Client
 from trivet_node.engine import Engine
 from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.keyspace.keyspace import Keyspace
-from trivet_node.persistence.aux_fields import earlier_ids
+from trivet_node.persistence.aux_fields import earlier_ids, last_write
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.replication.handshake import (
@@ -36,6 +36,7 @@ from trivet_node.replication.snapshot_parser import SnapshotError, SnapshotParse
 from trivet_node.server.drivers import PrimaryLinkControl
 from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.replication import divergence, replaced_data, replica
+from trivet_node.server.replication.replaced_data import Loss
 from trivet_node.server.synchronous.handshake import new_handshake
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.received_snapshot import ReceivedSnapshot
@@ -49,7 +50,6 @@ from trivet_wire.host.sockets import set_keepalive
 from trivet_wire.host.steps import declare_step
 from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
-from trivet_wire.replaced_files import Replaced
 
 _Result = TypeVar("_Result")
 
@@ -237,12 +237,12 @@ class PrimaryLink(PrimaryLinkControl):
                 rest = b""
             self._pass_to_reactor(link, stream, ends, rest + receiver.take_rest())
 
-    async def _set_aside(self, link: PrimaryLinkState, receiver: "_Receiver", kind: Replaced | None) -> None:
-        """Write the data to a file of this kind, if there is one. Raises LinkBroken if they must stay."""
-        if kind is None:
+    async def _set_aside(self, link: PrimaryLinkState, receiver: "_Receiver", loss: Loss | None) -> None:
+        """Write the data to a file if there is a loss. Raises LinkBroken if they must stay."""
+        if loss is None:
             return
         link.state = TRANSFER
-        if not await receiver.keep_alive_during(lambda: self._replaced.keep_all(kind)):
+        if not await receiver.keep_alive_during(lambda: self._replaced.keep_all(*loss)):
             self._retry_s, self._disk_wait_s = self._disk_wait_s, min(2 * self._disk_wait_s, _DISK_WAIT_MAX_S)
             raise LinkBroken(f"This replica keeps its data, and synchronizes again in {self._retry_s:.0f} seconds")
         self._disk_wait_s = _RETRY_MAX_S
@@ -281,6 +281,7 @@ class PrimaryLink(PrimaryLinkControl):
             replication_id, offset = handshake.replication_id, handshake.offset
             history = History(replication_id)
             history.reset(replication_id, offset, earlier_ids(reader.aux_fields))
+            history.last_write = last_write(reader.aux_fields, offset)
             await self._set_aside(link, receiver, replaced_data.before_snapshot(self.server, history))
             replica.replace_dataset(
                 self.server, keyspace, reader, replication_id, offset, snapshot=snapshot.synced_path

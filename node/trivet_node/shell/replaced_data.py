@@ -1,7 +1,19 @@
-"""Writes, lists and limits the files `replaced-PORT-TIME*.rdb`. server/replication/replaced_data.py says when."""
+"""Writes, lists and limits the files `replaced-PORT-TIME*.rdb`. server/replication/replaced_data.py says when.
+
+Beyond `replica-replaced-files`, the file that is worth least goes, even if it is the new one. From least to most:
+
+1. The data of a former shard, which that shard still has.
+2. The outdated files that a primary has loaded.
+3. A backup that an operator has put in place of the snapshot.
+4. Writes that may be nowhere else. The more bytes of them a file has, the more it is worth.
+
+Of two equal files, the older one goes.
+"""
 
 import contextlib
 import fnmatch
+import re
+import sys
 from collections.abc import Generator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -23,6 +35,11 @@ from trivet_wire.units import US_PER_S
 _AT_ONCE_BYTES: Final = 256 * 1024
 _RETRY_FIRST_S: Final = 1.0
 _RETRY_MAX_S: Final = 60.0
+# The first aux field of a file has Loss.write_bytes. The unit keeps the format from storing it as a binary integer.
+_LOST_FIELD: Final = b"lost-writes"
+_LOST_PATTERN: Final = re.compile(_LOST_FIELD + rb".(\d+) B", re.DOTALL)
+_HEAD_BYTES: Final = 64
+_MOVED, _OUTDATED, _BACKUP, _ONLY_COPY = range(4)
 
 _EVENTS: Final = {
     Replaced.MOVED: "This replica has moved to another shard",
@@ -63,7 +80,7 @@ class ReplacedFiles(ReplacedDataControl):
             self._paths = [path for path in self._paths if self._disk.is_file(path)]
         return [path.name for path in self._paths]
 
-    async def keep_all(self, kind: Replaced) -> bool:
+    async def keep_all(self, kind: Replaced, write_bytes: int = -1) -> bool:
         """Write all data to a new file. Return whether they may be replaced now."""
         server = self._server
         state = server.replication.history.id, server.replication.history.offset, int(server.keyspace.dirty)
@@ -71,7 +88,7 @@ class ReplacedFiles(ReplacedDataControl):
             return True
         path = self._new_path(kind)
         try:
-            with contextlib.closing(self._chunks()) as chunks:
+            with contextlib.closing(self._chunks(write_bytes=write_bytes)) as chunks:
                 await write_in_steps(self._host, path, chunks)
         except OSError as error:
             self._failed(path, error)
@@ -133,7 +150,7 @@ class ReplacedFiles(ReplacedDataControl):
             retry_s = min(2 * retry_s, _RETRY_MAX_S)
         self._server.replication.set_aside_error = ""
 
-    def _chunks(self, slots: bytes = b"") -> Generator[bytes]:
+    def _chunks(self, slots: bytes = b"", write_bytes: int = -1) -> Generator[bytes]:
         """Yield a snapshot of the moment of its first chunk.
 
         It names no history. So a node that starts with it does not take later data from a replica again.
@@ -142,6 +159,8 @@ class ReplacedFiles(ReplacedDataControl):
         memory_bytes = server.drivers.process.memory_info()["used_memory"]
         fields = snapshot_aux_fields(server.replication, -1, int(server.keyspace.now_ms), memory_bytes)
         fields = [field for field in fields if not field[0].startswith(b"repl-")]
+        if write_bytes >= 0:
+            fields.insert(0, (_LOST_FIELD, b"%d B" % write_bytes))
         fields += [] if slots else server.search.aux_fields()
         options = WriterOptions(server.config.rdbchecksum, server.config.rdbcompression, slots=slots)
         libraries = [] if slots else server.scripts.libraries.codes()
@@ -174,15 +193,45 @@ class ReplacedFiles(ReplacedDataControl):
     def _written(self, path: Path) -> None:
         server = self._server
         server.replication.set_aside_error = ""
-        server.log.warning(
-            f"{_EVENTS[kind_of(path.name)]}. Its old data is kept in {path.name}, which `trivet restore` reads"
-        )
-        others = [each for each in self._find(f"{self._prefix()}*.rdb") if each.name != path.name]
-        others.sort(key=lambda each: list(Replaced).index(kind_of(each.name)))
-        while len(others) >= server.config.replica_replaced_files > 0:
-            server.log.warning(f"Deleting {others[0].name}, because replica-replaced-files permits no more files")
-            self._disk.delete_in_background(others.pop(0))
+        event, surplus = _EVENTS[kind_of(path.name)], self._surplus(path)
+        if path in surplus:
+            server.log.warning(
+                f"{event}. Its old data is not kept, because replica-replaced-files permits no more files, and the "
+                "others have more at stake. Restore and delete them, or raise the limit"
+            )
+        else:
+            server.log.warning(f"{event}. Its old data is kept in {path.name}, which `trivet restore` reads")
+        for each in surplus:
+            server.log.warning(f"Deleting {each.name}, because replica-replaced-files permits no more files")
+            self._disk.delete_in_background(each)
         self._list()
+
+    def _surplus(self, new: Path) -> list[Path]:
+        """Return the files to delete now that `new` is there. None of them is worth more than `new`."""
+        limit = self._server.config.replica_replaced_files
+        others = sorted(each for each in self._find(f"{self._prefix()}*.rdb") if each.name != new.name)
+        if not 0 < limit <= len(others):
+            return []
+        ranked = sorted([*others, new], key=self._worth)
+        # An operator has just brought a backup here, and must find it. It may exceed the limit by one file.
+        end = ranked.index(new) + (0 if self._worth(new)[0] == _BACKUP else 1)
+        return ranked[: min(end, len(ranked) - limit)]
+
+    def _worth(self, path: Path) -> tuple[int, int]:
+        """Return the rank of a file in the list above, and its lost bytes. If it does not tell them, all are lost."""
+        kind = kind_of(path.name)
+        if kind is Replaced.MOVED:
+            return _MOVED, 0
+        try:
+            with self._disk.open(path, "rb") as file:
+                found = _LOST_PATTERN.search(file.read(_HEAD_BYTES))
+            lost_bytes = int(found[1]) if found else self._disk.size(path)
+        except OSError:
+            # A file that cannot be judged now may be the best one.
+            lost_bytes = sys.maxsize
+        if kind is Replaced.LOADED:
+            return _BACKUP if lost_bytes else _OUTDATED, 0
+        return _ONLY_COPY, lost_bytes
 
     def _list(self) -> None:
         """The files of shell/foreign_keys.py need an operator's attention in the same way."""

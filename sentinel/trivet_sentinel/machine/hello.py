@@ -11,12 +11,12 @@ from functools import partial
 
 import attrs
 
-from trivet_sentinel.machine import discovery, election, groups, handover, links, record
+from trivet_sentinel.machine import discovery, election, groups, handover, links, record, sightings
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Group, Instance, Peer, Sentinel
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
-from trivet_wire.pushes import CHANGE_PREFIX, HANDOVER_PREFIX, HELLO_CHANNEL
+from trivet_wire.pushes import CHANGE_PREFIX, HANDOVER_PREFIX, HELLO_CHANNEL, WRITE_PREFIX
 
 
 @attrs.frozen
@@ -108,6 +108,9 @@ def receive(sentinel: Sentinel, payload: bytes) -> None:
         return
     if payload.startswith(CHANGE_PREFIX):
         _receive_change(sentinel, payload.removeprefix(CHANGE_PREFIX).decode(errors="replace"))
+        return
+    if payload.startswith(WRITE_PREFIX):
+        sightings.receive_write(sentinel, payload.removeprefix(WRITE_PREFIX).decode(errors="replace"))
         return
     message = decode(payload)
     if message is None or message.run_id == sentinel.my_id:

@@ -254,7 +254,8 @@ def _note_position(sentinel: Sentinel, group: Group, node: Node, fields: dict[st
     if _knows_latest_history(sentinel, group, node, fields):
         group.history_id = node.history_ids[0]
         if node is group.primary:
-            sightings.note_primary(sentinel, group)
+            last_write = fields.get("last_write_offset")
+            sightings.note_primary(sentinel, group, None if last_write is None else _number(last_write))
     if node.role == "slave":
         sightings.note_replica(sentinel, group, node)
         copies.note_final_point(sentinel, group, node)
@@ -280,6 +281,7 @@ def _update_replication(sentinel: Sentinel, node: Node, fields: dict[str, str]) 
     node.primary_link_down_ms = MS_PER_S * _number(fields.get("master_link_down_since_seconds"))
     node.has_had_stream = node.primary_link_down_ms >= 0
     node.own_copy = Copy.__members__.get(fields.get("copy_state", "").upper())
+    node.has_last_write = fields.get("has_last_write") == "1"
     node.priority = _number(fields.get("slave_priority", "100"))
     node.offset = _number(fields.get("slave_repl_offset"))
     node.is_announced = fields.get("replica_announced", "1") == "1"

@@ -1,13 +1,17 @@
-"""Collects the evidence that a replica lacks writes: positions in the stream at which someone has seen the primary.
+"""Collects the evidence of what a replica lacks: positions in the stream at which someone has seen the primary.
 
 A replica cannot know what it has missed. After a pause, or behind a network that drops packets, its link looks sound.
-So each INFO of the primary is a sighting, and a replica must have reached:
+So each INFO of the primary is a sighting of its last write. PINGs, hellos and expiries are no writes, but Redis and
+earlier releases tell only the end of their stream. A replica must have reached:
 
 - each sighting from the time in which the replica was down;
 - each sighting that is older than the permitted lag, counted back from the primary's last service.
 
 The latest of these that a replica lacks is `Node.missed`. The sentinel saves it, and a candidate asks its voters for
 theirs, so that a sentinel that was away does not promote such a replica.
+
+Sightings also speak for a replica. A primary reports its first write after each INFO, so without such a report the
+sighting is final. A replica that has reached it lacks nothing, however long it was away.
 
 A sentinel that has never seen the primary serve cannot tell the age of a write. It permits no lag behind the offsets
 that the cluster and the other replicas report.
@@ -42,6 +46,23 @@ def _ends_before(lineage: Lineage, seen: Lineage) -> bool:
     return bool(lineage) and lineage[0].history_id in dict(seen) and not contains(lineage, seen)
 
 
+def has_last_write(group: Group, node: Node) -> bool:
+    """Return whether the primary is down, and witnesses know that it has written nothing that `node` lacks."""
+    primary = group.primary
+    if primary.down_since_ms is None or node.role != "slave" or _ends_before(node.lineage, node.missed):
+        return False
+    if not group.sightings:
+        # The voters of a cluster may have seen what this sentinel has missed.
+        return node.has_last_write
+    last = group.sightings[-1]
+    if not last.is_final or primary.role != "master" or last.lineage[0].history_id != group.history_id:
+        return False
+    # The report of a write is lost if the primary has served while the subscription was broken.
+    both = (primary.link, primary.subscription or primary.link)
+    was_broken = any(last.time_ms < link.opened_ms <= primary.link.last_ready_ms for link in both)
+    return not was_broken and last.time_ms == primary.info_received_ms and contains(node.lineage, last.lineage)
+
+
 def has_left_early(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """Return whether the primary has served for longer than the permitted lag after a replica had lost its link."""
     if node.primary_link_up:
@@ -59,13 +80,36 @@ def _lag_limit_ms(group: Group) -> int:
     return min(served_ms, group.primary.missing_since_ms() or served_ms) - _LAG_FACTOR * group.settings.down_after_ms
 
 
-def note_primary(sentinel: Sentinel, group: Group) -> None:
-    """Call this after an INFO in which the primary has that role."""
-    lineage, sightings = group.primary.lineage, group.sightings
-    if sightings and sightings[-1].lineage[0].offset > group.primary.offset:
+def note_primary(sentinel: Sentinel, group: Group, last_write: int | None) -> None:
+    """Call this after an INFO in which the primary has that role. `last_write` is None if the INFO does not tell it."""
+    primary = group.primary
+    end = primary.offset if last_write is None else last_write
+    lineage = tuple(Position(history_id, min(offset, end)) for history_id, offset in primary.lineage)
+    is_final = last_write is not None and primary.is_connected()
+    _add(sentinel, group, Sighting(sentinel.now_ms, lineage, is_final))
+
+
+def receive_write(sentinel: Sentinel, report: str) -> None:
+    """Handle the message with which a primary reports its first write after an INFO."""
+    run_id, _, text = report.partition(" ")
+    try:
+        lineage = parse_lineage(text)
+    except ValueError:
+        return
+    for group in sentinel.groups.values():
+        if group.primary.run_id == run_id:
+            _add(sentinel, group, Sighting(sentinel.now_ms, lineage))
+
+
+def _add(sentinel: Sentinel, group: Group, sighting: Sighting) -> None:
+    lineage, sightings = sighting.lineage, group.sightings
+    if sightings and sightings[-1].lineage[0].offset > lineage[0].offset:
+        if sightings[-1].lineage[0].history_id == lineage[0].history_id:
+            # INFO and reports arrive on two connections, so one can overtake the other.
+            return
         # The primary has returned with older data, or has replaced one with more.
         sightings.clear()
-    sightings.append(Sighting(sentinel.now_ms, lineage))
+    sightings.append(sighting)
     while len(sightings) > 1 and sightings[1].time_ms <= _lag_limit_ms(group):
         sightings.popleft()
     group.primary.missed = ()
@@ -83,6 +127,16 @@ def note_replica(sentinel: Sentinel, group: Group, node: Node) -> None:
     due = [each.lineage for each in group.sightings if each.time_ms <= limit_ms]
     if due:
         _require(sentinel, node, due[-1])
+    if group.sightings and group.primary.down_since_ms is not None and _needs_witness(sentinel, group, node):
+        # The leader may have lost the primary earlier than this sentinel, and take an old sighting for final.
+        _require(sentinel, node, group.sightings[-1].lineage)
+
+
+def _needs_witness(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    """Return whether nothing but a final sighting could show that a replica is current."""
+    if node.has_had_stream:
+        return has_left_early(sentinel, group, node)
+    return node.final_point is None or node.final_point.silent_since_ms < group.primary.link.last_ready_ms
 
 
 def _require(sentinel: Sentinel, node: Node, seen: Lineage) -> None:

@@ -206,6 +206,59 @@ def test_a_replica_that_lags_and_a_primary_that_crashes_keep_no_file(simulate, s
     assert kept(system, primary) == kept(system, replica) == []
 
 
+@pytest.mark.parametrize("change", ["expiry", "eviction", "message", "script"])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_change_that_no_client_can_miss_causes_no_file(simulate, change, restarts):
+    system = simulate(UNWATCHED)
+    primary, replica = system.nodes
+    demand(system, primary, "SET", "brief", 1, "PX", 300 if change == "expiry" else 100_000)
+    fill(system, primary, "old", 5)
+    demand(system, replica, "REPLICAOF", "NO", "ONE")
+    if change == "eviction":
+        demand(system, replica, "CONFIG", "SET", "maxmemory-policy", "volatile-ttl", "maxmemory", 1)
+        demand(system, replica, "CONFIG", "SET", "maxmemory", 0)
+        assert system.call(replica, "DBSIZE") == 5
+    elif change == "message":
+        # It is longer than the backlog.
+        assert system.call(replica, "PUBLISH", "news", "x" * 20_000) == 0
+    elif change == "script":
+        assert system.call(replica, "EVAL", "redis.call('PUBLISH', 1, 1) return redis.call('PUBLISH', 2, 2)", 0) == 0
+    fill(system, primary, "other", 10)
+    system.world.run(600)
+    if restarts:
+        replica.terminate()
+        system.expect(lambda: not replica.is_up, "the shutdown")
+        replica.start()
+    else:
+        rejoin(system)
+    system.wait_until_whole()
+    assert kept(system, replica) == []
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_replica_tells_an_expiry_from_a_deletion(simulate, is_deleted):
+    system = simulate(attrs.evolve(UNWATCHED, replicas=2))
+    primary, successor, replica = system.nodes
+    demand(system, primary, "SET", "brief", 1, "PX", 300)
+    fill(system, primary, "old", 5)
+    demand(system, successor, "REPLICAOF", "NO", "ONE")
+    if is_deleted:
+        assert system.call(primary, "DEL", "brief") == 1
+    system.world.run(600)
+    fill(system, successor, "new", 1)
+    demand(system, replica, "REPLICAOF", successor.address, successor.port)
+    system.expect(lambda: replica.server.keyspace.size() == 6, "the synchronization")
+    assert kept(system, replica) == ([5] if is_deleted else [])
+
+
+def test_a_file_with_many_lost_writes_outlasts_later_ones_with_few(simulate):
+    system = simulate(UNWATCHED)
+    for count in (5, 1, 2, 1):
+        _, replica = split(system, count)
+        rejoin(system)
+    assert kept(system, replica) == [5, 12]
+
+
 def test_a_cache_keeps_no_file(simulate):
     system = simulate(attrs.evolve(UNWATCHED, appendfsync="", settings={"save": ""}))
     _, replica = split(system, 30)

@@ -5,7 +5,7 @@ node, or in a file that a node has set aside. Only three events may end its last
 
     a node restarts without it                  losses.py checks that it did not need to be saved yet
     a node loses its disk, or is removed
-    a node deletes a file, and still has as many as `replica-replaced-files` says
+    a node deletes a file, and still has as many as `replica-replaced-files` says. That may be the new file
 
 A cache without files is exempt.
 """
@@ -28,6 +28,7 @@ from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.server.state import Server
 from trivet_node.values.strings import string_bytes
+from trivet_wire.replaced_files import Replaced, kind_of
 
 _PREFIXES: Final = ("replaced-", "foreign-")
 _KEYS_PER_STEP: Final = 1000
@@ -103,8 +104,9 @@ class ReplacedData:
                 self._destroyed.pop(value, None)
             self._look_at_files(node)
         elif changed := [log for key, log in before.items() if not held.logs[key].startswith(log)]:
+            older = set(held.files)
             self._look_at_files(node)
-            lost = self._note_end(node, _values(changed))
+            lost = set() if _is_at_limit(node, older & set(held.files)) else self._note_end(node, _values(changed))
             if _still_writes(node):
                 self._unsaved.setdefault(node, set()).update(lost)
 
@@ -139,6 +141,12 @@ class ReplacedData:
             pass
         logs = (string_bytes(keyspace.database(0).find_raw(key.encode())) for key in self._keys)
         return _values(log.decode() for log in logs if log)
+
+
+def _is_at_limit(node: SimulatedNode, names: set[str]) -> bool:
+    """Return whether earlier files with lost writes leave no room. A new one with fewer writes then goes at once."""
+    kinds = [kind_of(name) for name in names if name.startswith("replaced-")]
+    return 0 < node.server.config.replica_replaced_files <= kinds.count(Replaced.WRITES) + kinds.count(Replaced.SLOTS)
 
 
 def _still_writes(node: SimulatedNode) -> bool:

@@ -126,6 +126,7 @@ def resume_history(server: Server, point: HistoryPoint) -> None:
     history = replication.history
     own_id = history.id
     history.reset(point.replication_id, point.offset, point.earlier_ids)
+    history.last_write = point.last_write
     history.is_loaded = True
     if point.has_more:
         # No other node has exactly this data. The backlog begins after the gap, so no node continues across it.

@@ -7,6 +7,7 @@ from trivet_node.replication.replicas import Replica
 from trivet_node.replication.role import Cause
 from trivet_node.server.checks import count_good_replicas
 from trivet_node.server.failover import promotion
+from trivet_node.server.replication import witnesses
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.info import in_sync_fields
 from trivet_wire.units import MS_PER_S
@@ -54,6 +55,7 @@ def _promotion_fields(server: Server) -> list[tuple[str, str]]:
         fields += [("shard_id", promotion.shard_of(server)), ("node_id", server.cluster.state.myself.id)]
     elif replication.is_empty_since_start():
         fields.append(("started_empty", "1"))
+    fields += witnesses.info_fields(server)
     fields += _replaced_fields(server)
     wait = promotion.wait(server)
     if wait is not None:

@@ -12,7 +12,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, SNAPSHOT_UNDER_WAY, WAITS_FOR_SNAPSHOT, Replica
 from trivet_node.server.failover import failover, recovery
 from trivet_node.server.persistence import aof
-from trivet_node.server.replication import bookmarks
+from trivet_node.server.replication import bookmarks, witnesses
 from trivet_node.server.replication.replica import send_acknowledgement
 from trivet_node.server.replication.sync import start_snapshot_if_needed
 from trivet_node.server.replication.wait import unblock_satisfied_waits
@@ -32,6 +32,7 @@ def tick(server: Server) -> None:
     recovery.tick(server)
     unblock_satisfied_waits(server)
     bookmarks.tick(server)
+    witnesses.tick(server)
     link = replication.primary_link
     if link is not None and server.aof.synced_offset(replication.history.offset) > link.synced_offset:
         send_acknowledgement(server, link)
@@ -70,7 +71,7 @@ def _ping_replicas(server: Server, now_ms: int) -> None:
     period_ms = server.config.repl_ping_replica_period * MS_PER_S
     if _is_due(replication.last_ping_ms, period_ms, now_ms) and not _waits_for_replica(server):
         replication.last_ping_ms = now_ms
-        server.feed_stream(encode_command([b"PING"]))
+        server.feed_stream(encode_command([b"PING"]), has_write=False)
         _record_point(server)
 
 

@@ -16,7 +16,7 @@ from trivet_node.clients.client import IN_TRANSACTION, PRIMARY, UNAUTHENTICATED,
 from trivet_node.command import CommandError
 from trivet_node.keyspace.databases import replace_databases
 from trivet_node.keyspace.keyspace import Keyspace
-from trivet_node.persistence.aux_fields import earlier_ids, stream_database
+from trivet_node.persistence.aux_fields import earlier_ids, last_write, stream_database
 from trivet_node.persistence.rdb_reader import RdbReader
 from trivet_node.replication.primary_link import CONNECTED, PrimaryLinkState
 from trivet_node.server import cluster
@@ -67,6 +67,7 @@ def replace_dataset(
     sharing.load(server, reader.aux_fields)
     server.search.load(reader.aux_fields, server.log)
     server.replication.history.reset(replication_id, offset, earlier_ids(reader.aux_fields))
+    server.replication.history.last_write = last_write(reader.aux_fields, offset)
     # This node's own replicas need a full synchronization, too: the backlog does not lead to the new data.
     disconnect_replicas(server)
     server.replication.drop_backlog()

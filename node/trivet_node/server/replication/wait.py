@@ -70,7 +70,7 @@ def request_acknowledgements(server: Server) -> None:
     replication = server.replication
     replication.may_have_waits = True
     if server.checks & (CHECK_PAUSED | CHECK_SUSPENDED) == 0 and replication.getack_offset < replication.history.offset:
-        server.feed_stream(encode_command([b"REPLCONF", b"GETACK", b"*"]))
+        server.feed_stream(encode_command([b"REPLCONF", b"GETACK", b"*"]), has_write=False)
         aof.record_point(server)
         replication.getack_offset = replication.history.offset
 

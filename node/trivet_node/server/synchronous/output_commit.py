@@ -171,7 +171,7 @@ def lease_requested(server: Server, client: Client, asked_ms: int, ledger: str) 
     if link is None or link.client is not client:
         return
     if link.unforwarded_bytes() != 0:
-        server.feed_stream(link.take_applied())
+        server.feed_stream(link.take_applied(), link.has_write)
     link.set_applied(client.parser.consumed())
     link.take_applied()
     if slot_ledger.save(server, ledger):

@@ -37,6 +37,38 @@ async def test_files_of_the_same_second_are_both_kept(tmp_path: Path, monkeypatc
     assert b"later" in await second.read_bytes()
 
 
+FILES = {
+    "moved": (Replaced.MOVED, -1),
+    "outdated": (Replaced.LOADED, 0),
+    "backup": (Replaced.LOADED, -1),
+    "few": (Replaced.WRITES, 30),
+    "unrelated": (Replaced.WRITES, -1),
+    "many": (Replaced.WRITES, 50_000),
+}
+
+
+@pytest.mark.parametrize(
+    ("written", "left"),
+    [
+        ("many few few", [0, 2]),
+        ("many unrelated few", [0, 1]),
+        ("few few moved outdated", [0, 1]),
+        ("backup outdated outdated", [0, 2]),
+        ("few few backup backup moved", [0, 1, 3]),
+        ("few few backup many", [1, 3]),
+    ],
+)
+async def test_no_file_pushes_out_a_better_one(tmp_path, monkeypatch, written, left):
+    monkeypatch.chdir(tmp_path)
+    node = TestNode()
+    for number, name in enumerate(written.split()):
+        node.call("SET", "key", f"<file {number}>")
+        files = ReplacedFiles(SystemHost(), node.server)
+        assert await files.keep_all(*FILES[name])
+    contents = [await trio.Path(name).read_bytes() for name in sorted(files.names())]
+    assert [int(each.partition(b"<file ")[2][:1]) for each in contents] == left
+
+
 def test_the_cluster_bus_is_not_served_while_slots_change_their_owner(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     node = TestNode(Config(cluster_enabled=True))
