@@ -5,6 +5,7 @@
     actions.py     what operators do meanwhile
     day.py         the slower faults of an operator's ordinary day
     heavy_work.py  long commands and loads, for which no node may be suspected
+    idle_shard.py  a replica that was absent, but lacks no write, must take over
     strike.py      what one fault works with
     promise.py     how far faults may go, so that the system must still keep its promises
     run.py         carries out a plan, and checks the system

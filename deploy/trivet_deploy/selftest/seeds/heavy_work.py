@@ -33,7 +33,7 @@ WORKS: Final[dict[str, Sequence[Requests]]] = {
 def check_heavy_work(system: System, work: str, random: Random) -> None:
     """Give one of WORKS to a whole system, and then restart a replica. Raises BrokenRule."""
     world = system.world
-    system.expect(lambda: _is_calm(system), "the end of all suspicions")
+    system.expect(lambda: is_calm(system), "the end of all suspicions")
     primary = next(node for node in system.nodes if node.claims(key_slot(_KEY.encode())))
     shard = system.shard_of(primary)
     first_line = len(world.timeline)
@@ -81,7 +81,7 @@ def check_heavy_work(system: System, work: str, random: Random) -> None:
     check_copies(system, system.nodes)
 
 
-def _is_calm(system: System) -> bool:
+def is_calm(system: System) -> bool:
     groups = [group for each in system.sentinels for group in each.state.groups.values()]
     running = {node.address for node in system.nodes}
     watched = [node for group in groups for node in group.nodes() if node.address.host in running]

@@ -19,6 +19,7 @@ import attrs
 from trivet_deploy.selftest.load.driver import choose_workloads
 from trivet_deploy.selftest.seeds import actions, day, faults
 from trivet_deploy.selftest.seeds.heavy_work import WORKS
+from trivet_deploy.selftest.seeds.idle_shard import ABSENCES
 from trivet_deploy.selftest.seeds.strike import Strike
 from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.host.steps import declared_steps
@@ -194,10 +195,13 @@ class Plan:
     has_sessions: bool = False
     # A name in WORKS, or None.
     heavy_work: str | None = None
+    # A name in ABSENCES, or None.
+    idle_absence: str | None = None
 
 
 def plan_of(seed: int) -> Plan:
-    return _add_work(plan_without_work(seed), Random(f"{seed} work"))
+    plan = _add_work(plan_without_work(seed), Random(f"{seed} work"))
+    return _add_absence(plan, Random(f"{seed} absence"))
 
 
 def plan_without_work(seed: int) -> Plan:
@@ -216,6 +220,14 @@ def _add_work(plan: Plan, random: Random) -> Plan:
     if random.random() < 0.15:
         plan = attrs.evolve(plan, faults=(Fault(faults.slow_work, random.getrandbits(32)), *plan.faults))
     return attrs.evolve(plan, heavy_work=random.choice(list(WORKS))) if random.random() < 0.2 else plan
+
+
+def _add_absence(plan: Plan, random: Random) -> Plan:
+    """With synchronous replication, an absent replica is no member any more, and must not be promoted."""
+    may_fail_over = plan.shape.mode == "async" and (plan.shape.sentinels or plan.shape.shards)
+    if may_fail_over and random.random() < 1 / 3:
+        return attrs.evolve(plan, idle_absence=random.choice(list(ABSENCES)))
+    return plan
 
 
 def _add_sessions(plan: Plan, random: Random) -> Plan:

@@ -16,6 +16,7 @@ from trivet_deploy.selftest.load import Load
 from trivet_deploy.selftest.operator import Operator
 from trivet_deploy.selftest.rules import watch_rules
 from trivet_deploy.selftest.seeds.heavy_work import check_heavy_work
+from trivet_deploy.selftest.seeds.idle_shard import check_idle_shard
 from trivet_deploy.selftest.seeds.plan import Fault, Plan
 from trivet_deploy.selftest.seeds.promise import Promise
 from trivet_deploy.selftest.seeds.strike import Imposition, Scene, Strike
@@ -116,6 +117,8 @@ class _Run:
         self._heal_and_check(frozenset())
         if plan.heavy_work is not None:
             check_heavy_work(self._system, plan.heavy_work, world.random_for("heavy work"))
+        if plan.idle_absence is not None and not self._system.was_sync:
+            check_idle_shard(self._system, plan.idle_absence, world.random_for("idle shard"))
 
     def _let_machines_stay_away(self) -> None:
         world, scene = self._world, self._scene

@@ -1,0 +1,112 @@
+"""PINGs, hellos and expiries are no writes: a replica that lacks only these takes over, and no file is set aside."""
+
+from random import Random
+
+import attrs
+import pytest
+
+from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
+from tests.simulation.operating import KEY, demand, promoted_at
+from trivet_deploy.selftest.seeds.idle_shard import ABSENCES, check_idle_shard
+from trivet_deploy.simulation.machine import BrokenRule
+
+pytestmark = pytest.mark.long
+
+DEFAULTS = {"repl-timeout": 60, "repl-ping-replica-period": 10}
+
+
+def leave_alone(simulate, shape, absence, away_ms):
+    """While the replica is away, a key and a field expire, and a client publishes."""
+    system = simulate(shape)
+    primary, replica = system.shards[0]
+    demand(system, primary, "SET", f"{{{KEY}}}brief", 1, "PX", 1000)
+    assert system.call(primary, "HSETEX", f"{{{KEY}}}fields", "PX", 1000, "FIELDS", 1, "brief", 1) == 1
+    fill(system, primary)
+    ABSENCES[absence](system, primary, replica)
+    assert system.call(primary, "PUBLISH", "news", "none") == 0
+    system.world.run(away_ms)
+    return system, primary, replica
+
+
+def expect_failover(system, primary, replica):
+    system.heal(without=frozenset([primary]))
+    system.wait_until_whole(without=frozenset([primary]))
+    fill(system, replica, "second")
+    system.heal()
+    assert sizes(system, [primary, replica]) == [2 * KEYS] * 2
+    assert "replaced_files" not in system.info(primary)
+
+
+@pytest.mark.parametrize(
+    ("shape", "away_ms"),
+    [(attrs.evolve(ALONE, settings=DEFAULTS), 4000), (WATCHED, 14_000), (VOTING, 14_000)],
+    ids=["alone", "watched", "voting"],
+)
+def test_a_replica_that_was_cut_off_from_an_idle_primary_takes_over(simulate, shape, away_ms):
+    system, primary, replica = leave_alone(simulate, shape, "is cut off", away_ms)
+    primary.kill()
+    expect_failover(system, primary, replica)
+
+
+@pytest.mark.sample(5)
+@each(ALONE, WATCHED, VOTING)
+@pytest.mark.parametrize("absence", ABSENCES)
+def test_a_long_absence_does_not_matter_either(simulate, shape, absence):
+    system, primary, replica = leave_alone(simulate, shape, absence, 18_000)
+    primary.lose_power()
+    expect_failover(system, primary, replica)
+
+
+@pytest.mark.sample(5)
+@each(ALONE, WATCHED, VOTING)
+@pytest.mark.parametrize("absence", ABSENCES)
+def test_one_write_just_before_the_failure_makes_the_shard_wait(simulate, shape, absence):
+    system, primary, replica = leave_alone(simulate, shape, absence, 18_000)
+    demand(system, primary, "SET", f"{{{KEY}}}last", 1)
+    primary.kill()
+    system.world.run(10)
+    system.heal(without=frozenset([primary]))
+    system.world.run(6000)
+    assert promoted_at(replica) == []
+    assert reported_wait(system, replica)[1] == f"{primary.address}:{primary.port}"
+    system.heal()
+    assert sizes(system, [primary, replica]) == [KEYS + 1] * 2
+
+
+@pytest.mark.variants
+@each(ALONE, VOTING)
+def test_a_witness_that_has_missed_the_last_write_does_not_prevail(simulate, shape):
+    system, primary, replica = leave_alone(simulate, shape, "is killed", 4000)
+    system.world.cut([primary], system.sentinels[:1] or system.shards[1][:1])
+    fill(system, primary, "second")
+    primary.kill()
+    replica.start()
+    system.world.run(8000)
+    assert promoted_at(replica) == []
+
+
+@pytest.mark.release
+def test_voters_tell_sentinels_that_have_never_seen_the_primary(simulate):
+    system, primary, replica = leave_alone(simulate, WATCHED, "is cut off", 14_000)
+    for server in (primary, *system.sentinels):
+        server.kill()
+    expect_failover(system, primary, replica)
+
+
+@pytest.mark.variants
+@each(ALONE, VOTING)
+def test_seeds_notice_a_needless_wait(simulate, shape):
+    system = simulate(shape)
+    _, replica = system.shards[0]
+    setting = ("replica-priority", 0) if shape.sentinels else ("cluster-replica-no-failover", "yes")
+    demand(system, replica, "CONFIG", "SET", *setting)
+    with pytest.raises(BrokenRule, match=r"^needless wait: a2"):
+        check_idle_shard(system, "is cut off", Random(1))
+
+
+@pytest.mark.interpreted
+def test_seeds_notice_if_hellos_count_as_writes(simulate, monkeypatch):
+    check_idle_shard(simulate(ALONE), "is cut off", Random(1))
+    monkeypatch.setattr("trivet_node.server.replication.witnesses.info_fields", lambda _: [])
+    with pytest.raises(BrokenRule, match=r"^needless wait: a2"):
+        check_idle_shard(simulate(ALONE), "is cut off", Random(1))
