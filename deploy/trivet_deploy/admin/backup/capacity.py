@@ -41,8 +41,8 @@ _TABLE_BYTES: Final = 8
 _CONNECTION_BYTES: Final = 128 * 1024
 # What Redis 7.0 needs beyond Trivet. Its allocator rounds sizes up by as much as a quarter.
 _REDIS_ROUNDING: Final = 1.25
-_REDIS_KEY_BYTES: Final = 24
-_REDIS_EXPIRY_BYTES: Final = 32
+_REDIS_KEY_BYTES: Final = 48
+_REDIS_EXPIRY_BYTES: Final = 56
 _REDIS_MEMBER_BYTES: Final = {b"hashtable": 48, b"skiplist": 16}
 # It stays after a flush, and has no field in INFO: above all a histogram of latencies for each command.
 _REDIS_UNLISTED_BYTES: Final = 512 * 1024
