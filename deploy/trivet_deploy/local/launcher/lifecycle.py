@@ -290,7 +290,7 @@ def stop(folder: Path, plan: ClusterPlan, processes: dict[str, ProcessId]) -> No
     problems: dict[str, str] = {}
     for servers in ((*plan.proxies, *plan.sentinels), plan.own_nodes):
         chosen = {each.name: processes[each.name] for each in servers if each.name in processes}
-        problems |= stop_all(chosen, _show_progress, partial(trio.run, _ask_about_shutdown, plan))
+        problems |= stop_all(chosen, _show_progress, lambda name: trio.run(_ask_about_shutdown, plan, name))
     lines = []
     for name, problem in problems.items():
         lines.append(f"{name} {problem}. The end of its log:\n{log_tail(log_path(folder, name))}")
