@@ -118,6 +118,9 @@ class _Run:
         if plan.heavy_work is not None:
             check_heavy_work(self._system, plan.heavy_work, world.random_for("heavy work"))
         if plan.idle_absence is not None and not self._system.was_sync:
+            # A client of the stopped load may still be in the middle of a conversation that ends with a write.
+            world.cut([scene.load.machine], self._system.nodes)
+            world.run(_AFTER_FAULTS_MS)
             check_idle_shard(self._system, plan.idle_absence, world.random_for("idle shard"))
 
     def _let_machines_stay_away(self) -> None:
