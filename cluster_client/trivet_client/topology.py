@@ -1,12 +1,13 @@
 """The topology: an immutable map from slots to shards, made of CLUSTER SHARDS or CLUSTER SLOTS.
 
 A failed primary stays in the map until another node serves its slots. `failed` contains its address, so that callers
-wait for the next topology and do not try to connect.
+wait for the next topology and do not try to connect. A primary that has lost its address counts as failed, at NOWHERE.
+Without it, its slots would seem unassigned, and DBSIZE or a scan would silently leave them out.
 (Redis commands CLUSTER SHARDS, CLUSTER SLOTS; Redis Cluster specification, "MOVED Redirection".)
 """
 
 import warnings
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 from itertools import compress
 from operator import is_not
@@ -16,8 +17,11 @@ from attrs import field, frozen
 
 from trivet_client.slots import SLOT_COUNT
 from trivet_wire.addresses import Address
-from trivet_wire.cluster_shards import parse_shards, readable_entries, slot_range
+from trivet_wire.cluster_shards import Shard as ListedShard
+from trivet_wire.cluster_shards import readable_entries, slot_range
 from trivet_wire.reply_reader import Reply
+
+NOWHERE: Final = Address("", 0)
 
 
 @frozen
@@ -38,7 +42,8 @@ class Topology:
 
     # For each slot, the shard that serves it, or None.
     owners: tuple[Shard | None, ...] = field(repr=False, eq=False)
-    # The nodes that count as failed. A failed primary stays in the map until another node serves its slots.
+    # The nodes that count as failed. A failed primary stays in the map until another node serves its slots. If it has
+    # lost its address to a new node, its host is empty and its port is 0.
     failed: frozenset[Address] = frozenset()
     # (first slot, owner) of each range of slots with one owner. Two topologies compare these, for speed.
     ranges: tuple[tuple[int, Shard | None], ...] = field(init=False)
@@ -79,10 +84,11 @@ class Topology:
 
     def remapped(self, remap: Callable[[Address], Address]) -> "Topology":
         """Return the topology with `remap(address)` in the place of each address."""
+        new = {each: each if each == NOWHERE else remap(each) for each in sorted(self.addresses | self.failed)}
         owners: list[Shard | None] = []
         for (first, shard), (end, _) in zip(self.ranges, [*self.ranges[1:], (SLOT_COUNT, None)], strict=True):
-            owners += [shard and Shard(remap(shard.primary), tuple(map(remap, shard.replicas)))] * (end - first)
-        return Topology(tuple(owners), frozenset(map(remap, self.failed)))
+            owners += [shard and Shard(new[shard.primary], tuple(new[each] for each in shard.replicas))] * (end - first)
+        return Topology(tuple(owners), frozenset(new[each] for each in self.failed))
 
     @property
     def stretches(self) -> tuple[tuple[int, Shard | None], ...]:
@@ -121,35 +127,43 @@ class Member:
     address: Address
 
 
-def topology_from_shards(reply: Reply, asked: Address) -> Topology:
-    """Return the topology in a reply to CLUSTER SHARDS from the node at `asked`. Raises NoSlots."""
+def topology_from_shards(shards: Sequence[ListedShard]) -> Topology:
+    """Return the topology in a parsed reply to CLUSTER SHARDS. Raises NoSlots."""
     owners: list[Shard | None] = [None] * SLOT_COUNT
-    shards = parse_shards(reply, asked)
     for shard in shards:
-        if shard.primary is None:
-            continue
         replicas = tuple(sorted(node.endpoint for node in shard.nodes if node.is_online and not node.is_primary))
-        owner = Shard(shard.primary.endpoint, replicas)
+        owner = Shard(NOWHERE if shard.primary is None else shard.primary.endpoint, replicas)
         for first, last in shard.slots:
             owners[first : last + 1] = [owner] * (last + 1 - first)
-    failed = {node.endpoint for shard in shards for node in shard.nodes if node.has_failed}
-    # The cluster can still list a failed node at the address that its successor has now.
-    serving = {node.endpoint for shard in shards if shard.slots for node in shard.nodes if node.is_online}
-    return _topology(owners, failed - serving)
+    return _topology(owners, _failed(shards))
 
 
-def members_from_shards(reply: Reply, asked: Address) -> list[Member]:
-    shards = parse_shards(reply, asked)
+def members_from_shards(shards: Sequence[ListedShard]) -> list[Member]:
     return [Member(node.id, node.endpoint) for shard in shards if shard.slots for node in shard.nodes]
 
 
-def topology_from_slots(reply: Reply, asked: Address) -> Topology:
-    """Return the topology in a reply to CLUSTER SLOTS from the node at `asked`. Raises NoSlots."""
+def may_hide_slots(shards: Sequence[ListedShard]) -> bool:
+    """After a failover, Redis 7.2.4 lists a shard with the slots of its former primary, which has none."""
+    listed = sum(last + 1 - first for shard in shards for first, last in shard.slots)
+    return listed < SLOT_COUNT and any(shard.primary is not None and not shard.slots for shard in shards)
+
+
+def _failed(shards: Sequence[ListedShard]) -> set[Address]:
+    failed = {node.endpoint for shard in shards for node in shard.nodes if node.has_failed}
+    # The cluster can still list a failed node at the address that its successor has now.
+    return failed - {node.endpoint for shard in shards if shard.slots for node in shard.nodes if node.is_online}
+
+
+def topology_from_slots(reply: Reply, asked: Address, shards: Sequence[ListedShard] = ()) -> Topology:
+    """Return the topology in a reply to CLUSTER SLOTS from the node at `asked`. Raises NoSlots.
+
+    Only the `shards` of CLUSTER SHARDS can tell which nodes have failed.
+    """
     owners: list[Shard | None] = [None] * SLOT_COUNT
     for (first, last), (primary, *replicas) in _ranges_with_members(reply, asked):
-        owner = Shard(primary.address, tuple(sorted(replica.address for replica in replicas)))
+        owner = Shard(primary.address, tuple(sorted({replica.address for replica in replicas} - {NOWHERE})))
         owners[first : last + 1] = [owner] * (last + 1 - first)
-    return _topology(owners, set())
+    return _topology(owners, _failed(shards))
 
 
 def members_from_slots(reply: Reply, asked: Address) -> list[Member]:
@@ -157,14 +171,12 @@ def members_from_slots(reply: Reply, asked: Address) -> list[Member]:
 
 
 def _ranges_with_members(reply: Reply, asked: Address) -> list[tuple[tuple[int, int], list[Member]]]:
-    """Return the rows of CLUSTER SLOTS whose primary has an address. The primary is the first of the members."""
+    """Return the readable rows of CLUSTER SLOTS. The primary is the first of the members."""
 
     def member(node: Reply) -> Member:
         host, port, *further = node
-        if not port:
-            raise ValueError("another node has taken the address")
         # A node that does not know its own host has the host that we asked.
-        address = Address((host or b"").decode().strip("?") or asked.host, int(port))
+        address = Address((host or b"").decode().strip("?") or asked.host, int(port)) if port else NOWHERE
         # Some proxies send no IDs.
         return Member(further[0].decode() if further and further[0] else str(address), address)
 
@@ -176,4 +188,5 @@ def _ranges_with_members(reply: Reply, asked: Address) -> list[tuple[tuple[int, 
 def _topology(owners: list[Shard | None], failed: set[Address]) -> Topology:
     if not any(owners):
         raise NoSlots("the node knows of no served slot")
-    return Topology(tuple(owners), frozenset(failed))
+    topology = Topology(tuple(owners), frozenset(failed))
+    return Topology(topology.owners, topology.failed | {NOWHERE}) if NOWHERE in topology.primaries else topology

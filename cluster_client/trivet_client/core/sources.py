@@ -9,8 +9,10 @@ from trivet_client.core.membership import Membership
 from trivet_client.errors import AuthenticationError
 from trivet_client.options import Options
 from trivet_client.topology import (
+    NOWHERE,
     Member,
     Topology,
+    may_hide_slots,
     members_from_shards,
     members_from_slots,
     single_shard,
@@ -18,7 +20,7 @@ from trivet_client.topology import (
     topology_from_slots,
 )
 from trivet_wire.addresses import Address
-from trivet_wire.cluster_shards import readable_entries
+from trivet_wire.cluster_shards import parse_shards, readable_entries
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply, Reply
 
@@ -94,25 +96,29 @@ class ClusterSource:
         self._startup_nodes = startup_nodes
 
     def candidates(self, known: Topology) -> set[Address]:
-        return {*self._startup_nodes, *self.membership.addresses, *known.addresses}
+        return {*self._startup_nodes, *self.membership.addresses, *known.addresses} - {NOWHERE}
 
     def question(self, address: Address, options: Options) -> Question:
-        """Ask by CLUSTER SHARDS, which names failed nodes, or by CLUSTER SLOTS if the server refuses that."""
+        """Ask by CLUSTER SHARDS, which names failed nodes, and by CLUSTER SLOTS if that is refused or incomplete."""
+        shards = None
         # SHARDS has two ports for a node, and a remapped address does not show which of them is for TLS.
         if options.tls is None or options.address_remap is None:
             (reply,) = yield [("CLUSTER", "SHARDS")]
+            shards = None if isinstance(reply, ErrorReply) else parse_shards(reply, address)
+        if shards is None or may_hide_slots(shards):
+            (reply,) = yield [("CLUSTER", "SLOTS")]
             if not isinstance(reply, ErrorReply):
-                return _answer(topology_from_shards(reply, address), members_from_shards(reply, address), options)
-        (reply,) = yield [("CLUSTER", "SLOTS")]
-        if isinstance(reply, ErrorReply):
-            raise _refusal(reply)
-        return _answer(topology_from_slots(reply, address), members_from_slots(reply, address), options)
+                topology = topology_from_slots(reply, address, shards or ())
+                return _answer(topology, members_from_slots(reply, address), options)
+            if shards is None:
+                raise _refusal(reply)
+        return _answer(topology_from_shards(shards), members_from_shards(shards), options)
 
 
 def _answer(topology: Topology, members: list[Member], options: Options) -> Answer:
     primaries = set(topology.primaries)
     membership = Membership(
-        addresses=frozenset(map(options.remap, {each.address for each in members} - topology.failed)),
+        addresses=frozenset(map(options.remap, {each.address for each in members} - topology.failed - {NOWHERE})),
         ids=frozenset(each.id for each in members),
         primary_ids=frozenset(each.id for each in members if each.address in primaries),
     )

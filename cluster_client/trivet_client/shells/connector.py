@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from trivet_client.options import Options
+from trivet_client.topology import NOWHERE
 from trivet_wire.addresses import Address
 
 # Keep-alive probes find a blocked connection that a firewall has forgotten.
@@ -19,6 +20,8 @@ Targets = list[tuple[int, str | tuple[object, ...]]]
 
 def look_up(address: Address) -> Targets:
     """Raises OSError, or ValueError for an impossible name."""
+    if address == NOWHERE:
+        raise ConnectionError("the cluster knows no address of this node")
     if address.port == 0:
         return [(socket.AF_UNIX, address.host)]
     found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
