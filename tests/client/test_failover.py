@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.client_checks import PATIENCE_S, around_one_fault, blocked_clients, eventually, first_message
 from tests.support.clusters import kit_cluster
+from tests.support.damage import SERVERS, damageable
 from tests.support.processes import require_redis_server, wait_until
 from tests.support.shells import SHELLS
 from tests.support.tools import NEWER_SERVERS, newer_server
@@ -189,3 +190,21 @@ def test_clusters_of_newer_servers(name):
     require_redis_server()
     with kit_cluster("redis", DOWN_AFTER_MS, program=str(newer_server(name))) as cluster:
         Failover(cluster, signal.SIGKILL).run()
+
+
+_ALL_AT_ONCE = "open_slot shake_hands empty_replica"
+
+
+@pytest.mark.variants
+@pytest.mark.parametrize(
+    ("server", "states", "number"),
+    [
+        *((server, _ALL_AT_ONCE, number) for server in SERVERS for number in (signal.SIGKILL, signal.SIGSTOP)),
+        *((server, state, signal.SIGKILL) for server in SERVERS for state in ("replace_primary", "pause_replica")),
+    ],
+)
+def test_a_failover_while_another_shard_is_damaged(server, states, number, tmp_path):
+    with damageable(server, tmp_path) as damage:
+        for state in states.split():
+            getattr(damage, state)()
+        Failover(damage.cluster, number).run()
