@@ -254,8 +254,7 @@ def _note_position(sentinel: Sentinel, group: Group, node: Node, fields: dict[st
     if _knows_latest_history(sentinel, group, node, fields):
         group.history_id = node.history_ids[0]
         if node is group.primary:
-            last_write = fields.get("last_write_offset")
-            sightings.note_primary(sentinel, group, None if last_write is None else _number(last_write))
+            sightings.note_primary(sentinel, group, fields)
     if node.role == "slave":
         sightings.note_replica(sentinel, group, node)
         copies.note_final_point(sentinel, group, node)

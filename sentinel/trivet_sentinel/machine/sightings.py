@@ -1,8 +1,8 @@
 """Collects the evidence of what a replica lacks: positions in the stream at which someone has seen the primary.
 
 A replica cannot know what it has missed. After a pause, or behind a network that drops packets, its link looks sound.
-So each INFO of the primary is a sighting of its last write. PINGs, hellos and expiries are no writes, but Redis and
-earlier releases tell only the end of their stream. A replica must have reached:
+So each INFO of the primary is a sighting of its last write. PINGs, hellos and expiries are no writes. A replica must
+have reached:
 
 - each sighting from the time in which the replica was down;
 - each sighting that is older than the permitted lag, counted back from the primary's last service.
@@ -30,6 +30,8 @@ from trivet_wire.reply_parsing import as_dict
 MISSED_FIELD: Final = "missed-position"
 # A replica may lag by so many times down-after-milliseconds. Redis permits a broken link for that time.
 _LAG_FACTOR: Final = 10
+# Each write raises the first of these fields of INFO. Whatever resets that one changes another.
+_COUNTERS: Final = ("rdb_changes_since_last_save", "rdb_last_save_time", "rdb_saves", "run_id", "master_replid")
 
 
 def lacks_writes(group: Group, node: Node, lineage: Lineage) -> bool:
@@ -80,13 +82,19 @@ def _lag_limit_ms(group: Group) -> int:
     return min(served_ms, group.primary.missing_since_ms() or served_ms) - _LAG_FACTOR * group.settings.down_after_ms
 
 
-def note_primary(sentinel: Sentinel, group: Group, last_write: int | None) -> None:
-    """Call this after an INFO in which the primary has that role. `last_write` is None if the INFO does not tell it."""
-    primary = group.primary
-    end = primary.offset if last_write is None else last_write
+def note_primary(sentinel: Sentinel, group: Group, fields: dict[str, str]) -> None:
+    """Call this with the fields of an INFO in which the primary has that role."""
+    primary, told = group.primary, fields.get("last_write_offset", "")
+    counters = tuple(fields[name] for name in _COUNTERS) if all(name in fields for name in _COUNTERS) else ()
+    if told.isdecimal():
+        end = int(told)
+    elif counters and group.sightings and group.sightings[-1].counters == counters:
+        # Redis and earlier releases do not tell their last write, but there has been none since the previous INFO.
+        end = group.sightings[-1].lineage[0].offset
+    else:
+        end = primary.offset
     lineage = tuple(Position(history_id, min(offset, end)) for history_id, offset in primary.lineage)
-    is_final = last_write is not None and primary.is_connected()
-    _add(sentinel, group, Sighting(sentinel.now_ms, lineage, is_final))
+    _add(sentinel, group, Sighting(sentinel.now_ms, lineage, told.isdecimal() and primary.is_connected(), counters))
 
 
 def receive_write(sentinel: Sentinel, report: str) -> None:

@@ -132,6 +132,8 @@ class Sighting:
     lineage: Lineage
     # The primary will report its next write. So while this sighting is the latest, there is no later write.
     is_final: bool = False
+    # Fields of its INFO of which each write changes at least one; empty if they are unknown.
+    counters: tuple[str, ...] = ()
 
 
 @attrs.define(eq=False)

@@ -93,6 +93,25 @@ def test_voters_tell_sentinels_that_have_never_seen_the_primary(simulate):
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.interpreted
+@pytest.mark.parametrize("writes", [False, True])
+def test_counters_show_the_writes_of_a_primary_that_does_not_tell_its_last_one(simulate, monkeypatch, writes):
+    monkeypatch.setattr("trivet_node.server.replication.witnesses.info_fields", lambda _: [])
+    system = simulate(attrs.evolve(ALONE, settings=DEFAULTS))
+    primary, replica = system.nodes
+    fill(system, primary)
+    system.world.run(2000)
+    system.world.cut([replica], system.others(replica))
+    if writes:
+        fill(system, primary, "second")
+        demand(system, primary, "SAVE")
+    system.world.run(4000)
+    primary.kill()
+    system.heal(without=frozenset([primary]))
+    system.world.run(6000)
+    assert replica.is_primary != writes
+
+
 @pytest.mark.variants
 @each(ALONE, VOTING)
 def test_seeds_notice_a_needless_wait(simulate, shape):
@@ -108,5 +127,6 @@ def test_seeds_notice_a_needless_wait(simulate, shape):
 def test_seeds_notice_if_hellos_count_as_writes(simulate, monkeypatch):
     check_idle_shard(simulate(ALONE), "is cut off", Random(1))
     monkeypatch.setattr("trivet_node.server.replication.witnesses.info_fields", lambda _: [])
+    monkeypatch.setattr("trivet_sentinel.machine.sightings._COUNTERS", ())
     with pytest.raises(BrokenRule, match=r"^needless wait: a2"):
         check_idle_shard(simulate(ALONE), "is cut off", Random(1))
