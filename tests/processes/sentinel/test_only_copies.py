@@ -143,7 +143,7 @@ def test_a_replica_that_was_paused_waits_for_its_primary(store):
     # More than the sockets hold.
     for number in range(KEYS):
         assert store.primary.call("SET", f"{A}large{number}", bytes(300_000)) == b"OK"
-    offset = int(info(store.primary)["master_repl_offset"])
+    offset = int(info(store.primary)["last_write_offset"])
 
     def has_seen_all(sentinel):
         names = [as_dict(group)[b"name"] for group in sentinel.call("SENTINEL", "MASTERS")]
