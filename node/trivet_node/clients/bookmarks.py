@@ -12,7 +12,7 @@ EVENTS_MARK: Final = b"trivet-events"
 
 @final
 class SharedEvents:
-    """The two parts of notify-keyspace-events: see server/replication/shared_events.py."""
+    """The two parts of notify-keyspace-events: see server/connections/shared_events.py."""
 
     def __init__(self) -> None:
         # None until a proxy has set a value.

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.tunnels import Scene
-from trivet_node.server.replication import shared_events
+from trivet_node.server.connections import shared_events
 
 NAME = "notify-keyspace-events"
 

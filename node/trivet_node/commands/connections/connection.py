@@ -26,10 +26,10 @@ from trivet_node.command import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, ST
 from trivet_node.receipts.records import MARK
 from trivet_node.scripting.shared import SCRIPTS_MARK
 from trivet_node.search.catalog import SEARCH_MARK
+from trivet_node.server.connections import shared_events
 from trivet_node.server.connections.acl import log_in
 from trivet_node.server.execution import receipts
 from trivet_node.server.modules import module_versions
-from trivet_node.server.replication import shared_events
 from trivet_node.server.scripting import sharing
 from trivet_node.server.search import sharing as search
 from trivet_node.server.state import Server

@@ -12,8 +12,8 @@ from trivet_node.config.options import Setting, list_without_effect
 from trivet_node.config.settings import SETTINGS
 from trivet_node.metrics.counters import Stats
 from trivet_node.server.config import apply_settings
+from trivet_node.server.connections import shared_events
 from trivet_node.server.persistence import aof
-from trivet_node.server.replication import shared_events
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_wire import errors

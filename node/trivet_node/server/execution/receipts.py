@@ -18,8 +18,8 @@ from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.records import ALL_CLOSED, CLOSED, MARK, Record, decode, encode_ping
 from trivet_node.receipts.references import restore
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
+from trivet_node.server.connections import shared_events
 from trivet_node.server.execution import large_replies, old_receipts
-from trivet_node.server.replication import shared_events
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
