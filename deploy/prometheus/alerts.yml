@@ -25,6 +25,11 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.rule }} in the cluster of {{ $labels.instance }}. Run `trivet cluster check`."
+      # Under load, only some samples can prove a difference, so TrivetCritical may never see it for a whole minute.
+      - alert: TrivetCopiesDiffer
+        expr: sum_over_time(trivet_problems{rule="copies-differ"}[15m]) >= 3
+        annotations:
+          summary: "A replica in the cluster of {{ $labels.instance }} differs from its primary. Run `trivet cluster check --data`."
       - alert: TrivetNodeRestarts
         expr: resets(trivet_uptime_seconds[30m]) >= 3
         labels: {severity: warning}

@@ -4,58 +4,100 @@ import json
 from itertools import groupby
 from typing import Any, Final
 
+import attrs
 import click
 import trio
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
+from trivet_deploy.admin.monitoring.comparison.walk import compare_data
 from trivet_deploy.admin.monitoring.health import report, rules
 from trivet_deploy.admin.monitoring.monitor import open_monitor
-from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.admin.monitoring.samples import SILENCE_MAX_MS, Comparison, FleetSample
 from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS
 from trivet_deploy.admin.monitoring.views import CRITICAL, OK, WARNING, colored
 from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.connection import describe
+from trivet_deploy.admin.queries.key_counts import key_counts
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
 from trivet_deploy.tables import Terminal, echo, printable
 from trivet_node.system.installation import interpreted_notice
+from trivet_wire.failures import unwrap_group
+from trivet_wire.units import MS_PER_S
 
 _UNKNOWN: Final = "unknown"
 # As for the plugins of Nagios and Icinga.
 _EXIT_STATUS: Final = {OK: 0, WARNING: 1, CRITICAL: 2, _UNKNOWN: 3}
+_PAUSE_MS: Final = 100
+# After this time, a link that was broken at the start has a PING that is overdue.
+_OBSERVATION_MIN_S: Final = SILENCE_MAX_MS / MS_PER_S + 1.5
 
 
 @click.command("check")
 @target_options
 @ignore_option
+@click.option(
+    "--data", is_flag=True, help="Also compare each replica's data with its primary's, and name the keys that differ."
+)
+@click.option(
+    "--pause-ms",
+    type=click.IntRange(0, 1000),
+    metavar="MS",
+    help="To compare keys that change all the time, --data may hold the writes of their primary back for this long "
+    f"at a time. The default is {_PAUSE_MS}. With 0, it reports such keys as not compared.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the findings as JSON.")
-def check(*, ignored: tuple[str, ...], as_json: bool, **common: Any) -> None:
+def check(*, ignored: tuple[str, ...], data: bool, pause_ms: int | None, as_json: bool, **common: Any) -> None:
     """Name what endangers the data, and what to do. It changes nothing.
 
     HOST:PORT is any node or sentinel. Without it, check a cluster of `trivet up`.
     The exit status is 0 without problems, 1 for warnings, 2 for critical problems, and 3 if nothing could be checked.
     """
+    if pause_ms is not None and not data:
+        raise click.UsageError("--pause-ms needs --data")
     try:
-        sample = trio.run(_sample, choose_target(**common))
-    except (click.ClickException, *SERVER_ERRORS) as error:
+        with unwrap_group(KeyboardInterrupt):
+            sample = trio.run(_sample, choose_target(**common), data, _PAUSE_MS if pause_ms is None else pause_ms)
+    except (click.ClickException, KeyboardInterrupt, *SERVER_ERRORS) as error:
         if as_json:
             click.echo(json.dumps({"status": _UNKNOWN, "findings": [], "error": describe(error)}, indent=2))
         echo(f"Error: nothing was checked: {describe(error)}", err=True)
         raise SystemExit(_EXIT_STATUS[_UNKNOWN]) from error
     findings = rules.check(sample, ignored)
     if as_json:
-        click.echo(json.dumps(report.document(findings), indent=2))
+        click.echo(json.dumps(report.document(findings, sample.comparisons), indent=2))
     else:
         _show(sample, findings)
     raise SystemExit(_EXIT_STATUS[report.status(findings)])
 
 
-async def _sample(target: Target) -> FleetSample:
-    async with open_monitor(target.entries, target.options) as monitor:
-        return await monitor.sample()
+async def _sample(target: Target, with_data: bool, pause_ms: int) -> FleetSample:
+    async with open_monitor(target.entries, target.options, target.proxies) as monitor:
+        end_s = trio.current_time() + _OBSERVATION_MIN_S
+        sample = await monitor.sample()
+        if not with_data:
+            return sample
+        comparisons = await _compare(sample, target, pause_ms)
+        await trio.sleep_until(end_s)
+        # The comparison can take long, and the verdict must hold at its end.
+        return attrs.evolve(await monitor.sample(), comparisons=comparisons)
+
+
+async def _compare(sample: FleetSample, target: Target, pause_ms: int) -> list[Comparison]:
+    total = sum(sum(key_counts(node.info).values()) * len(sample.replicas_of(node)) for node in sample.owners)
+    console = Terminal(stderr=True)
+    columns = ("Comparing keys", BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
+    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
+        task = progress.add_task("", total=total)
+        return await compare_data(sample, target.options, pause_ms, lambda keys: progress.advance(task, keys))
 
 
 def _show(sample: FleetSample, findings: list[rules.Finding]) -> None:
     console = Terminal(soft_wrap=True, highlight=False)
     console.print(f"{report.summary(findings)} (nodes: {len(sample.nodes)}, sentinels: {len(sample.sentinels)})")
+    if sample.comparisons is not None:
+        begun = [each for each in sample.comparisons if each.primary is not None]
+        keys, pauses = sum(each.keys for each in begun), sum(each.pauses for each in begun)
+        console.print(f"data read (replicas: {len(begun)}, keys: {keys:,}, pauses of writes: {pauses:,})")
     for (rule, advice), found in groupby(findings, lambda finding: (finding.rule, finding.advice)):
         console.print()
         for finding in found:

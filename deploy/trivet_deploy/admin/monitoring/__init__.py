@@ -9,6 +9,7 @@ families        a sample of all servers as metrics of Prometheus; no I/O
 load            the operations of applications; no I/O
 overview        two samples as a table with rates; no I/O
 health/         what endangers the data; no I/O
+comparison/     compares the data of replicas with those of their primaries
 failovers       the last failovers as a table; no I/O
 hot_keys        the most used keys as a table
 views           the form of all tables, and how a terminal shows them

@@ -13,6 +13,7 @@ from prometheus_client.metrics_core import Metric
 from trivet_deploy.admin.monitoring.health.rules import RULES, check
 from trivet_deploy.admin.monitoring.load import operation_counts
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample
+from trivet_deploy.admin.queries.certificates import seconds_left
 from trivet_deploy.admin.queries.proxy_view import primary_of, sentinels_of
 from trivet_wire.units import US_PER_S
 
@@ -114,7 +115,16 @@ def families(sample: FleetSample, ignored: Collection[str] = ()) -> Iterator[Met
     yield from _command_families(sample)
     yield from _sentinel_families(sample)
     yield from _proxy_families(sample)
+    yield _certificates(sample)
     yield _problems(sample, ignored)
+
+
+def _certificates(sample: FleetSample) -> Metric:
+    left = _gauge("certificate_expiry_seconds", "Time until a certificate expires.", "server", "certificate")
+    for _, server in sample.servers:
+        for kind, seconds in seconds_left(server.info).items():
+            left.add_metric([str(server.address), kind], seconds)
+    return left
 
 
 def _problems(sample: FleetSample, ignored: Collection[str]) -> Metric:
@@ -212,6 +222,7 @@ def _sentinel_families(sample: FleetSample) -> Iterator[Metric]:
     up = _gauge("sentinel_up", "Whether the sentinel answers.", "sentinel")
     tilt = _gauge("sentinel_tilt", "Whether the sentinel distrusts its clock, and does not act.", "sentinel")
     epoch = _gauge("sentinel_epoch", "The latest epoch that the sentinel knows.", "sentinel")
+    write_ok = _gauge("sentinel_write_ok", "Whether the sentinel can write its file, and so can vote.", "sentinel")
     primary_up = _gauge(
         "sentinel_primary_up", "Whether the sentinel regards a primary as up.", "sentinel", "shard", "primary"
     )
@@ -225,11 +236,13 @@ def _sentinel_families(sample: FleetSample) -> Iterator[Metric]:
         tilt.add_metric([name], int(sentinel.info["sentinel_tilt"]))
         if "sentinel_current_epoch" in sentinel.info:
             epoch.add_metric([name], int(sentinel.info["sentinel_current_epoch"]))
+        if "sentinel_last_save_status" in sentinel.info:
+            write_ok.add_metric([name], _number(sentinel.info["sentinel_last_save_status"]))
         for shard in sentinel.numbered("master").values():
             primary_up.add_metric([name, shard["name"], shard["address"]], shard["status"] == "ok")
             replicas.add_metric([name, shard["name"]], int(shard["slaves"]))
             others.add_metric([name, shard["name"]], int(shard["sentinels"]))
-    yield from (up, tilt, epoch, primary_up, replicas, others)
+    yield from (up, tilt, epoch, write_ok, primary_up, replicas, others)
 
 
 def _proxy_families(sample: FleetSample) -> Iterator[Metric]:

@@ -2,8 +2,9 @@
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from typing import Final
+from typing import Final, TypeVar
 
+import attrs
 import trio
 
 from trivet_client import Options
@@ -11,7 +12,9 @@ from trivet_deploy.admin.monitoring.reach import with_reach
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample, SentinelSample
 from trivet_deploy.admin.monitoring.sampling import sample_node, sample_proxy, sample_sentinel
 from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, Servers, find_servers
+from trivet_deploy.admin.queries import certificates
 from trivet_deploy.admin.queries.connection import ConnectionPool
+from trivet_deploy.admin.queries.key_counts import ask_difference
 from trivet_wire.addresses import Address
 
 # How often to look for new servers.
@@ -19,6 +22,8 @@ _SEARCH_INTERVAL_S: Final = 10.0
 # Rates are measured between samples that are at least this far apart, and at most that far.
 _RATE_INTERVAL_S: Final = 1.0
 _RATE_INTERVAL_MAX_S: Final = 30.0
+
+S = TypeVar("S", bound=Sample)
 
 
 class Monitor:
@@ -32,6 +37,8 @@ class Monitor:
         self._answering: list[Address] = []
         self._searched_at = -_SEARCH_INTERVAL_S
         self._connections = ConnectionPool(options)
+        # What handshakes have shown since the last search.
+        self._certificates: dict[Address, dict[str, str]] = {}
         # One task at a time can use the connections.
         self._lock = trio.Lock()
         self._pair: tuple[FleetSample, FleetSample] | None = None
@@ -58,13 +65,13 @@ class Monitor:
             proxies: dict[Address, Sample] = {}
 
             async def add_node(address: Address) -> None:
-                nodes[address] = await sample_node(self._connections.get(address))
+                nodes[address] = await self._with_certificate(await sample_node(self._connections.get(address)))
 
             async def add_sentinel(address: Address) -> None:
-                sentinels[address] = await sample_sentinel(self._connections.get(address))
+                sentinels[address] = await self._with_certificate(await sample_sentinel(self._connections.get(address)))
 
             async def add_proxy(address: Address) -> None:
-                proxies[address] = await sample_proxy(self._connections.get(address))
+                proxies[address] = await self._with_certificate(await sample_proxy(self._connections.get(address)))
 
             async with trio.open_nursery() as nursery:
                 for address in self._proxies:
@@ -80,7 +87,29 @@ class Monitor:
                 [sentinels[address] for address in self._servers.sentinels],
                 [proxies[address] for address in self._proxies],
             )
-            return await with_reach(sample, self._connections.get)
+            return await with_reach(await self._with_count_differences(sample), self._connections.get)
+
+    async def _with_certificate(self, server: S) -> S:
+        if self._options.tls is None or server.problem or certificates.seconds_left(server.info):
+            return server
+        if server.address not in self._certificates:
+            self._certificates[server.address] = await certificates.ask_by_handshake(server.address, self._options.tls)
+        return attrs.evolve(server, info={**server.info, **self._certificates[server.address]})
+
+    async def _with_count_differences(self, sample: FleetSample) -> FleetSample:
+        found: dict[Address, str | None] = {}
+
+        async def add_shard(primary: NodeSample) -> None:
+            for replica in sample.replicas_of(primary):
+                pair = [(self._connections.get(node.address), node.info) for node in (primary, replica)]
+                found[replica.address] = await ask_difference(*pair)
+
+        async with trio.open_nursery() as nursery:
+            # A node that is known under two addresses must not get two tasks on its replicas' connections.
+            for primary in {node.info["master_replid"]: node for node in sample.owners}.values():
+                nursery.start_soon(add_shard, primary)
+        nodes = [attrs.evolve(node, count_difference=found.get(node.address)) for node in sample.nodes]
+        return attrs.evolve(sample, nodes=nodes)
 
     async def sample_twice(self) -> tuple[FleetSample, FleetSample]:
         """Return an earlier sample and a present one, at least a second apart. Raises what sample() raises."""
@@ -107,6 +136,7 @@ class Monitor:
             if not self._servers.nodes:
                 raise failures[-1]
         self._searched_at = trio.current_time()
+        self._certificates.clear()
         await self._connections.close(keep=(*self._servers.nodes, *self._servers.sentinels, *self._proxies))
 
     async def close(self) -> None:

@@ -23,6 +23,10 @@ SETTINGS: Final = (
     ),
 )
 NO_ANSWER: Final = "no answer"
+# The nodes of a sample answer within two seconds, so clocks that seem this far apart really differ.
+CLOCK_TOLERANCE_S: Final = 5
+# A server that leaves a PING unanswered for this long counts as not heard.
+SILENCE_MAX_MS: Final = 2000
 _COMMAND_PREFIX: Final = "cmdstat_"
 
 
@@ -32,6 +36,7 @@ class Sample:
 
     `refused` are the commands that health rules need, and that the server answered with an error.
     `is_out_of_reach`: it does not answer here, but other servers are connected to it (reach.py).
+    `unheard` are the servers that do not answer this one.
     """
 
     address: Address
@@ -40,6 +45,7 @@ class Sample:
     refused: Sequence[str] = attrs.field(default=(), kw_only=True)
     failovers: Sequence[Failover] = attrs.field(default=(), kw_only=True)
     is_out_of_reach: bool = attrs.field(default=False, kw_only=True)
+    unheard: frozenset[Address] = attrs.field(default=frozenset(), kw_only=True)
 
     def numbered(self, prefix: str) -> dict[str, dict[str, str]]:
         """Return the entries() with names such as `db0`, but not those such as `db0_distrib_strings_sizes`."""
@@ -75,6 +81,8 @@ class NodeSample(Sample):
     settings: Mapping[str, str] = attrs.field(factory=dict)
     # Whether clients need a password, and peers on the cluster bus need nothing.
     has_open_bus: bool = False
+    # For a replica whose number of keys proves that it differs from its primary: both numbers, as a text.
+    count_difference: str | None = None
 
     @property
     def is_primary(self) -> bool:
@@ -94,6 +102,22 @@ class SentinelSample(Sample):
     without_quorum: Sequence[str] = ()
 
 
+@attrs.define
+class Comparison:
+    """What `check --data` has found on one replica. `obstacle` is why the comparison has not begun or not ended.
+
+    `differences` and `skipped` have a reason for each database and key. The key None stands for data outside the keys.
+    """
+
+    replica: Address
+    primary: Address | None = None
+    keys: int = 0
+    pauses: int = 0
+    differences: dict[tuple[int, bytes | None], str] = attrs.Factory(dict)
+    skipped: dict[tuple[int, bytes | None], str] = attrs.Factory(dict)
+    obstacle: str | None = None
+
+
 @attrs.frozen
 class FleetSample:
     """All servers at one moment, in the order of their addresses. `time_s` is that of a monotonic clock."""
@@ -103,6 +127,14 @@ class FleetSample:
     sentinels: Sequence[SentinelSample]
     # Their `info` is that of PROXY INFO.
     proxies: Sequence[Sample] = ()
+    # Only `check --data` has them.
+    comparisons: Sequence[Comparison] | None = None
+
+    @property
+    def servers(self) -> list[tuple[str, Sample]]:
+        """All servers, each after its kind: `node`, `sentinel` or `proxy`."""
+        kinds = {"node": self.nodes, "sentinel": self.sentinels, "proxy": self.proxies}
+        return [(kind, server) for kind, servers in kinds.items() for server in servers]
 
     @property
     def owners(self) -> list[NodeSample]:

@@ -4,12 +4,20 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from trivet_deploy.admin.monitoring.failovers import Failover, parse_timeline
-from trivet_deploy.admin.monitoring.samples import NO_ANSWER, SETTINGS, NodeSample, Sample, SentinelSample
+from trivet_deploy.admin.monitoring.samples import (
+    NO_ANSWER,
+    SETTINGS,
+    SILENCE_MAX_MS,
+    NodeSample,
+    Sample,
+    SentinelSample,
+)
 from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, UnexpectedReply, parsing_replies
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.admin.queries.proxy_view import ask_proxy
 from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict, info_fields
 
@@ -91,12 +99,21 @@ async def _ask_node(server: ServerConnection) -> NodeSample:
         fields,
         refused=[name for name, reply in needed.items() if isinstance(reply, ErrorReply)],
         failovers=await _cluster_failovers(server, known) if known and "trivet_version" in fields else (),
+        unheard=_unheard_nodes(known, int(fields.get("server_time_usec", 0)) // 1000),
         cluster={} if isinstance(cluster, ErrorReply) else info_fields(cluster),
         slots=len(own_view(known).owned_slots()) if known else None,
         view=own_view(known) if known else None,
         durations={} if isinstance(latency, ErrorReply) else _durations(latency),
         settings={} if isinstance(settings, ErrorReply) else pairs(settings),
         has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access)),
+    )
+
+
+def _unheard_nodes(known: list[NodeView], now_ms: int) -> frozenset[Address]:
+    return frozenset(
+        node.address
+        for node in known
+        if node.flags & {"fail", "fail?"} or 0 < node.ping_sent_ms < now_ms - SILENCE_MAX_MS
     )
 
 
@@ -115,25 +132,37 @@ async def _cluster_failovers(server: ServerConnection, known: list[NodeView]) ->
 
 
 async def _ask_sentinel(server: ServerConnection) -> SentinelSample:
-    info = info_fields(await server.call("INFO"))
     try:
         groups = [pairs(each) for each in await server.call("SENTINEL", "MASTERS")]
     except ErrorReply:
-        return SentinelSample(server.address, info, refused=["SENTINEL MASTERS"])
+        return SentinelSample(server.address, info_fields(await server.call("INFO")), refused=["SENTINEL MASTERS"])
     names = [group["name"] for group in groups]
-    replies = await server.call_all([("SENTINEL", asked, name) for name in names for asked in ("CKQUORUM", "TIMELINE")])
-    errors = {
-        name: str(reply) for name, reply in zip(names, replies[::2], strict=True) if isinstance(reply, ErrorReply)
+    replies = {
+        asked: await server.call_all([("SENTINEL", asked, name) for name in names])
+        for asked in ("CKQUORUM", "REPLICAS", "SENTINELS", "TIMELINE")
     }
-    timelines = [reply for reply in replies[1::2] if not isinstance(reply, ErrorReply)]
+    timelines = [reply for reply in replies.pop("TIMELINE") if not isinstance(reply, ErrorReply)]
+    lists = [reply for reply in (*replies["REPLICAS"], *replies["SENTINELS"]) if not isinstance(reply, ErrorReply)]
     return SentinelSample(
         server.address,
-        info,
-        refused=["SENTINEL CKQUORUM"] if any(text.startswith("NOPERM") for text in errors.values()) else [],
+        # CKQUORUM has just made the sentinel try its disk.
+        info_fields(await server.call("INFO")),
+        refused=[f"SENTINEL {asked}" for asked, each in replies.items() if any(_is_error(r, "NOPERM") for r in each)],
         failovers=[failover for reply in timelines for failover in parse_timeline(reply, {})],
+        unheard=frozenset(
+            Address(watched["ip"], int(watched["port"]))
+            for watched in (*groups, *(pairs(entry) for reply in lists for entry in reply))
+            if "s_down" in watched["flags"] or int(watched.get("last-ping-sent", 0)) > SILENCE_MAX_MS
+        ),
         groups=groups,
-        without_quorum=[name for name, text in errors.items() if text.startswith("NOQUORUM")],
+        without_quorum=[
+            name for name, reply in zip(names, replies["CKQUORUM"], strict=True) if _is_error(reply, "NOQUORUM")
+        ],
     )
+
+
+def _is_error(reply: Reply, code: str) -> bool:
+    return isinstance(reply, ErrorReply) and str(reply).startswith(code)
 
 
 def _problem(error: Exception) -> str:

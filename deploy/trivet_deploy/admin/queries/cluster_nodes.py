@@ -25,6 +25,8 @@ class NodeView:
     slots: tuple[str, ...]
     # Whether the link to it is open, and it has answered since the start of the viewing node.
     is_connected: bool = attrs.field(default=True, eq=False)
+    # The Unix time of the oldest PING that it has not answered, or 0.
+    ping_sent_ms: int = attrs.field(default=0, eq=False)
 
     @property
     def name(self) -> str:
@@ -71,7 +73,7 @@ def parse_nodes(reply: bytes, asked: Address) -> list[NodeView]:
 
 def parse_line(line: str, asked: Address) -> NodeView:
     """Parse one line that the node at `asked` sent. An empty host in it stands for that node's host."""
-    node_id, addresses, flags, primary_id, _ping_sent, pong_received, epoch, link_state, *slots = line.split()
+    node_id, addresses, flags, primary_id, ping_sent, pong_received, epoch, link_state, *slots = line.split()
     # This is host:port@bus-port, and in Redis 7 can have `,hostname` behind it.
     address, _, bus_port = addresses.partition(",")[0].partition("@")
     return NodeView(
@@ -83,6 +85,7 @@ def parse_line(line: str, asked: Address) -> NodeView:
         epoch=int(epoch),
         slots=tuple(slots),
         is_connected=link_state == "connected" and pong_received != "0",
+        ping_sent_ms=int(ping_sent),
     )
 
 

@@ -1,17 +1,19 @@
 """Asks the servers of a cluster for their roles and states."""
 
 from collections.abc import Collection, Sequence
+from itertools import permutations
 
 import attrs
 import trio
 from rich.table import Table
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.queries import replaced_files
+from trivet_deploy.admin.queries import certificates, replaced_files
 from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
+from trivet_deploy.admin.queries.key_counts import ask_difference, follows
 from trivet_deploy.admin.queries.proxy_view import ask_proxy, lost_sentinels, primary_of
-from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.admin.queries.sentinel_view import CANNOT_WRITE, can_write, pairs
 from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_addresses, sync_state
 from trivet_deploy.admin.queries.waits import ReportedWait, waits_of_node, waits_of_sentinel
 from trivet_deploy.local.launcher.plan import ClusterPlan
@@ -51,6 +53,7 @@ async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[Serve
     `running` are the processes that the launcher has started. Other processes can also hold the ports.
     """
     rows: dict[str, ServerStatus] = {}
+    infos: dict[ServerConnection, dict[str, str]] = {}
     members = (*plan.nodes, *plan.added, *plan.sentinels, *plan.proxies)
     # The search blocks, so it must end before the timeout of any request begins.
     holders = {
@@ -58,10 +61,20 @@ async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[Serve
         for server in members
         if server.name not in running and plan.is_own_host(server.address.host)
     }
+
+    async def add(server: ServerConnection) -> None:
+        name = server.name
+        rows[name], infos[server] = await _ask_status(server, plan, running.get(name), holders.get(name))
+
     servers = ((server.name, server.address) for server in members)
-    async with server_connections(servers, plan.options.client_options()) as asked, trio.open_nursery() as nursery:
-        for server in asked:
-            nursery.start_soon(_add_status, server, plan, running.get(server.name), holders.get(server.name), rows)
+    async with server_connections(servers, plan.options.client_options()) as asked:
+        async with trio.open_nursery() as nursery:
+            for server in asked:
+                nursery.start_soon(add, server)
+        for primary, replica in permutations(infos.items(), 2):
+            if follows(replica[1], primary[1]) and (difference := await ask_difference(primary, replica)):
+                row = rows[replica[0].name]
+                rows[row.name] = attrs.evolve(row, state=_joined(row.state, f"has {difference}"))
     removed = [node for node in plan.removed if node.name in running]
     return [
         *(rows[server.name] for server in members),
@@ -101,13 +114,17 @@ def _copies(row: ServerStatus) -> list[str]:
     return [f"{len(row.members)}{wait}"] if row.members else []
 
 
-async def _add_status(
+def _joined(state: str, *problems: str) -> str:
+    return ", ".join(text for text in (state, *problems) if text and text != OK) or OK
+
+
+async def _ask_status(
     server: ServerConnection,
     plan: ClusterPlan,
     process: ProcessId | None,
     holder: Holder | None,
-    rows: dict[str, ServerStatus],
-) -> None:
+) -> tuple[ServerStatus, dict[str, str]]:
+    """Return the status of a server, and the fields of its INFO."""
     role, serves, state = "-", "-", DOWN
     info: dict[str, str] = {}
     waits: list[ReportedWait] = []
@@ -120,9 +137,13 @@ async def _add_status(
         try:
             role, serves, state = await _role_of(server, plan)
             if role == "sentinel":
-                waits = waits_of_sentinel(server.address, map(pairs, await server.call("SENTINEL", "MASTERS")))
+                groups = [pairs(each) for each in await server.call("SENTINEL", "MASTERS")]
+                waits = waits_of_sentinel(server.address, groups)
+                # This makes the sentinel try its disk.
+                await server.call_all([("SENTINEL", "CKQUORUM", group["name"]) for group in groups[:1]])
+                info = info_fields(await server.call("INFO"))
             elif role != "proxy":
-                info = info_fields(await server.call("INFO", "replication"))
+                info = info_fields(await server.call("INFO", "replication", "keyspace", "tls"))
                 waits = waits_of_node(server.address, info)
             if holder is not None:
                 pid = holder.pid
@@ -131,13 +152,12 @@ async def _add_status(
                 state = f"does not answer: {describe(error)}"
             elif holder is not None:
                 state = f"its port is in use by {holder}"
-    for problem in filter(None, (sync_state(info), "waits" if waits else "")):
-        state = problem if state == OK else f"{state}, {problem}"
+    disk = "" if can_write(info) else CANNOT_WRITE
+    state = _joined(state, sync_state(info), "waits" if waits else "", disk, *certificates.expiring(info))
     members, wait_ms = (member_addresses(info), average_wait_ms({}, info)) if role == "primary" else ((), None)
     set_aside = [*replaced_files.warnings(server.address, info), *replaced_files.notices(server.address, info)]
-    rows[server.name] = ServerStatus(
-        server.name, server.address.port, pid, role, serves, state, members, wait_ms, waits, set_aside
-    )
+    row = ServerStatus(server.name, server.address.port, pid, role, serves, state, members, wait_ms, waits, set_aside)
+    return row, info
 
 
 async def _role_of(server: ServerConnection, plan: ClusterPlan) -> tuple[str, str, str]:
@@ -173,7 +193,7 @@ async def _proxy(server: ServerConnection) -> tuple[str, str, str]:
     fields = await ask_proxy(server)
     primary, held = primary_of(fields), int(fields["held_clients"])
     problem = "knows no primary" if not primary else f"holds {held} of its clients" if held else ""
-    state = ", ".join(filter(None, (problem, lost_sentinels(fields)))) or OK
+    state = _joined(problem, lost_sentinels(fields), *certificates.expiring(fields))
     return "proxy", f"for {primary}" if primary else "-", state
 
 

@@ -25,6 +25,7 @@ UP = 'up{job="trivet"}'
 NODE_UP = 'trivet_node_up{instance="e", node="a"}'
 CRITICAL = 'trivet_problems{instance="e", rule="disk", severity="critical"}'
 WARNING = 'trivet_problems{instance="e", rule="lag", severity="warning"}'
+DIFFER = 'trivet_problems{instance="e", rule="copies-differ", severity="critical"}'
 ROLE = 'trivet_node_role{instance="e", node="a", role="primary"}'
 KNOWN, ANSWERING = "trivet_proxy_known_sentinels", "trivet_proxy_answering_sentinels"
 HEALTHY = {UP: "1+0x10", NODE_UP: "1+0x10", CRITICAL: "0+0x10", WARNING: "0+0x10"}
@@ -34,6 +35,7 @@ CASES = {
     "TrivetMetricsMissing": ({UP: "1 stale", NODE_UP: "1 stale"}, {NODE_UP: "1 stale 1+0x8"}),
     "TrivetCritical": ({CRITICAL: "0+0x8 1 1"}, {CRITICAL: "0 1 0+0x8"}),
     "TrivetWarning": ({WARNING: "0+0x4 2+0x5"}, {WARNING: "1 1 1 0+0x7"}),
+    "TrivetCopiesDiffer": ({DIFFER: "0 1 0 0 1 0 1 0+0x3"}, {DIFFER: "0 1 0+0x8"}),
     "TrivetNodeRestarts": ({"trivet_uptime_seconds": "90 5 65 5 65 5"}, {"trivet_uptime_seconds": "90 5+60x9"}),
     "TrivetFrequentFailovers": ({ROLE: "1 0 1 0 1"}, {ROLE: "1 0 1 1 1"}),
     "TrivetSlowDisk": ({"trivet_aof_delayed_syncs_total": "0+1x10"}, {"trivet_aof_delayed_syncs_total": "7 7 8+0x8"}),

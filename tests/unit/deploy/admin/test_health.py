@@ -9,8 +9,9 @@ from attrs import evolve
 from trivet_deploy.admin.monitoring.failovers import Failover, merge
 from trivet_deploy.admin.monitoring.health.report import document, findings_view
 from trivet_deploy.admin.monitoring.health.rules import RULES, check
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, SentinelSample
+from trivet_deploy.admin.monitoring.samples import Comparison, FleetSample, NodeSample, SentinelSample
 from trivet_deploy.admin.queries.cluster_nodes import NodeView
+from trivet_deploy.admin.queries.key_counts import proven_difference
 from trivet_wire.addresses import Address
 
 SLOTS = ("0-99", "100-199", "200-16383")
@@ -47,7 +48,33 @@ ACTIVE = {"replication_mode": "sync", "sync_state": "active", "sync_is_member": 
 WEST, EAST = {"availability_zone": "west"}, {"availability_zone": "east"}
 WAITS = {"waits_for": "a:0", "wait_reason": "b:3 has an old copy", "wait_command": "CLUSTER FAILOVER FORCE"}
 WAITING_GROUP = {"name": "shard", "quorum": "2", "flags": "master,s_down", "waits-for": "a:0", "wait-reason": "why"}
+EXPIRY, SERIAL = "tls_{}_cert_expires_in_seconds".format, "tls_{}_cert_serial".format
+CANNOT_WRITE = {"sentinel_last_save_status": "err"}
+
+
+def compared(**of_first_replica: Any) -> FleetSample:
+    first, *others = (Comparison(node(number + 3).address, node(number).address) for number in range(3))
+    return evolve(fleet(), comparisons=[evolve(first, **of_first_replica), *others])
+
+
+def with_clock_ahead(seconds: int) -> FleetSample:
+    return fleet(*(node(n, info={"server_time_usec": f"{1000 + ahead}000000"}) for n, ahead in ((0, 0), (3, seconds))))
+
+
 FAULTS = [
+    ("sentinel-disk", fleet(sentinels="abc", info=CANNOT_WRITE), "a:10 cannot write its file"),
+    ("no-quorum", fleet(sentinels="abc", quorum=3, info=CANNOT_WRITE), "3 sentinels, and can get 2"),
+    ("certificate-urgent", fleet(node(0, info={EXPIRY("server"): "20"})), "a:0: its certificate expires in 20 s"),
+    ("certificate-urgent", fleet(sentinels="abc", info={EXPIRY("ca"): "0"}), "CA certificate has expired"),
+    ("certificate", fleet(node(0, info={EXPIRY("client"): "300000"})), "client certificate expires in 3 days"),
+    ("copies-differ", fleet(node(3, count_difference="5 keys")), "b:3 has 5 keys"),
+    ("copies-differ", compared(differences={(2, b"k\xff"): "how"}), 'a:0: how (1 key: "k\\xff" in database 2)'),
+    ("copies-differ", compared(differences={(0, b"%02d" % n): "how" for n in range(50)}), '"08", "09", ...)'),
+    ("not-compared", compared(skipped={(0, b"k"): "why"}), 'why (1 key: "k")'),
+    ("not-compared", compared(keys=1, obstacle="why"), "b:3 were not all compared: why"),
+    ("not-compared", compared(replica=node(0).address), "b:3 were not compared: it has become a replica"),
+    ("clocks", with_clock_ahead(-60), "b:3 is 60 s behind that of a:0"),
+    ("no-link", fleet(sentinels="abc", unheard={node(3).address}), "sentinel a:10 gets no answer from b:3"),
     (
         "waits-for-data",
         fleet(dead(0), node(3, info=WAITS)),
@@ -104,6 +131,9 @@ FAULTS = [
 ]
 HARMLESS = {
     "as it is": fleet(),
+    "equal data": compared(),
+    "a late reply": with_clock_ahead(2),
+    "valid certificates": fleet(node(0, info={EXPIRY("server"): "2000000", EXPIRY("ca"): "0", SERIAL("ca"): "none"})),
     "sentinels start failovers": fleet(node(3, flag="nofailover"), sentinels="abc"),
     "synchronous": fleet(node(0, info=ACTIVE), node(3, info=ACTIVE), sentinels="abc"),
     "only one zone": fleet(*(node(number, info=WEST) for number in range(6))),
@@ -125,6 +155,23 @@ def test_a_rule_names_its_fault(rule: str, sample: FleetSample, text: str) -> No
 @pytest.mark.parametrize("name", HARMLESS)
 def test_a_healthy_cluster_has_no_findings(name: str) -> None:
     assert check(HARMLESS[name]) == []
+
+
+@pytest.mark.parametrize(
+    ("keys", "copied", "lag_bytes", "proof"),
+    [
+        (1005, 5, 0, "5 keys, but its primary has 1,005"),
+        (1005, 5, 500, "5 keys, but its primary has 1,005"),
+        (5, 1005, -500, "1,005 keys, but its primary has 5"),
+        (5, 5, 0, None),
+        pytest.param(1005, 5, 30_000, None, id="the keys are on their way"),
+        pytest.param(5, 1005, 500, None, id="FLUSHALL is on its way"),
+        pytest.param(1005, 5, -500, None, id="FLUSHALL came between the questions"),
+    ],
+)
+def test_numbers_of_keys_prove_only_what_writes_cannot_explain(keys, copied, lag_bytes, proof) -> None:
+    replica = node(3, info={"db0": f"keys={copied}", "slave_repl_offset": str(50_000_000 - lag_bytes)})
+    assert proven_difference(node(0, info={"db0": f"keys={keys}"}).info, replica.info) == proof
 
 
 def without_cluster(sample: FleetSample) -> FleetSample:

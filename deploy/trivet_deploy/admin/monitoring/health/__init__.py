@@ -6,7 +6,7 @@ rules           the table of rules with their advice, and check()
 copies          rules about replicas
 service         rules about servers and slots that are not available
 quorum          rules about the next failover
-resources       rules about disks, memory and settings
+resources       rules about disks, memory, certificates and settings
 sync            rules about synchronous replication
 report          the findings as a table and as JSON
 """

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample
+from trivet_deploy.admin.queries.sentinel_view import can_write
 from trivet_deploy.admin.queries.sync_view import member_count
 
 
@@ -30,6 +31,14 @@ def no_failover(sample: FleetSample) -> Iterator[str]:
             yield f"no replica would replace {primary.address}: {obstacles[0]}"
 
 
+def no_link(sample: FleetSample) -> Iterator[str]:
+    # server_down() reports those that do not answer here either.
+    answering = {server.address for _, server in sample.servers if not server.problem}
+    for kind, server in sample.servers:
+        if silent := sorted(server.unheard & answering):
+            yield f"{kind} {server.address} gets no answer from {', '.join(map(str, silent))}"
+
+
 def voters_on_one_host(sample: FleetSample) -> Iterator[str]:
     answering, needed = _voters(sample)
     # Other rules report a missing quorum, and a single host.
@@ -53,10 +62,12 @@ def _obstacle(sample: FleetSample, replica: NodeSample) -> str:
 
 
 def _voters(sample: FleetSample) -> tuple[Sequence[Sample], int]:
-    """Return the voters that answer, and how many votes a failover needs."""
+    """Return the voters that answer and can save a vote, and how many votes a failover needs."""
     if sample.sentinels:
         quorums = [int(group["quorum"]) for sentinel in sample.sentinels for group in sentinel.groups]
-        alive = [each for each in sample.sentinels if each.is_out_of_reach or not each.problem]
+        alive = [
+            each for each in sample.sentinels if each.is_out_of_reach or (not each.problem and can_write(each.info))
+        ]
         return alive, max([len(sample.sentinels) // 2 + 1, *quorums])
     size = max((int(node.cluster.get("cluster_size", 0)) for node in sample.nodes), default=0)
     return (sample.owners, size // 2 + 1) if size else ([], 0)

@@ -1,11 +1,13 @@
 """Findings for people and for programs."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import Final
 
 from trivet_deploy.admin.monitoring.health.rules import Finding
+from trivet_deploy.admin.monitoring.samples import Comparison
 from trivet_deploy.admin.monitoring.views import ADVICE, CRITICAL, OK, SEVERITY, WARNING, View
+from trivet_deploy.tables import key_text
 
 _HEADINGS: Final = (SEVERITY, "rule", "problem", ADVICE)
 
@@ -31,10 +33,30 @@ def findings_view(findings: Sequence[Finding]) -> View:
     return View(summary(findings), _HEADINGS, rows)
 
 
-def document(findings: Sequence[Finding]) -> dict[str, object]:
+def document(findings: Sequence[Finding], comparisons: Sequence[Comparison] | None = None) -> dict[str, object]:
     """Return the JSON of `trivet cluster check`."""
     entries = [
         {"rule": each.rule.name, "severity": each.rule.severity, "problem": each.problem, "advice": each.advice}
         for each in findings
     ]
-    return {"status": status(findings), "findings": entries}
+    data = {} if comparisons is None else {"data": [_comparison_entry(each) for each in comparisons]}
+    return {"status": status(findings), "findings": entries, **data}
+
+
+def _comparison_entry(comparison: Comparison) -> dict[str, object]:
+    return {
+        "replica": str(comparison.replica),
+        "primary": None if comparison.primary is None else str(comparison.primary),
+        "keys": comparison.keys,
+        "pauses": comparison.pauses,
+        "differences": _key_entries(comparison.differences),
+        "not_compared": _key_entries(comparison.skipped),
+        "error": comparison.obstacle,
+    }
+
+
+def _key_entries(reasons: Mapping[tuple[int, bytes | None], str]) -> list[dict[str, object]]:
+    return [
+        {"database": database, "key": None if key is None else key_text(key), "reason": reason}
+        for (database, key), reason in reasons.items()
+    ]

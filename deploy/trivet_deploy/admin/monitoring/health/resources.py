@@ -1,4 +1,4 @@
-"""Rules about the disk, the memory and the settings of nodes."""
+"""Rules about the disk, the memory, the certificates and the settings of servers."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -7,6 +7,8 @@ from typing import Final
 from rich.filesize import decimal
 
 from trivet_deploy.admin.monitoring.samples import SETTINGS, FleetSample, NodeSample
+from trivet_deploy.admin.queries import certificates
+from trivet_deploy.admin.queries.sentinel_view import CANNOT_WRITE, can_write
 
 _MEMORY_SHARE_MAX: Final = 0.9
 _DISK_STATUSES: Final = {
@@ -21,6 +23,26 @@ def disk(sample: FleetSample) -> Iterator[str]:
         for field, operation in _DISK_STATUSES.items():
             if node.info.get(field, "ok") != "ok":
                 yield f"the last {operation} failed on {node.address}"
+
+
+def sentinel_disk(sample: FleetSample) -> Iterator[str]:
+    for sentinel in sample.sentinels:
+        if not can_write(sentinel.info):
+            yield f"sentinel {sentinel.address} {CANNOT_WRITE}, so it cannot vote"
+
+
+def certificate_urgent(sample: FleetSample) -> Iterator[str]:
+    return _expiring(sample, 0, certificates.CRITICAL_S)
+
+
+def certificate(sample: FleetSample) -> Iterator[str]:
+    return _expiring(sample, certificates.CRITICAL_S, certificates.WARNING_S)
+
+
+def _expiring(sample: FleetSample, from_s: int, before_s: int) -> Iterator[str]:
+    for kind, server in sample.servers:
+        if texts := list(certificates.expiring(server.info, from_s, before_s)):
+            yield f"{kind} {server.address}: its {', and its '.join(texts)}"
 
 
 def no_persistence(sample: FleetSample) -> Iterator[str]:

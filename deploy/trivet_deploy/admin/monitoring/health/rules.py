@@ -45,6 +45,11 @@ def _advise_on_missing_primary(sample: FleetSample) -> str:
     )
 
 
+_RENEW: Final = (
+    "Replace its files with renewed ones. Trivet loads them by itself, unless tls-auto-reload-interval is 0. "
+    "Otherwise send CONFIG SET tls-cert-file, or restart the server."
+)
+
 RULES: Final = (
     Rule(
         "waits-for-data",
@@ -81,7 +86,7 @@ RULES: Final = (
         "no-quorum",
         CRITICAL,
         quorum.no_quorum,
-        "Start the missing voters, or restore the network between them.",
+        "Start the missing voters, let them write their files, or restore the network between them.",
         needs_all_nodes=True,
     ),
     Rule(
@@ -90,6 +95,9 @@ RULES: Final = (
         resources.disk,
         "Read the node's log. Free or repair its disk, then send BGSAVE or BGREWRITEAOF.",
     ),
+    Rule("sentinel-disk", CRITICAL, resources.sentinel_disk, "Read the sentinel's log. Free or repair its disk."),
+    Rule("copies-differ", CRITICAL, copies.differ, copies.differ_advice),
+    Rule("certificate-urgent", CRITICAL, resources.certificate_urgent, _RENEW),
     Rule(
         "replaced-data",
         WARNING,
@@ -135,6 +143,12 @@ RULES: Final = (
         needs_all_nodes=True,
     ),
     Rule(
+        "no-link",
+        WARNING,
+        quorum.no_link,
+        "If it lasts, check the network and the passwords between these servers. A failover may need this link.",
+    ),
+    Rule(
         "not-in-sync",
         WARNING,
         copies.not_in_sync,
@@ -146,6 +160,13 @@ RULES: Final = (
         copies.lag,
         "Check the replica's CPU time, disk and network. A failover would lose what it lacks.",
     ),
+    Rule(
+        "clocks",
+        WARNING,
+        copies.clocks,
+        "Synchronize the clocks of the hosts. After a failover, keys would expire too early or too late.",
+    ),
+    Rule("certificate", WARNING, resources.certificate, _RENEW),
     Rule(
         "open-slots",
         WARNING,
@@ -193,6 +214,13 @@ RULES: Final = (
         quorum.voters_on_one_host,
         "Spread the voters over at least three hosts.",
         needs_all_nodes=True,
+    ),
+    Rule(
+        "not-compared",
+        WARNING,
+        copies.not_compared,
+        "These data may differ. Remove the cause, and check again. Data that change all the time need a greater "
+        "--pause-ms, or a quieter hour.",
     ),
     Rule(
         "unchecked",

@@ -11,10 +11,9 @@ from trivet_wire.slots import SLOT_COUNT
 
 
 def server_down(sample: FleetSample) -> Iterator[str]:
-    for kind, servers in (("node", sample.nodes), ("sentinel", sample.sentinels)):
-        for server in servers:
-            if server.problem and not server.is_out_of_reach:
-                yield f"{kind} {server.address}: {server.problem}"
+    for kind, server in sample.servers:
+        if server.problem and not server.is_out_of_reach:
+            yield f"{kind} {server.address}: {server.problem}"
 
 
 def waits_for_data(sample: FleetSample) -> Iterator[str]:

@@ -1,0 +1,132 @@
+"""`trivet cluster check --data` names each difference, raises no false alarm, and admits what it has not compared."""
+
+import time
+
+import pytest
+
+from tests.support import verdicts
+from tests.support.commands import run_trivet
+from tests.support.verdicts import Verdict, catch_up, meanwhile, pair_of, run, server_of, tamper, writing
+from trivet_deploy import LocalCluster, LocalSentinels
+from trivet_deploy.admin.monitoring.comparison import walk
+
+
+@pytest.fixture
+def group():
+    with LocalSentinels(server="simulated") as servers:
+        yield servers
+
+
+def entry(group):
+    return group.sentinels[0][1]
+
+
+def fill(server, count, prefix="key"):
+    server.call("MSET", *(word for number in range(count) for word in (f"{prefix}:{number}", 1)))
+
+
+def test_split_copies_are_critical_and_keys_stay_text(group):
+    primary, replica = pair_of(group)
+    primary.call("MSET", b"\x1b[2J[red]\xff\n", 1, "", 1)
+    catch_up(primary, replica)
+    tamper(replica, "FLUSHALL")
+    plain = Verdict(entry(group))
+    assert (plain.status, plain.rules) == (2, {"copies-differ"})
+    assert "has 0 keys, but its primary has 2" in plain.text
+    shown = run_trivet("cluster", "check", primary.address, "--data").stdout
+    assert r'missing on the replica (2 keys: "\x1b[2J[red]\xff\n", "")' in shown
+
+
+@pytest.mark.long
+def test_each_kind_of_difference_is_named(group):
+    verdicts.assert_names_each_difference(group, verdicts.CASES | verdicts.FIELD_CASES | verdicts.JSON_CASES)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sync", [False, pytest.param(True, marks=pytest.mark.release)])
+def test_under_load_only_true_differences_are_named(sync):
+    with LocalSentinels(server="simulated", sync=sync) as group:
+        primary, replica = pair_of(group)
+        wanted = verdicts.prepare_hot_keys(primary, replica)
+        group.slow_down(primary.address.port, 25, replica.address.port)
+        with writing(primary, verdicts.HOT + verdicts.HOT_FIELDS, 0.015):
+            found = Verdict(entry(group), "--data")
+        assert (found.differences, found.skipped, found.rules) == (wanted, {}, set() if sync else {"copies-differ"})
+
+
+@pytest.mark.long
+@pytest.mark.variants
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_without_pauses_a_hot_key_is_not_compared(group, is_refused):
+    primary, replica = pair_of(group)
+    run(primary, "MSET counter 1 calm 1" + "; ACL SETUSER default -client|pause" * is_refused)
+    catch_up(primary, replica)
+    tamper(replica, "SET calm 2")
+    with group.clients_slow(30, replica.address.port), writing(primary, "INCR counter", 0.05):
+        found = Verdict(entry(group), "--data", *(() if is_refused else ("--pause-ms", 0)))
+    assert (list(found.differences), list(found.skipped), found.pauses) == ([(0, "calm")], [(0, "counter")], 0)
+    assert found.rules == {"copies-differ", "not-compared"}
+    assert ("refuses CLIENT PAUSE" in found.text) == is_refused
+
+
+@pytest.mark.long
+def test_numbers_of_keys_tell_split_copies_under_load(group):
+    primary, replica = pair_of(group)
+    fill(primary, 1000)
+    group.slow_down(primary.address.port, 50, replica.address.port)
+    with writing(primary, "SET new:# 1", 0.01):
+        time.sleep(0.2)
+        assert Verdict(entry(group)).text == ""
+        tamper(replica, "FLUSHALL")
+        assert Verdict(entry(group)).rules == {"copies-differ"}
+
+
+@pytest.mark.long
+@pytest.mark.variants
+@pytest.mark.parametrize("permission", ["-scan", "-getrange", "-hscan", "-function", "resetkeys ~other"])
+def test_what_the_user_may_not_read_is_not_compared(group, permission):
+    primary, replica = pair_of(group)
+    run(primary, "SET a 1; HSET b a 1")
+    for server in (primary, replica):
+        run(server, f"ACL SETUSER default {permission}")
+    found = Verdict(entry(group), "--data")
+    assert (found.status, found.rules) == (1, {"not-compared"})
+    assert "NOPERM" in found.text
+
+
+@pytest.mark.long
+def test_a_failover_during_the_comparison_is_no_difference(group):
+    fill(pair_of(group)[0], 1000)
+    with group.clients_slow(100, group.nodes), meanwhile(lambda turn: turn == 1 and group.failover(), 3):
+        found = Verdict(entry(group), "--data")
+    assert "not-compared" in found.rules
+    assert "copies-differ" not in found.rules
+
+
+@pytest.mark.long
+def test_the_comparison_stops_at_its_limit_and_says_so(group, monkeypatch):
+    monkeypatch.setattr(walk, "REPORTED_KEYS_MAX", 20)
+    primary, replica = pair_of(group)
+    fill(primary, 50)
+    catch_up(primary, replica)
+    tamper(replica, "FLUSHALL")
+    found = Verdict(entry(group), "--data")
+    assert (len(found.differences), found.rules) == (20, {"copies-differ", "not-compared"})
+
+
+@pytest.mark.long
+def test_moving_slots_are_no_difference():
+    with LocalCluster(server="simulated") as cluster:
+        for tag in "abc":
+            fill(server_of(cluster, cluster.primary_of(tag)), 20, f"{{{tag}}}")
+        port = cluster.nodes[0].port
+        with cluster.clients_slow(20), meanwhile(lambda turn: turn < 25 and cluster.move_slot("abc"[turn % 3]), 0.05):
+            found = Verdict(port, "--data", "--ignore", "open-slots")
+        assert found.text == ""
+        with cluster.slot_half_moved("{a}:1"):
+            found = Verdict(port, "--data")
+        assert (found.rules, list(found.skipped)) == ({"open-slots", "not-compared"}, [(0, "{a}:1")])
+
+
+def test_a_pause_needs_the_comparison():
+    assert "--pause-ms needs --data" in run_trivet("cluster", "check", "--pause-ms", 5).stderr
