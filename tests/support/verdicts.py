@@ -179,17 +179,18 @@ def wait_until_served(group, keys, timeout_s=60):
     """Wait until some node takes a write for each key, and assert that it still has the key."""
     deadline_s = time.monotonic() + timeout_s
     for key in keys:
-        while not (values := list(_rewritten(group, key))):
+        while not (values := list(replies_of_nodes(group, "SET", key, key, "XX", "KEEPTTL", "GET"))):
             assert time.monotonic() < deadline_s, f"no node takes a write of {key}"
             time.sleep(0.5)
         assert values == [key.encode()], f"{key} is lost"
 
 
-def _rewritten(group, key):
+def replies_of_nodes(group, *request):
+    """Send a request to each running node, and yield the replies that are no errors."""
     for server in group.servers:
         if not server.is_sentinel and server.state == "running":
             with contextlib.suppress(OSError, ErrorReply):
-                yield server.call("SET", key, key, "XX", "KEEPTTL", "GET")
+                yield server.call(*request)
 
 
 def _primary_of(group, key):

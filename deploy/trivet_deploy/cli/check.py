@@ -17,6 +17,7 @@ from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS
 from trivet_deploy.admin.monitoring.views import CRITICAL, OK, WARNING, colored
 from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.connection import describe
+from trivet_deploy.admin.queries.disks import has_tried_disk
 from trivet_deploy.admin.queries.key_counts import key_counts
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
 from trivet_deploy.tables import Terminal, echo, printable
@@ -76,8 +77,8 @@ async def _sample(target: Target, with_data: bool, pause_ms: int) -> FleetSample
         sample = await monitor.sample()
         if not with_data:
             return sample
-        comparisons = await _compare(sample, target, pause_ms)
         await trio.sleep_until(end_s)
+        comparisons = await _compare(await monitor.sample(), target, pause_ms)
         # The comparison can take long, and the verdict must hold at its end.
         return attrs.evolve(await monitor.sample(), comparisons=comparisons)
 
@@ -106,6 +107,8 @@ def _show(sample: FleetSample, findings: list[rules.Finding]) -> None:
     for node in sample.nodes:
         for notice in replaced_files.notices(node.address, node.info):
             echo(notice)
+    if count := sum(not has_tried_disk(server.info) for server in (*sample.nodes, *sample.sentinels) if server.info):
+        echo(f"Disks not tried: {count}. Redis, Valkey and Trivet before 0.7 cannot do that.")
     # This is no finding: tests and small uses need no compiler.
     if count := sum(node.info.get("trivet_build") == "interpreted" for node in sample.nodes):
         advice = interpreted_notice() or "To compile them, install Trivet there with TRIVET_COMPILED=1."

@@ -163,6 +163,9 @@ class ConfigControl:
         """Return the fields of INFO about the loaded certificates. A node without TLS has none."""
         return []
 
+    def try_disk(self) -> None:
+        """Write a small file without a name in the data directory, without an fsync. Raises OSError."""
+
     def read_acl_file(self) -> bytes:
         """Return the text of the ACL file. Raises OSError."""
         raise NotImplementedError

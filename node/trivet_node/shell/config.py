@@ -1,5 +1,6 @@
 """Configuration files, and the effects of CONFIG SET on sockets, the log and the process."""
 
+import io
 import socket
 from pathlib import Path
 
@@ -41,6 +42,10 @@ class NodeConfig(ConfigControl):
 
     def tls_fields(self) -> list[tuple[str, str]]:
         return list(self._tls.contexts.info(self._host).items())
+
+    def try_disk(self) -> None:
+        with self._disk.open_nameless() as trial:
+            self._disk.write_all(trial, [bytes(io.DEFAULT_BUFFER_SIZE)])
 
     def read_acl_file(self) -> bytes:
         return self._disk.read(Path(self._config.aclfile))

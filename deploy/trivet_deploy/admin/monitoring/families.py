@@ -101,6 +101,7 @@ _PROXY_COUNTERS: Final = (
     _Field("proxy_receipts_used", "Lost replies that a receipt has replaced.", "total_receipts_used"),
     _Field("proxy_repeated_requests", "Requests that the proxy has sent again.", "total_repeated_requests"),
     _Field("proxy_unknown_outcomes", "Times that a request may or may not have run.", "total_unknown_outcomes"),
+    _Field("proxy_abandoned_writes", "Times that a client has given up on a late write.", "total_abandoned_writes"),
     _Field("proxy_hold_timeouts", "Times that no primary came within hold-timeout.", "total_hold_timeouts"),
     _Field("proxy_recovered_messages", "Messages that subscribers have got after a break.", "total_recovered_messages"),
     _Field("proxy_lost_subscriptions", "Subscribers closed because of a break.", "total_lost_subscriptions"),

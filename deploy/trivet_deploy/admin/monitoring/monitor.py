@@ -1,7 +1,7 @@
 """Asks all servers for samples, and follows changes of the cluster."""
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar
 
 import attrs
@@ -11,11 +11,12 @@ from trivet_client import Options
 from trivet_deploy.admin.monitoring.reach import with_reach
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample, SentinelSample
 from trivet_deploy.admin.monitoring.sampling import sample_node, sample_proxy, sample_sentinel
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, Servers, find_servers
+from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, Servers, find_servers, parsing_replies
 from trivet_deploy.admin.queries import certificates
 from trivet_deploy.admin.queries.connection import ConnectionPool
 from trivet_deploy.admin.queries.key_counts import ask_difference
 from trivet_wire.addresses import Address
+from trivet_wire.reply_parsing import info_fields
 
 # How often to look for new servers.
 _SEARCH_INTERVAL_S: Final = 10.0
@@ -37,8 +38,8 @@ class Monitor:
         self._answering: list[Address] = []
         self._searched_at = -_SEARCH_INTERVAL_S
         self._connections = ConnectionPool(options)
-        # What handshakes have shown since the last search.
-        self._certificates: dict[Address, dict[str, str]] = {}
+        # The results of _with_trials() since the last search.
+        self._trials: dict[Address, dict[str, str]] = {}
         # One task at a time can use the connections.
         self._lock = trio.Lock()
         self._pair: tuple[FleetSample, FleetSample] | None = None
@@ -65,13 +66,13 @@ class Monitor:
             proxies: dict[Address, Sample] = {}
 
             async def add_node(address: Address) -> None:
-                nodes[address] = await self._with_certificate(await sample_node(self._connections.get(address)))
+                nodes[address] = await self._with_trials(await sample_node(self._connections.get(address)))
 
             async def add_sentinel(address: Address) -> None:
-                sentinels[address] = await self._with_certificate(await sample_sentinel(self._connections.get(address)))
+                sentinels[address] = await self._with_trials(await sample_sentinel(self._connections.get(address)))
 
             async def add_proxy(address: Address) -> None:
-                proxies[address] = await self._with_certificate(await sample_proxy(self._connections.get(address)))
+                proxies[address] = await self._with_trials(await sample_proxy(self._connections.get(address)))
 
             async with trio.open_nursery() as nursery:
                 for address in self._proxies:
@@ -89,12 +90,19 @@ class Monitor:
             )
             return await with_reach(await self._with_count_differences(sample), self._connections.get)
 
-    async def _with_certificate(self, server: S) -> S:
-        if self._options.tls is None or server.problem or certificates.seconds_left(server.info):
+    async def _with_trials(self, server: S) -> S:
+        """Add the fields that cost a server a write to its disk or a handshake, and so are not asked each time."""
+        if server.problem:
             return server
-        if server.address not in self._certificates:
-            self._certificates[server.address] = await certificates.ask_by_handshake(server.address, self._options.tls)
-        return attrs.evolve(server, info={**server.info, **self._certificates[server.address]})
+        if server.address not in self._trials:
+            fields: dict[str, str] = {}
+            if isinstance(server, NodeSample) and "trivet_version" in server.info:
+                with suppress(*SERVER_ERRORS), parsing_replies():
+                    fields |= info_fields(await self._connections.get(server.address).call("INFO", "disk"))
+            if self._options.tls is not None and not certificates.seconds_left(server.info):
+                fields |= await certificates.ask_by_handshake(server.address, self._options.tls)
+            self._trials[server.address] = fields
+        return attrs.evolve(server, info={**server.info, **self._trials[server.address]})
 
     async def _with_count_differences(self, sample: FleetSample) -> FleetSample:
         found: dict[Address, str | None] = {}
@@ -136,7 +144,7 @@ class Monitor:
             if not self._servers.nodes:
                 raise failures[-1]
         self._searched_at = trio.current_time()
-        self._certificates.clear()
+        self._trials.clear()
         await self._connections.close(keep=(*self._servers.nodes, *self._servers.sentinels, *self._proxies))
 
     async def close(self) -> None:

@@ -8,7 +8,7 @@ from rich.filesize import decimal
 from trivet_deploy.admin.monitoring.load import increase, loads, total
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample
 from trivet_deploy.admin.monitoring.views import OK, View
-from trivet_deploy.admin.queries.sentinel_view import CANNOT_WRITE, can_write
+from trivet_deploy.admin.queries.disks import CANNOT_WRITE, can_write
 from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_count, sync_state
 from trivet_wire.slots import SLOT_COUNT
 
@@ -88,6 +88,8 @@ def _node_state(node: NodeSample) -> str:
         return "loading"
     if node.info.get("master_link_status") == "down":
         return "not in sync"
+    if not can_write(node.info):
+        return CANNOT_WRITE
     if node.count_difference:
         return "differs"
     return "cluster down" if node.cluster.get("cluster_state", OK) != OK else sync_state(node.info) or OK

@@ -20,6 +20,7 @@ from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict, info_fields
+from trivet_wire.units import MS_PER_S, US_PER_MS
 
 _NODE_REQUESTS: Final = (
     ("INFO", "everything"),
@@ -66,7 +67,6 @@ def _checked_node(sample: NodeSample) -> NodeSample:
     _require([sample.info], _TEXTS, _COUNTS)
     _require([{name: text.replace(".", "", 1) for name, text in sample.info.items() if name in _TIMES}], (), _TIMES)
     _require(sample.numbered("db").values(), (), ("keys", "expires"))
-    _require(sample.numbered("slave").values(), ("ip", "port", "state"), ("lag",))
     _require(sample.commands.values(), (), ("calls", "usec", "failed_calls", "rejected_calls"))
     return sample
 
@@ -99,7 +99,7 @@ async def _ask_node(server: ServerConnection) -> NodeSample:
         fields,
         refused=[name for name, reply in needed.items() if isinstance(reply, ErrorReply)],
         failovers=await _cluster_failovers(server, known) if known and "trivet_version" in fields else (),
-        unheard=_unheard_nodes(known, int(fields.get("server_time_usec", 0)) // 1000),
+        unheard=_unheard_nodes(Sample(server.address, fields), known),
         cluster={} if isinstance(cluster, ErrorReply) else info_fields(cluster),
         slots=len(own_view(known).owned_slots()) if known else None,
         view=own_view(known) if known else None,
@@ -109,12 +109,13 @@ async def _ask_node(server: ServerConnection) -> NodeSample:
     )
 
 
-def _unheard_nodes(known: list[NodeView], now_ms: int) -> frozenset[Address]:
-    return frozenset(
-        node.address
-        for node in known
-        if node.flags & {"fail", "fail?"} or 0 < node.ping_sent_ms < now_ms - SILENCE_MAX_MS
-    )
+def _unheard_nodes(node: Sample, known: list[NodeView]) -> frozenset[Address]:
+    overdue_ms = int(node.info.get("server_time_usec", 0)) // US_PER_MS - SILENCE_MAX_MS
+    peers = [peer.address for peer in known if peer.flags & {"fail", "fail?"} or 0 < peer.ping_sent_ms < overdue_ms]
+    links = node.numbered("slave").values()
+    _require(links, ("ip", "port", "state"), ("lag",))
+    silent = [link for link in links if link["state"] == "online" and int(link["lag"]) * MS_PER_S > SILENCE_MAX_MS]
+    return frozenset([*peers, *(Address(link["ip"], int(link["port"])) for link in silent)])
 
 
 def _has_open_bus(settings: dict[bytes, bytes]) -> bool:

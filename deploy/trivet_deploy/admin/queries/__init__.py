@@ -10,6 +10,7 @@ proxy_view      parses PROXY INFO
 sync_view       reads the state of synchronous replication from INFO
 replaced_files  reads which data a node has set aside
 certificates    reads when the certificates of a server expire
+disks           reads whether a server can write its files
 key_counts      proves from the numbers of keys that a replica differs from its primary
 waits           reads for which node a shard waits, and the command that accepts the loss
 """

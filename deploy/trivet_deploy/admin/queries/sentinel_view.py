@@ -1,22 +1,14 @@
 """Parses the replies of sentinels, and checks what a sentinel knows. No I/O."""
 
-from collections.abc import Mapping, Sequence
-from typing import Final
+from collections.abc import Sequence
 
 from trivet_wire.connection import Reply
 from trivet_wire.reply_parsing import as_dict
-
-CANNOT_WRITE: Final = "cannot write its file"
 
 
 def pairs(flat: list[bytes]) -> dict[str, str]:
     """Return a flat list of names and values as a dict."""
     return {name.decode(): value.decode() for name, value in as_dict(flat).items()}
-
-
-def can_write(info: Mapping[str, str]) -> bool:
-    """Return whether a sentinel can save its vote, according to its INFO. Only Trivet's sentinels say so."""
-    return info.get("sentinel_last_save_status", "ok") == "ok"
 
 
 def sentinel_problem(masters: Sequence[Reply], shards: int, replicas: int, sentinels: int) -> str:

@@ -11,9 +11,10 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries import certificates, replaced_files
 from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
+from trivet_deploy.admin.queries.disks import CANNOT_WRITE, can_write
 from trivet_deploy.admin.queries.key_counts import ask_difference, follows
 from trivet_deploy.admin.queries.proxy_view import ask_proxy, lost_sentinels, primary_of
-from trivet_deploy.admin.queries.sentinel_view import CANNOT_WRITE, can_write, pairs
+from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_addresses, sync_state
 from trivet_deploy.admin.queries.waits import ReportedWait, waits_of_node, waits_of_sentinel
 from trivet_deploy.local.launcher.plan import ClusterPlan
@@ -143,7 +144,7 @@ async def _ask_status(
                 await server.call_all([("SENTINEL", "CKQUORUM", group["name"]) for group in groups[:1]])
                 info = info_fields(await server.call("INFO"))
             elif role != "proxy":
-                info = info_fields(await server.call("INFO", "replication", "keyspace", "tls"))
+                info = info_fields(await server.call("INFO", "replication", "keyspace", "tls", "disk"))
                 waits = waits_of_node(server.address, info)
             if holder is not None:
                 pid = holder.pid

@@ -6,6 +6,7 @@ To add a section, write its function and add a row to SECTIONS.
 from collections.abc import Callable
 from typing import Final, final
 
+from trivet_node.server.failover.promotion import keeps_files
 from trivet_node.server.info.commands import command_info, error_info, latency_info
 from trivet_node.server.info.fields import Fields
 from trivet_node.server.info.general import (
@@ -39,6 +40,16 @@ def _tls_info(server: Server) -> Fields:
     return server.drivers.config.tls_fields()
 
 
+def _disk_info(server: Server) -> Fields:
+    """An idle node writes nothing, and would notice a full disk only when a failover needs it."""
+    try:
+        if server.cluster is not None or keeps_files(server):
+            server.drivers.config.try_disk()
+    except OSError:
+        return [("disk_trial_status", "err")]
+    return [("disk_trial_status", "ok")]
+
+
 SECTIONS: Final[list[Section]] = [
     Section("server", "Server", server_info),
     Section("tls", "TLS", _tls_info),
@@ -56,7 +67,10 @@ SECTIONS: Final[list[Section]] = [
     Section("keyspace", "Keyspace", keyspace_info),
 ]
 # Redis has no such sections, so `all` and `everything` leave them out.
-_OWN_SECTIONS: Final[list[Section]] = [Section("receipts", "Receipts", receipts_info, by_default=False)]
+_OWN_SECTIONS: Final[list[Section]] = [
+    Section("receipts", "Receipts", receipts_info, by_default=False),
+    Section("disk", "Disk", _disk_info, by_default=False),
+]
 
 
 def info_text(server: Server, names: list[str]) -> str:

@@ -25,6 +25,7 @@ _KEYS_PER_STEP: Final = 200
 # More would only wait for this program's processor, and miss their pauses.
 _SHARDS_AT_ONCE: Final = 4
 _SLOT_POLL_S: Final = 0.5
+_SLOT_PATIENCE_S: Final = 10.0
 
 
 async def compare_data(
@@ -117,7 +118,7 @@ class _Walk:
 
     async def _follow_moving_keys(self) -> None:
         """Wait until each slot has either left both nodes, or has arrived, so that the replica serves its keys."""
-        deadline_s = trio.current_time() + PATIENCE_S
+        deadline_s = trio.current_time() + _SLOT_PATIENCE_S
         while self._moving and trio.current_time() < deadline_s:
             await trio.sleep(_SLOT_POLL_S)
             waiting, self._moving = sorted(self._moving), set()

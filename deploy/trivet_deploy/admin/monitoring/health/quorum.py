@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample
-from trivet_deploy.admin.queries.sentinel_view import can_write
+from trivet_deploy.admin.queries.disks import can_write
 from trivet_deploy.admin.queries.sync_view import member_count
 
 

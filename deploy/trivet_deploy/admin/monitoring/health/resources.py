@@ -8,13 +8,14 @@ from rich.filesize import decimal
 
 from trivet_deploy.admin.monitoring.samples import SETTINGS, FleetSample, NodeSample
 from trivet_deploy.admin.queries import certificates
-from trivet_deploy.admin.queries.sentinel_view import CANNOT_WRITE, can_write
+from trivet_deploy.admin.queries.disks import CANNOT_WRITE, can_write
 
 _MEMORY_SHARE_MAX: Final = 0.9
 _DISK_STATUSES: Final = {
     "aof_last_write_status": "write to the append-only file",
     "aof_last_bgrewrite_status": "rewrite of the append-only file",
     "rdb_last_bgsave_status": "snapshot",
+    "disk_trial_status": "trial write to the data directory",
 }
 
 

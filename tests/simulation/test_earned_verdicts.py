@@ -1,0 +1,58 @@
+"""If `check --data` finds no problem, then killing any one server leaves a system that heals with all keys."""
+
+from functools import partial
+
+import pytest
+
+from tests.support.states import CLUSTER_STATES, STATES, verdict_and_kill
+from trivet_deploy import LocalCluster, LocalSentinels
+
+pytestmark = pytest.mark.long
+
+SYSTEMS = {
+    "sentinels": partial(LocalSentinels, server="simulated"),
+    "synchronous": partial(LocalSentinels, server="simulated", sync=True),
+    "cluster": partial(LocalCluster, server="simulated"),
+    "cluster with sentinels": partial(LocalCluster, server="simulated", sentinels=3),
+}
+# A check that always objects would keep the promise, too.
+HARMLESS = (
+    "whole",
+    "replica restarted",
+    "replica slow",
+    "replica lagging",
+    "failed over",
+    "time advanced",
+    "slot moved",
+)
+
+
+@pytest.mark.parametrize(
+    ("system", "state", "rules"),
+    [
+        ("sentinels", "two voters with full disks", {"sentinel-disk", "no-quorum"}),
+        ("sentinels", "replica cut from two voters", {"no-link"}),
+        ("sentinels", "replica cut from its primary", {"no-link", "lag", "not-compared"}),
+        ("sentinels", "replica an hour ahead", {"clocks", "not-compared"}),
+        ("cluster", "voter with full disk", {"disk"}),
+        ("cluster", "replica cut from a voter", {"no-link"}),
+        ("synchronous", "replica restarted", set()),
+        ("cluster with sentinels", "slot moved", set()),
+    ],
+)
+def test_the_rules_that_object_to_a_state(system, state, rules):
+    assert verdict_and_kill(SYSTEMS[system](), state, "primary") == rules
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    ("system", "state"),
+    [(system, state) for system in SYSTEMS for state in STATES | (CLUSTER_STATES if "cluster" in system else {})],
+)
+def test_after_no_problems_any_server_may_die(system, state):
+    create = SYSTEMS[system]
+    if rules := verdict_and_kill(create(), state, "primary"):
+        assert state not in HARMLESS, rules
+    else:
+        for victim in ("primary", "replica", "voter", "other_voter"):
+            verdict_and_kill(create(), state, victim, is_idle=False)
