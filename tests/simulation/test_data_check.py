@@ -17,8 +17,18 @@ def group():
         yield servers
 
 
+@pytest.fixture
+def no_observation(monkeypatch):
+    """Most of a test's load would run while the check only waits for overdue PINGs."""
+    monkeypatch.setattr("trivet_deploy.cli.check._OBSERVATION_MIN_S", 0)
+
+
 def entry(group):
     return group.sentinels[0][1]
+
+
+def has_begun(server):
+    return b"cmdstat_scan" in server.call("INFO", "commandstats")
 
 
 def fill(server, count, prefix="key"):
@@ -43,6 +53,7 @@ def test_each_kind_of_difference_is_named(group):
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("no_observation")
 @pytest.mark.parametrize("sync", [False, pytest.param(True, marks=pytest.mark.release)])
 def test_under_load_only_true_differences_are_named(sync):
     with LocalSentinels(server="simulated", sync=sync) as group:
@@ -96,8 +107,14 @@ def test_what_the_user_may_not_read_is_not_compared(group, permission):
 
 @pytest.mark.long
 def test_a_failover_during_the_comparison_is_no_difference(group):
-    fill(pair_of(group)[0], 1000)
-    with group.clients_slow(100, group.nodes), meanwhile(lambda turn: turn == 1 and group.failover(), 3):
+    primary = pair_of(group)[0]
+    fill(primary, 1000)
+
+    def fail_over(_):
+        if has_begun(primary) and group.primary.port == primary.address.port:
+            group.failover()
+
+    with group.clients_slow(100, group.nodes), meanwhile(fail_over, 0.5):
         found = Verdict(entry(group), "--data")
     assert "not-compared" in found.rules
     assert "copies-differ" not in found.rules
@@ -120,9 +137,15 @@ def test_moving_slots_are_no_difference():
         for tag in "abc":
             fill(server_of(cluster, cluster.primary_of(tag)), 20, f"{{{tag}}}")
         port = cluster.nodes[0].port
-        with cluster.clients_slow(20), meanwhile(lambda turn: turn < 25 and cluster.move_slot("abc"[turn % 3]), 0.05):
+        tags = list("abc" * 2)
+
+        def move(_):
+            if tags and has_begun(cluster.servers[0]):
+                cluster.move_slot(tags.pop())
+
+        with cluster.clients_slow(50), meanwhile(move, 0.1):
             found = Verdict(port, "--data", "--ignore", "open-slots")
-        assert found.text == ""
+        assert (found.text, tags) == ("", [])
         with cluster.slot_half_moved("{a}:1"):
             found = Verdict(port, "--data")
         assert (found.rules, list(found.skipped)) == ({"open-slots", "not-compared"}, [(0, "{a}:1")])

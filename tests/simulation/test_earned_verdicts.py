@@ -27,6 +27,7 @@ HARMLESS = (
 )
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("system", "state", "rules"),
     [
