@@ -73,7 +73,7 @@ FAULTS = [
     ("not-compared", compared(skipped={(0, b"k"): "why"}), 'why (1 key: "k")'),
     ("not-compared", compared(keys=1, obstacle="why"), "b:3 were not all compared: why"),
     ("not-compared", compared(replica=node(0).address), "b:3 were not compared: it has become a replica"),
-    ("clocks", with_clock_ahead(-60), "b:3 is 60 s behind that of a:0"),
+    ("clocks", with_clock_ahead(-60), "b:3 is 60 s behind its primary's"),
     ("no-link", fleet(sentinels="abc", unheard={node(3).address}), "sentinel a:10 gets no answer from b:3"),
     (
         "waits-for-data",

@@ -35,6 +35,8 @@ PATIENCE_S: Final = 10.0
 _PAUSE_SHARES: Final = (0, 0, 0, 0, 0, 0.1, 0.3, 1, 1, 1, 1)
 # After a pause, writes run freely for this many times its length.
 _REST_FACTOR: Final = 9
+# A server may notice the end of a pause only at its next tick.
+_TICK_S: Final = 0.1
 # While writers wait anyway, a long list must be read before the pause ends.
 _PAUSED_STEP_BYTES: Final = 64 * STEP_BYTES
 _POLL_S: Final = 0.002
@@ -311,5 +313,5 @@ class Pair:
             self._reason_of_unsettled += ", and the primary refuses CLIENT PAUSE"
             return False
         self.pauses += 1
-        self._next_pause_s = trio.current_time() + (1 + _REST_FACTOR) * duration_ms / MS_PER_S
+        self._next_pause_s = trio.current_time() + _TICK_S + (1 + _REST_FACTOR) * duration_ms / MS_PER_S
         return True

@@ -71,7 +71,7 @@ def clocks(sample: FleetSample) -> Iterator[str]:
             ahead_s = (times_us[1] - times_us[0]) / US_PER_S
             if all(times_us) and abs(ahead_s) > CLOCK_TOLERANCE_S:
                 side = "ahead of" if ahead_s > 0 else "behind"
-                yield f"the clock of replica {replica.address} is {abs(ahead_s):,.0f} s {side} that of {primary.address}"
+                yield f"the clock of replica {replica.address} is {abs(ahead_s):,.0f} s {side} its primary's"
 
 
 def no_replica(sample: FleetSample) -> Iterator[str]:
