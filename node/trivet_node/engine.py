@@ -55,6 +55,7 @@ from trivet_node.server.memory.eviction import free_memory
 from trivet_node.server.monitoring.client_lines import describe
 from trivet_node.server.monitoring.metrics import count_queued_command
 from trivet_node.server.persistence.snapshots import replace_snapshot
+from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
 from trivet_node.server.replication.writes import is_write
@@ -500,7 +501,7 @@ class Engine:
     def _relay_stream(self, primary_link: PrimaryLinkState) -> None:
         """Send the part of the stream that was applied to this node's replicas."""
         if primary_link.unforwarded_bytes():
-            self.server.feed_stream(primary_link.take_applied(), primary_link.has_write)
+            feed_stream(self.server, primary_link.take_applied(), primary_link.has_write)
 
     def _handle_exception(self, client: Client, depth: i64) -> None:
         """Log an exception of a command handler, reply with an error, and close the client.

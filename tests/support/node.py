@@ -12,6 +12,7 @@ from trivet_node.config.settings import Config
 from trivet_node.engine import Engine
 from trivet_node.metrics.clock import Clock
 from trivet_node.server import checks
+from trivet_node.server.connections.lifecycle import add_client, remove_client
 from trivet_node.server.state import Server
 from trivet_wire.connection import Argument, encode_request
 from trivet_wire.quoting import split_words
@@ -115,11 +116,11 @@ class TestNode:
 
     def connect(self, address: str = "127.0.0.1:50000") -> Connection:
         """Return a new client with this address."""
-        return Connection(self.engine, self.server.add_client(address, "127.0.0.1:6379"))
+        return Connection(self.engine, add_client(self.server, address, "127.0.0.1:6379"))
 
     def disconnect(self, connection: Connection) -> None:
         """Remove a client, as when its socket has closed."""
-        self.server.remove_client(connection.client)
+        remove_client(self.server, connection.client)
 
     def send_request(self, *arguments: Argument) -> bytes:
         """Send one request of the first client, and return the bytes that it has received."""

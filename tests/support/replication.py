@@ -10,6 +10,7 @@ from trivet_node.config.settings import Config
 from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.replication.handshake import FULL_RESYNC, NOT_ANSWERED, Handshake, ReplicaIdentity
 from trivet_node.replication.snapshot_parser import SnapshotParser
+from trivet_node.server.connections.lifecycle import add_client, remove_client
 from trivet_node.server.info.replication import replication_info
 from trivet_node.server.replication import sync
 from trivet_node.server.replication.replica import (
@@ -47,7 +48,7 @@ class ReplicationNode(TestNode):
         for client in pending:
             client.flags &= ~PENDING
             if client.flags & CLOSE_NOW:
-                self.server.remove_client(client)
+                remove_client(self.server, client)
 
     def replication_info(self, field: str) -> str:
         """Return a field of INFO replication."""
@@ -112,7 +113,7 @@ class ReplicationLink:
 
     def _begin_stream(self, rest: bytes) -> None:
         server = self.replica.server
-        self.on_replica = server.add_client("10.0.0.1:1", "10.0.0.2:1")
+        self.on_replica = add_client(server, "10.0.0.1:1", "10.0.0.2:1")
         link_connected(server, self.on_replica)
         primary_link = server.replication.primary_link
         assert primary_link is not None

@@ -3,6 +3,7 @@
 from tests.support.node import parse_replies
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.server import output
+from trivet_node.server.connections.lifecycle import remove_client
 from trivet_proxy.machine.link import UP, WANTED
 from trivet_proxy.machine.proxy import Proxy
 from trivet_proxy.machine.tunnel import Tunnel
@@ -135,7 +136,7 @@ class Client:
         if self._near_end is not tunnel.link:
             if self.link is not None:
                 self._forward()
-                self.link.engine.server.remove_client(self.link.client)
+                remove_client(self.link.engine.server, self.link.client)
             self.link, self._near_end = None, tunnel.link
         if tunnel.link.status == WANTED:
             self.link = scene.node.connect()

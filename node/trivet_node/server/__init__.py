@@ -4,6 +4,7 @@
     drivers.py      the interfaces that shell/ implements
     cron.py         everything that happens as time passes
     checks.py       derives which checks commands must pass
+    propagation.py  passes writes on to the append-only file and the replicas
     output.py       decides when output may leave
     config.py       applies changed settings
     cluster.py      connects the cluster machine to data, roles and subscribers

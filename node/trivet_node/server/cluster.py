@@ -59,6 +59,7 @@ from trivet_node.server.connections import pause
 from trivet_node.server.connections.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.failover import promotion, roles
 from trivet_node.server.monitoring import metrics
+from trivet_node.server.propagation import propagate
 from trivet_node.server.replication import replaced_data
 from trivet_node.server.slot_migration import claims, exports, fencing, imports
 from trivet_node.server.state import CHECK_AOF, CHECK_DISK, CHECK_LOADING, Server
@@ -599,4 +600,4 @@ def _propagate_deletion(server: Server, command: list[bytes]) -> None:
         if server.call_depth != 0:
             server.propagation.rewrite_as([])
         server.propagation.add(0, encode_command(command))
-    server.propagate()
+    propagate(server)

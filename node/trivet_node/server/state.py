@@ -7,11 +7,10 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.changes import Changes
-from trivet_node.clients import limits
 from trivet_node.clients.blocking import BlockedClients
 from trivet_node.clients.bookmarks import BookmarkedClients
 from trivet_node.clients.busy import BusyPeriod
-from trivet_node.clients.client import CLOSE_NOW, HAS_REFUSALS, PENDING, PRIMARY, TRACKING, UNAUTHENTICATED, Client
+from trivet_node.clients.client import PENDING, Client
 from trivet_node.clients.pause import Pauses
 from trivet_node.clients.pubsub import PubSub
 from trivet_node.clients.tracking import TrackingTable
@@ -27,14 +26,11 @@ from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.metrics.clock import Clock, is_wait_over
 from trivet_node.metrics.counters import Stats
 from trivet_node.metrics.stopwatch import Stopwatch
-from trivet_node.persistence.aof import OFF, AofMachine
-from trivet_node.persistence.aof_reader import OMISSION_MARK, RECEIPTS_MARK
-from trivet_node.persistence.aux_fields import NO_POINT, history_annotation
+from trivet_node.persistence.aof import AofMachine
 from trivet_node.persistence.snapshots import SnapshotState
 from trivet_node.receipts.sessions import Sessions
 from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.propagation import Propagation
-from trivet_node.replication.replicas import ONLINE, RECEIVES_SNAPSHOT, SNAPSHOT_UNDER_WAY
 from trivet_node.replication.role import Role
 from trivet_node.replication.state import Replication
 from trivet_node.scripting.registry import ScriptRegistry
@@ -81,8 +77,6 @@ CHECK_SUSPENDED: Final = 1 << 13
 
 # How often a busy node answers other nodes and sentinels.
 _ALIVE_EVERY_US: Final = 50_000
-# Less output than this needs no check before the end of a command.
-_LARGE_OUTPUT_BYTES: Final = 64 * 1024
 
 
 def _describe_nothing(_client: Client) -> bytes:
@@ -177,7 +171,7 @@ class Server:
         self.busy: BusyPeriod | None = None
         # The replication offset up to which the stream has left. No client has a reply to a later write.
         self.flushed_offset: int = 0
-        self._last_client_id: int = 0
+        self.last_client_id: int = 0
 
     @property
     def log(self) -> Log:
@@ -219,90 +213,6 @@ class Server:
         found = self.command_table.get(first)
         return found.subcommands.get(second) if found is not None and second else found
 
-    def connection_refusal(self, host: str) -> bytes:
-        """Return the error for a new connection from `host`, empty if it is accepted."""
-        connected = len(self.clients) + (0 if self.cluster is None else len(self.cluster.state.links))
-        refusal = limits.connection_refusal(self.config, connected, host, self.users.needs_login())
-        if refusal:
-            self.stats.connections_rejected += 1
-        return refusal
-
-    def exceeds_output_limit(self, client: Client) -> bool:
-        """Return whether the client's output exceeds client-output-buffer-limit. If so, count and log it."""
-        waiting_bytes = int(client.unsent_bytes) + len(client.reply)
-        exceeds = limits.exceeds_output_limit(self.config, client, waiting_bytes, int(self.keyspace.now_ms))
-        if exceeds:
-            self.stats.output_buffer_limit_disconnections += 1
-            self.log.warning(f"Client {client.id} at {client.address} is too slow for its replies: closed.")
-        return exceeds
-
-    def limit_output(self, client: Client) -> None:
-        """Close the client of a running command if its output is large and exceeds client-output-buffer-limit.
-
-        Drop the output then. Commands that append many replies call this after each.
-        """
-        if len(client.reply) < _LARGE_OUTPUT_BYTES:
-            return
-        if client.flags & CLOSE_NOW == 0 and self.exceeds_output_limit(client):
-            self.close_client(client, CLOSE_NOW)
-        if client.flags & CLOSE_NOW != 0:
-            client.reply.take_parts()
-
-    def exceeds_query_limit(self, client: Client) -> bool:
-        """Return whether the client exceeds client-query-buffer-limit. If so, count and log it."""
-        exceeds = limits.exceeds_query_limit(self.config, client)
-        if exceeds:
-            self.stats.query_buffer_limit_disconnections += 1
-            self.log.warning(f"Client {client.id} at {client.address} reached max query buffer length: closed.")
-        return exceeds
-
-    def add_client(self, address: str, local_address: str) -> Client:
-        """Register a new connection and return its client."""
-        self._last_client_id += 1
-        keyspace = self.keyspace
-        client = Client(self._last_client_id, keyspace.database(0), address, local_address, int(keyspace.now_ms))
-        client.parser.bulk_max = self.config.proto_max_bulk_len
-        self.reset_authentication(client)
-        self.clients[client.id] = client
-        self.memory.clients.activate(client)
-        self.stats.connections_received += 1
-        return client
-
-    def reset_authentication(self, client: Client) -> None:
-        """Make the client one of the default user, and require AUTH if that user needs a password."""
-        client.set_user(self.users.default)
-        if self.users.needs_login():
-            client.flags |= UNAUTHENTICATED
-            client.parser.authenticated = False
-        else:
-            client.flags &= ~UNAUTHENTICATED
-            client.parser.authenticated = True
-
-    def remove_client(self, client: Client) -> None:
-        """Remove all state of a client whose connection is closed."""
-        self.pubsub.forget(client)
-        self.unwatch_all(client)
-        self.blocking.forget(client)
-        self.stop_tracking(client)
-        self.leave_session(client)
-        self.bookmarks.forget(client)
-        self.monitoring.remove_monitor(client)
-        self.clients.pop(client.id, None)
-        self._remove_replication_link(client)
-        self.memory.clients.remove(client)
-
-    def leave_session(self, client: Client) -> None:
-        """Separate a client from its session, if it has one. The session stays, and its age counts from now."""
-        numbering = client.numbering
-        if numbering is None:
-            return
-        client.numbering = None
-        client.flags &= ~HAS_REFUSALS
-        del self.session_clients[numbering.session_id]
-        session = self.sessions.find(numbering.session_id)
-        if session is not None:
-            self.sessions.touch(session, self.stopwatch.clock.monotonic_ms())
-
     def mark_pending(self, client: Client) -> None:
         """Have the shell write the client's output, or close the client, after the current burst of requests."""
         self.memory.clients.activate(client)
@@ -318,31 +228,6 @@ class Server:
             primary_link.mark_closing(int(self.keyspace.now_ms))
         self.blocking.forget(client)
         self.mark_pending(client)
-
-    def unwatch_all(self, client: Client) -> None:
-        watch = client.watch
-        if watch.keys:
-            self.watchers.discard(client.id)
-        for index, key in watch.keys:
-            self.keyspace.database(index).unwatch(key, watch)
-        watch.keys.clear()
-        watch.broken = False
-
-    def stop_tracking(self, client: Client) -> None:
-        """CLIENT TRACKING OFF. Do nothing if the client does not track."""
-        if client.tracking is None:
-            return
-        for prefix in client.tracking.prefixes:
-            self.tracking.remove_prefix(prefix, client.id)
-        client.tracking = None
-        client.flags &= ~TRACKING
-        self.tracking.clients -= 1
-        self.stop_tracking_if_unused()
-
-    def stop_tracking_if_unused(self) -> None:
-        """Stop observing changes of keys if no client tracks and no key is recorded."""
-        if self.tracking.is_empty():
-            self.keyspace.set_change_listener(None)
 
     def stay_alive(self) -> None:
         """Answer other nodes and sentinels if that is due, because they regard a silent node as failed.
@@ -379,89 +264,3 @@ class Server:
     def caller_id(self) -> int:
         """Return the ID of the client whose request runs now, NO_CLIENT if `caller` is None."""
         return NO_CLIENT if self.caller is None else self.caller.id
-
-    def collect_expired(self) -> None:
-        """Add the deletions of expired keys and fields to the effects that will be propagated."""
-        keyspace = self.keyspace
-        if keyspace.expired:
-            for index, key, fields in keyspace.expired:
-                self.propagation.add_deletion(index, key, fields)
-            keyspace.expired.clear()
-
-    def propagate(self, writer: Client | None = None) -> None:
-        """Append the collected effects to the append-only file and the replication stream.
-
-        If there are any, WAIT and WAITAOF of the client `writer` wait for them.
-        """
-        if self.propagation.is_split:
-            if not self._propagate_split():
-                return
-        else:
-            data = self.propagation.take()
-            if len(data) == 0:
-                return
-            if self.aof.state != OFF:
-                self._append_to_aof(data)
-            # A replica relays the stream of its primary instead.
-            if self.role.is_primary:
-                self.feed_stream(data, self.propagation.has_write)
-        self.propagation.has_write = False
-        if writer is not None:
-            writer.write_offset = self.replication.history.offset
-            writer.aof_write = self.aof.next_write
-
-    def _propagate_split(self) -> bool:
-        """Propagate a script that has kept effects from the file or the stream. Return whether either gets any."""
-        for_file, for_stream, file_lacks_effects = self.propagation.take_split()
-        is_primary = self.role.is_primary
-        if is_primary:
-            # A restart finds the replication offset by counting the bytes in the file, and these must not count.
-            self.aof.record_point(b"")
-        if file_lacks_effects:
-            self.aof.append(OMISSION_MARK + b"\r\n")
-        if for_file:
-            self._append_to_aof(for_file)
-        if is_primary:
-            self.bookmarks.incomplete_until = self.replication.history.offset
-            if for_stream:
-                self.feed_stream(for_stream)
-            self.aof.record_point(self.aof_point(False))
-        return len(for_file) != 0 or len(for_stream) != 0
-
-    def aof_point(self, is_final: bool) -> bytes:
-        """Return the annotations for AofMachine.record_point(). `is_final`: the node ends."""
-        point = history_annotation(self.replication, self.propagation.selected, is_final)
-        return point if len(self.sessions) == 0 else (point or NO_POINT) + RECEIPTS_MARK + b"\r\n"
-
-    def _append_to_aof(self, data: bytes) -> None:
-        if self.config.aof_timestamp_enabled:
-            self.aof.annotate(int(self.keyspace.now_ms))
-        self.aof.append(data)
-
-    def feed_stream(self, data: bytes, has_write: bool = True) -> None:
-        """Append encoded commands to the backlog and to the output of every replica."""
-        self.replication.append(data, has_write)
-        for replica in self.replication.replicas.connected:
-            if replica.state == ONLINE:
-                replica.client.reply.raw(data)
-                self.mark_pending(replica.client)
-            elif replica.state in (SNAPSHOT_UNDER_WAY, RECEIVES_SNAPSHOT):
-                replica.hold(data)
-        for export in self.slot_exports:
-            if export.records_writes():
-                export.stream.feed(data)
-
-    def _remove_replication_link(self, client: Client) -> None:
-        """Update replication if the closed connection led to a replica or to the primary."""
-        replication = self.replication
-        replica = replication.replicas.remove(client)
-        if replica is not None:
-            self.held_replies.acknowledgements.forget_link(replica)
-            self.log.warning(f"Connection with replica {replica.name()} lost.")
-            if replica.needs_full_records():
-                replication.old_replica_lost_ms = self.stopwatch.clock.monotonic_ms()
-            if not replication.replicas.connected:
-                replication.no_replicas_since_ms = int(self.keyspace.now_ms)
-        primary_link = replication.primary_link
-        if client.flags & PRIMARY != 0 and primary_link is not None and primary_link.client is client:
-            self.drivers.primary_link.link_lost()

@@ -4,7 +4,7 @@ from typing import Final
 
 from trivet_node.engine import Engine
 from trivet_node.server.cluster import check_absence
-from trivet_node.server.connections.timeouts import close_idle_clients
+from trivet_node.server.connections.limits import close_idle_clients
 from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.process import NodeProcess

@@ -33,6 +33,7 @@ from trivet_node.replication.handshake import (
 from trivet_node.replication.history import History
 from trivet_node.replication.primary_link import CONNECT, CONNECTED, CONNECTING, HANDSHAKE, TRANSFER, PrimaryLinkState
 from trivet_node.replication.snapshot_parser import SnapshotError, SnapshotParser
+from trivet_node.server.connections.lifecycle import add_client
 from trivet_node.server.drivers import PrimaryLinkControl
 from trivet_node.server.failover import failover, recovery, roles
 from trivet_node.server.replication import divergence, replaced_data, replica
@@ -334,7 +335,7 @@ class PrimaryLink(PrimaryLinkControl):
     def _pass_to_reactor(self, link: PrimaryLinkState, stream: Stream, ends: tuple[str, str], rest: bytes) -> None:
         """Serve the link as a client. `ends` are its remote and local address. `rest` begins the stream."""
         sock = stream.release()
-        client: Client = self.server.add_client(*ends)
+        client: Client = add_client(self.server, *ends)
         client.last_active_ms = self.server.stopwatch.clock.now_ms()
         replica.link_connected(self.server, client)
         self.reactor.add(sock, client)

@@ -36,6 +36,8 @@ from trivet_node.engine import Engine
 from trivet_node.server import output
 from trivet_node.server.cluster import check_absence, holds_writes, lost_slots, may_be_replaced
 from trivet_node.server.connections.busy import continue_period, end_period, is_ping_link, may_be_answered
+from trivet_node.server.connections.lifecycle import add_client, remove_client
+from trivet_node.server.connections.limits import connection_refusal, exceeds_output_limit, exceeds_query_limit
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
 from trivet_node.shell.other_tasks import OtherTasks
@@ -449,7 +451,7 @@ class Reactor(SocketControl):
 
     def _accept_client(self, sock: socket.socket, address: object) -> None:
         server = self.engine.server
-        refusal = server.connection_refusal(_host(address))
+        refusal = connection_refusal(server, _host(address))
         if refusal:
             with contextlib.suppress(OSError):
                 sock.send(b"-" + refusal + b"\r\n")
@@ -457,7 +459,7 @@ class Reactor(SocketControl):
             return
         local_address = _address_text(sock.getsockname())
         # Clients on a unix socket have no address. Like Redis, show the path of the socket.
-        client = server.add_client(_address_text(address) if address else local_address, local_address)
+        client = add_client(server, _address_text(address) if address else local_address, local_address)
         if self._answers_sentinels and server.config.timeout != 0:
             # The time of the keyspace stands still.
             client.last_active_ms = server.stopwatch.clock.now_ms()
@@ -494,7 +496,7 @@ class Reactor(SocketControl):
         self.engine.feed(client, data)
         PROGRESS.step()
         # This client may be sending an endless request. Cron checks the clients that send less.
-        if len(data) >= _READ_BYTES and self.engine.server.exceeds_query_limit(client):
+        if len(data) >= _READ_BYTES and exceeds_query_limit(self.engine.server, client):
             client.flags |= CLOSE_NOW
         # Read more only for long values: many small requests at once would delay the other clients.
         if client.parser.has_long_bulk:
@@ -549,7 +551,7 @@ class Reactor(SocketControl):
         if (
             client.flags & CLOSE_NOW != 0
             or (not entry.unsent and output.must_close(client))
-            or (has_much_output and server.exceeds_output_limit(client))
+            or (has_much_output and exceeds_output_limit(server, client))
         ):
             self._close(entry)
             return
@@ -591,7 +593,7 @@ class Reactor(SocketControl):
         client.flags |= CLOSE_NOW
         client.fd = -1
         entry.sock.close()
-        self.engine.server.remove_client(client)
+        remove_client(self.engine.server, client)
 
 
 def _drop_withdrawn_orders(client: Client) -> None:

@@ -12,6 +12,7 @@ from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command, Comman
 from trivet_node.commands.arguments import option
 from trivet_node.commands.connections import client_list, pause
 from trivet_node.commands.documentation import help_
+from trivet_node.server.connections.lifecycle import stop_tracking
 from trivet_node.server.execution.tracking import start as start_tracking
 from trivet_node.server.monitoring.latency import record_unblocked
 from trivet_node.server.state import Server
@@ -25,7 +26,7 @@ def tracking(server: Server, client: Client, arguments: list[bytes]) -> None:
     """CLIENT TRACKING ON|OFF [REDIRECT client-id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]."""
     wanted = shared.wanted_tracking(server.clients, client, arguments)
     if wanted is None:
-        server.stop_tracking(client)
+        stop_tracking(server, client)
     else:
         start_tracking(server, client, wanted)
     client.reply.ok()

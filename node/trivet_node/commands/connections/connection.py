@@ -28,6 +28,7 @@ from trivet_node.scripting.shared import SCRIPTS_MARK
 from trivet_node.search.catalog import SEARCH_MARK
 from trivet_node.server.connections import shared_events
 from trivet_node.server.connections.acl import log_in
+from trivet_node.server.connections.lifecycle import reset_authentication, stop_tracking, unwatch_all
 from trivet_node.server.execution import receipts
 from trivet_node.server.modules import module_versions
 from trivet_node.server.scripting import sharing
@@ -102,8 +103,8 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
     if client.flags & (PRIMARY | REPLICA):
         raise CommandError(b"ERR can only reset normal client connections")
     server.pubsub.forget(client)
-    server.unwatch_all(client)
-    server.stop_tracking(client)
+    unwatch_all(server, client)
+    stop_tracking(server, client)
     server.monitoring.remove_monitor(client)
     client.drop_queued()
     client.flags &= ~(IN_TRANSACTION | TRANSACTION_BROKEN | SUBSCRIBED | REPLY_OFF | REPLY_SKIP_NEXT)
@@ -113,7 +114,7 @@ def reset(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.name = b""
     client.wants_bookmarks = False
     server.bookmarks.forget(client)
-    server.reset_authentication(client)
+    reset_authentication(server, client)
     client.reply.unmute()
     client.reply.simple(b"RESET")
 

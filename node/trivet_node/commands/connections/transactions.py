@@ -21,6 +21,8 @@ from trivet_node.command import (
     KeySpec,
 )
 from trivet_node.server.connections import acl, pubsub
+from trivet_node.server.connections.lifecycle import unwatch_all
+from trivet_node.server.connections.limits import limit_output
 from trivet_node.server.execution.execute import call_observed
 from trivet_node.server.replication import bookmarks
 from trivet_node.server.state import Server
@@ -58,7 +60,7 @@ def discard_transaction(server: Server, client: Client) -> None:
     """End the transaction without running the queued commands."""
     client.flags &= ~(IN_TRANSACTION | TRANSACTION_BROKEN)
     client.drop_queued()
-    server.unwatch_all(client)
+    unwatch_all(server, client)
 
 
 def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -72,7 +74,7 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
         discard_transaction(server, client)
         client.reply.null_array()
         return
-    server.unwatch_all(client)
+    unwatch_all(server, client)
     client.reply.array(len(client.queued))
     server.stopwatch.start()
     for item in client.queued:
@@ -88,7 +90,7 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
                 client.last_command = item.command
         else:
             client.reply.error(_RULES_CHANGED + _REASONS[denial.reason])
-        server.limit_output(client)
+        limit_output(server, client)
         PROGRESS.step()
     if server.pubsub.deferred and server.call_depth == 1:
         pubsub.send_deferred(server, client)
@@ -120,7 +122,7 @@ def watch(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def unwatch(server: Server, client: Client, arguments: list[bytes]) -> None:
     """UNWATCH."""
-    server.unwatch_all(client)
+    unwatch_all(server, client)
     client.reply.ok()
 
 

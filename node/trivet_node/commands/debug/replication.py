@@ -3,6 +3,7 @@
 from trivet_node.clients.client import Client
 from trivet_node.replication.history import new_replication_id
 from trivet_node.server.persistence import aof
+from trivet_node.server.propagation import feed_stream
 from trivet_node.server.state import Server
 from trivet_wire.replies import encode_command
 
@@ -18,6 +19,6 @@ def change_replication_id(server: Server, client: Client, arguments: list[bytes]
 def replicate(server: Server, client: Client, arguments: list[bytes]) -> None:
     """DEBUG REPLICATE argument [argument ...]. It sends a command to the replicas without running it here."""
     if server.propagation.enabled and server.role.is_primary:
-        server.feed_stream(encode_command(arguments[2:]))
+        feed_stream(server, encode_command(arguments[2:]))
         aof.record_point(server)
     client.reply.ok()

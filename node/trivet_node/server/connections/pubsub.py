@@ -8,6 +8,7 @@ from typing import Final
 
 from trivet_node.clients.client import CLOSE_NOW, CLOSING, IN_TRANSACTION, SUBSCRIBED, Client
 from trivet_node.clients.pubsub import Subscriptions
+from trivet_node.server.connections.limits import exceeds_output_limit, limit_output
 from trivet_node.server.state import Server
 from trivet_wire.glob import glob_match
 from trivet_wire.pushes import as_push, encode_message, push_confirmation
@@ -36,7 +37,7 @@ def send_deferred(server: Server, client: Client) -> None:
     for push in server.pubsub.deferred:
         client.reply.push_encoded(push)
     server.pubsub.deferred.clear()
-    server.limit_output(client)
+    limit_output(server, client)
 
 
 def confirm(client: Client, kind: bytes, name: bytes | None) -> None:
@@ -80,6 +81,6 @@ def _send(server: Server, subscriptions: Subscriptions, name: bytes, parts: list
             push = push or as_push(array)
             reply.push_encoded(push)
         server.mark_pending(client)
-        if reply.is_large() and server.exceeds_output_limit(client):
+        if reply.is_large() and exceeds_output_limit(server, client):
             server.close_client(client, CLOSE_NOW)
     return len(subscribers)

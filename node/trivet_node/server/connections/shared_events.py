@@ -13,6 +13,7 @@ from trivet_node.clients.client import Client
 from trivet_node.config.kinds import SettingError
 from trivet_node.config.settings import SETTINGS
 from trivet_node.server.connections.notifications import update_event_classes
+from trivet_node.server.propagation import propagate
 from trivet_node.server.state import Server
 from trivet_wire.config_text import to_text
 from trivet_wire.replies import encode_command
@@ -33,7 +34,7 @@ def tick(server: Server) -> None:
     events = server.bookmarks.events
     if events.is_unsent and server.propagation.enabled:
         server.propagation.add_keyless(encode_command([b"PING", *events.changes()]))
-        server.propagate()
+        propagate(server)
     events.is_unsent = False
 
 

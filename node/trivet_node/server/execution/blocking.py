@@ -22,6 +22,7 @@ from trivet_node.server.execution.execute import finish_command
 from trivet_node.server.monitoring.latency import record_unblocked
 from trivet_node.server.monitoring.metrics import count_unblocked_reply
 from trivet_node.server.monitoring.monitor import tell_witness
+from trivet_node.server.propagation import collect_expired, propagate
 from trivet_node.server.state import CHECK_CLUSTER, CHECK_MEMORY, CHECK_METRICS, CHECK_MONITORED, Server
 
 # All other checks refuse or postpone writes.
@@ -46,8 +47,8 @@ def serve_ready_keys(server: Server) -> None:
                     server.blocking.forget(wait.client)
                 else:
                     _try_to_serve(server, wait, key)
-            server.collect_expired()
-            server.propagate()
+            collect_expired(server)
+            propagate(server)
     if server.frozen_view is not None:
         end_frozen_view(server)
 

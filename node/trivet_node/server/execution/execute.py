@@ -19,6 +19,7 @@ from trivet_node.server.execution import tracking
 from trivet_node.server.monitoring import monitor
 from trivet_node.server.monitoring.latency import record_duration
 from trivet_node.server.monitoring.metrics import count_key_command, count_slot_command
+from trivet_node.server.propagation import collect_expired, propagate
 from trivet_node.server.state import CHECK_METRICS, CHECK_MONITORED, Server
 from trivet_node.values.progress import PROGRESS, encode_with_progress
 from trivet_wire.replies import LONG_ARRAY_LENGTH, encoded_size
@@ -99,21 +100,21 @@ def finish_command(server: Server, client: Client, database: i64, effect: bytes)
     `propagation.rewrite_as()`. `database` is the index of the database that the command started in.
     The effects of a client with a session wait for their receipts: see numbered.py.
     """
-    server.collect_expired()
+    collect_expired(server)
     propagation = server.propagation
     if propagation.has_substitute():
         propagation.add_substitute(database)
     elif len(effect) != 0:
         propagation.add(database, effect)
     if server.call_depth == 1 and client.numbering is None:
-        server.propagate(client)
+        propagate(server, client)
 
 
 def propagate_expired(server: Server) -> None:
     """Propagate each deletion of an expired key separately, not as a transaction. No other effect may be waiting."""
     for index, key, fields in server.keyspace.expired:
         server.propagation.add_deletion(index, key, fields)
-        server.propagate()
+        propagate(server)
     server.keyspace.expired.clear()
 
 
@@ -125,8 +126,8 @@ def abandon_command(server: Server, depth: i64) -> None:
     server.call_depth = depth
     server.propagation.drop_substitute()
     if depth == 0:
-        server.collect_expired()
-        server.propagate()
+        collect_expired(server)
+        propagate(server)
         end_frozen_view(server)
 
 

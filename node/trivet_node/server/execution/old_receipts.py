@@ -10,6 +10,7 @@ from mypy_extensions import i64
 
 from trivet_node.receipts.records import encode_ping
 from trivet_node.receipts.sessions import Session
+from trivet_node.server.propagation import propagate
 from trivet_node.server.state import Server
 from trivet_wire.units import MS_PER_S
 
@@ -26,7 +27,7 @@ def tick(server: Server, now_ms: int) -> None:
         server.sessions.drop_receipts(session, last)
         if server.propagation.enabled:
             server.propagation.add_keyless(encode_ping(session.record_without_receipts(last, session.last).encoded))
-            server.propagate()
+            propagate(server)
 
 
 def _last_due(server: Server, session: Session, due_ms: int) -> i64:

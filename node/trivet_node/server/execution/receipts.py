@@ -19,7 +19,9 @@ from trivet_node.receipts.records import ALL_CLOSED, CLOSED, MARK, Record, decod
 from trivet_node.receipts.references import restore
 from trivet_node.receipts.sessions import SESSION_BYTES, Session
 from trivet_node.server.connections import shared_events
+from trivet_node.server.connections.lifecycle import leave_session
 from trivet_node.server.execution import large_replies, old_receipts
+from trivet_node.server.propagation import propagate
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
@@ -75,13 +77,13 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
         raise CommandError(b"NOSESSION This node does not know the session. Its requests may have run")
     old = server.session_clients.get(session_id)
     if old is not None:
-        server.leave_session(old)
+        leave_session(server, old)
         server.close_client(old, CLOSE_NOW)
     server.sessions.resumed += 1
     # The answer says that later requests never run. It may leave only when each possible successor has this record.
     # WAIT and WAITAOF wait for it too, and so cover the writes of the old connection.
     _add_record(server, session.record_without_receipts(0, session.last))
-    server.propagate(client)
+    propagate(server, client)
     _connect(server, client, Numbering(session_id, session.user, sent, is_ordered))
     server.reach(_RESUMED)
     return session
@@ -89,7 +91,7 @@ def resume_session(server: Server, client: Client, session_id: bytes, sent: i64,
 
 def close_session(server: Server, client: Client, numbering: Numbering) -> None:
     """End the client's session. During a pause the stream must not grow, so the session ends later, by its age."""
-    server.leave_session(client)
+    leave_session(server, client)
     if server.checks & CHECK_PAUSED == 0:
         _publish(server, Session(numbering.session_id, b"").record_without_receipts(0, CLOSED))
 
@@ -105,7 +107,7 @@ def store(server: Server, client: Client, numbering: Numbering) -> None:
         server.sessions.apply(record, _now_ms(server))
         _add_ping(server, large_replies.propagated_form(server, numbering, record))
         server.reach(_STORED)
-    server.propagate(client)
+    propagate(server, client)
 
 
 def add_unknown_outcome(server: Server, client: Client, numbering: Numbering) -> None:
@@ -160,7 +162,7 @@ def end_all(server: Server) -> None:
     if len(server.sessions) != 0:
         server.sessions.clear()
         _add_ping(server, ALL_CLOSED)
-        server.propagate()
+        propagate(server)
 
 
 def tick(server: Server) -> bool:
@@ -208,7 +210,7 @@ def _connect(server: Server, client: Client, numbering: Numbering) -> None:
 
 def _publish(server: Server, record: Record) -> None:
     _add_record(server, record)
-    server.propagate()
+    propagate(server)
 
 
 def _add_record(server: Server, record: Record) -> None:

@@ -1,6 +1,6 @@
 """Client-side caching: send invalidations to the clients that track, when keys change that they may hold copies of.
 
-    start()                  CLIENT TRACKING ON; Server.stop_tracking() ends it
+    start()                  CLIENT TRACKING ON; stop_tracking() ends it
     record_reads()           a client has read keys
     send_deferred()          send the invalidations that had to follow the caller's reply
     send_broadcasts()        after a batch of requests: tell the clients in broadcasting mode
@@ -19,6 +19,7 @@ from mypy_extensions import i64
 from trivet_node.clients.client import SUBSCRIBED, TRACKING, Client
 from trivet_node.command import Command
 from trivet_node.keyspace.listener import KeyspaceListener
+from trivet_node.server.connections.lifecycle import stop_tracking_if_unused
 from trivet_node.server.memory.eviction import update_limit
 from trivet_node.server.state import Server
 from trivet_wire.replies import RESP2, encode_command
@@ -52,14 +53,14 @@ class Invalidation(KeyspaceListener):
             if client.flags & TRACKING != 0:
                 _send_or_defer(server, client, None)
         server.tracking.clear()
-        server.stop_tracking_if_unused()
+        stop_tracking_if_unused(server)
 
     def _invalidate(self, key: bytes, changed_by: int) -> None:
         table = self._server.tracking
         if table.prefixes:
             table.record_change(key, changed_by)
         _invalidate_copies(self._server, key, self._server.caller)
-        self._server.stop_tracking_if_unused()
+        stop_tracking_if_unused(self._server)
 
 
 def start(server: Server, client: Client, tracking: Tracking) -> None:

@@ -26,6 +26,7 @@ from trivet_node.metrics.clock import is_wait_over
 from trivet_node.server.checks import set_check
 from trivet_node.server.connections.notifications import EVICTED, notify
 from trivet_node.server.memory import client_eviction
+from trivet_node.server.propagation import propagate
 from trivet_node.server.state import CHECK_LOADING, CHECK_MEMORY, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_node.values.progress import PROGRESS
 
@@ -215,7 +216,7 @@ def _evict(server: Server, database: Database, key: bytes) -> None:
     notify(server, EVICTED, b"evicted", key, database)
     if server.propagation.enabled:
         server.propagation.add_deletion(database.index, key, [])
-        server.propagate()
+        propagate(server)
 
 
 def _is_exempt(server: Server) -> bool:

@@ -12,7 +12,7 @@
     restart()             a full synchronization has replaced all data
     finish()              the node ends
 
-The file gets the commands that replicas get, from Server.propagate().
+The file gets the commands that replicas get, from propagate().
 (Redis: aof.c flushAppendOnlyFile, rewriteAppendOnlyFileBackground.)
 """
 
@@ -41,6 +41,7 @@ from trivet_node.persistence.aof import (
 from trivet_node.persistence.aux_fields import NO_POINT, offset_annotation
 from trivet_node.scripting.libraries import LibrarySet
 from trivet_node.server.checks import set_check
+from trivet_node.server.propagation import aof_point
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.host.steps import declare_step
 from trivet_wire.units import US_PER_S
@@ -125,7 +126,7 @@ def record_point(server: Server, is_final: bool = False) -> None:
     `is_final`: the node ends.
     """
     if server.aof.is_recording():
-        server.aof.record_point(server.aof_point(is_final))
+        server.aof.record_point(aof_point(server, is_final))
 
 
 def withdraw_point(server: Server) -> None:

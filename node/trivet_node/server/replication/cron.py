@@ -12,6 +12,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, SNAPSHOT_UNDER_WAY, WAITS_FOR_SNAPSHOT, Replica
 from trivet_node.server.failover import failover, recovery
 from trivet_node.server.persistence import aof
+from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import bookmarks, witnesses
 from trivet_node.server.replication.replica import send_acknowledgement
 from trivet_node.server.replication.sync import start_snapshot_if_needed
@@ -71,7 +72,7 @@ def _ping_replicas(server: Server, now_ms: int) -> None:
     period_ms = server.config.repl_ping_replica_period * MS_PER_S
     if _is_due(replication.last_ping_ms, period_ms, now_ms) and not _waits_for_replica(server):
         replication.last_ping_ms = now_ms
-        server.feed_stream(encode_command([b"PING"]), has_write=False)
+        feed_stream(server, encode_command([b"PING"]), has_write=False)
         _record_point(server)
 
 

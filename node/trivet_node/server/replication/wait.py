@@ -8,6 +8,7 @@ from trivet_node.clients.blocking import Wait
 from trivet_node.clients.client import Client
 from trivet_node.replication.replicas import Replicas
 from trivet_node.server.persistence import aof
+from trivet_node.server.propagation import feed_stream
 from trivet_node.server.state import CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire.replies import encode_command
 
@@ -70,7 +71,7 @@ def request_acknowledgements(server: Server) -> None:
     replication = server.replication
     replication.may_have_waits = True
     if server.checks & (CHECK_PAUSED | CHECK_SUSPENDED) == 0 and replication.getack_offset < replication.history.offset:
-        server.feed_stream(encode_command([b"REPLCONF", b"GETACK", b"*"]), has_write=False)
+        feed_stream(server, encode_command([b"REPLCONF", b"GETACK", b"*"]), has_write=False)
         aof.record_point(server)
         replication.getack_offset = replication.history.offset
 

@@ -8,6 +8,7 @@ tick()             propagate what a pause has held back
 from trivet_node.clients.client import Client
 from trivet_node.scripting.registry import Script
 from trivet_node.scripting.shared import FLUSH, SCRIPTS_MARK, addition
+from trivet_node.server.propagation import propagate
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
 from trivet_wire.replies import encode_command
 
@@ -59,7 +60,7 @@ def tick(server: Server) -> None:
         shared.is_flush_unsent, shared.unsent = False, {}
     elif not _is_stream_stopped(server):
         _add_unsent(server)
-        server.propagate()
+        propagate(server)
 
 
 def _is_stream_stopped(server: Server) -> bool:

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING
 
 from trivet_node.server.connections.notifications import GENERIC, notify
+from trivet_node.server.propagation import collect_expired
 from trivet_node.server.search.rights import include_prefixes
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS, sort_in_runs
@@ -32,7 +33,7 @@ def delete_documents(server: Server, live: "LiveIndex", rights: list[bytes] | No
     # That is faster than to take the keys out of it one by one.
     assert server.search.indexes is not None
     server.search.indexes.drop(live.entry.name)
-    server.collect_expired()
+    collect_expired(server)
     for key in keys:
         if (not slots or slots[key_slot(key)] != 0) and database.delete_even_expired(key):
             notify(server, GENERIC, b"del", key, database)

@@ -1,12 +1,13 @@
 """Stores entries of the catalog, and propagates them. search/catalog.py has the format.
 
-store_entries() forget_entries()    a change on this node. Outside a command, the caller must call Server.propagate()
+store_entries() forget_entries()    a change on this node. Outside a command, the caller must call propagate()
 apply()                             a change from the primary or from the append-only file
 flush()                             FLUSHALL or FLUSHDB
 repeat_if_due()                     after a partial synchronization
 """
 
 from trivet_node.search.catalog import FORGET, REPEAT, STORE, Entry, encode_entries
+from trivet_node.server.propagation import propagate
 from trivet_node.server.search.cluster.usage import wake
 from trivet_node.server.search.state import read_entries
 from trivet_node.server.state import CHECK_LOADING, CHECK_PAUSED, CHECK_SUSPENDED, Server
@@ -51,7 +52,7 @@ def repeat_if_due(server: Server) -> None:
         state.must_repeat = False
         if server.role.is_primary and state.catalog.size_bytes != 0:
             _add_change(server, REPEAT + state.catalog.encode())
-            server.propagate()
+            propagate(server)
 
 
 def flush(server: Server) -> None:

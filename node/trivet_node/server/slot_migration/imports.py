@@ -40,6 +40,7 @@ from trivet_node.persistence.slot_migration import load_file
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server.memory import eviction
 from trivet_node.server.persistence.aof import write_durably
+from trivet_node.server.propagation import propagate
 from trivet_node.server.replication import replaced_data
 from trivet_node.server.replication.wait import ReplicaWait, request_acknowledgements
 from trivet_node.server.state import CHECK_LOADING, Server
@@ -375,7 +376,7 @@ def _remove(server: Server, importing: Import, state: str, message: str) -> None
 def _tell_replicas(server: Server, migration: Migration, epoch: int) -> None:
     if server.propagation.enabled:
         server.propagation.add(0, encode_command(finish_arguments(migration, epoch)))
-        server.propagate()
+        propagate(server)
 
 
 def finish_arguments(migration: Migration, epoch: int) -> list[bytes]:

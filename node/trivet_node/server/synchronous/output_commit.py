@@ -30,6 +30,7 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, Replica
 from trivet_node.server.connections import pause
 from trivet_node.server.persistence import aof
+from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import bookmarks
 from trivet_node.server.replication.offsets import count_offsets
 from trivet_node.server.slot_migration import slot_ledger
@@ -171,7 +172,7 @@ def lease_requested(server: Server, client: Client, asked_ms: int, ledger: str) 
     if link is None or link.client is not client:
         return
     if link.unforwarded_bytes() != 0:
-        server.feed_stream(link.take_applied(), link.has_write)
+        feed_stream(server, link.take_applied(), link.has_write)
     link.set_applied(client.parser.consumed())
     link.take_applied()
     if slot_ledger.save(server, ledger):

@@ -9,6 +9,7 @@ from trivet_node.clients.limits import client_class, connection_refusal, exceeds
 from trivet_node.cluster.state import Link
 from trivet_node.config.composite_kinds import OutputLimit, OutputLimits
 from trivet_node.config.settings import Config
+from trivet_node.server.connections import limits
 
 
 @pytest.mark.parametrize(
@@ -26,7 +27,7 @@ from trivet_node.config.settings import Config
 )
 def test_protected_mode(host: str, protected: bool, password: str, refused: bool) -> None:
     node = TestNode(Config(protected_mode=protected, requirepass=password))
-    refusal = node.server.connection_refusal(host)
+    refusal = limits.connection_refusal(node.server, host)
     assert refusal.startswith(b"DENIED Redis is running in protected mode") == refused
     assert bool(refusal) == refused
 
@@ -38,16 +39,19 @@ def test_maxclients() -> None:
     node = TestNode(config)
     node.connect()
     node.connect()
-    assert node.server.connection_refusal("127.0.0.1")
+    assert limits.connection_refusal(node.server, "127.0.0.1")
     assert node.server.stats.connections_rejected == 1
 
 
 def test_links_of_the_cluster_bus_count_for_maxclients() -> None:
     node = TestClusterNode(Config(maxclients=2))
     node.connect()
-    assert node.server.connection_refusal("127.0.0.1") == b""
+    assert limits.connection_refusal(node.server, "127.0.0.1") == b""
     node.state.links[1] = Link(1, node.other, START_MS)
-    assert node.server.connection_refusal("127.0.0.1") == b"ERR max number of clients + cluster connections reached"
+    assert (
+        limits.connection_refusal(node.server, "127.0.0.1")
+        == b"ERR max number of clients + cluster connections reached"
+    )
 
 
 def test_classes() -> None:

@@ -7,6 +7,7 @@ from trivet_node.changes import Changes
 from trivet_node.cluster.nodes import PRIMARY
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.role import Cause, Role
+from trivet_node.server.connections.lifecycle import add_client
 from trivet_node.server.replication import replica
 
 THIRD_ID = "d" * 40
@@ -44,7 +45,7 @@ def synchronized_replica() -> TestClusterNode:
 
 
 def synchronize(node: TestClusterNode) -> None:
-    replica.link_connected(node.server, node.server.add_client("127.0.0.1:1", "127.0.0.1:2"))
+    replica.link_connected(node.server, add_client(node.server, "127.0.0.1:1", "127.0.0.1:2"))
 
 
 def test_data_is_foreign_until_the_new_shard_is_copied() -> None:

@@ -7,7 +7,7 @@ from tests.support.node import TestNode
 from tests.support.work import assert_constant, lines_run
 from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.config.settings import Config
-from trivet_node.server.connections.timeouts import close_idle_clients
+from trivet_node.server.connections.limits import close_idle_clients
 from trivet_wire.glob import glob_match
 
 pytestmark = [pytest.mark.long, pytest.mark.interpreted]

@@ -13,6 +13,7 @@ from trivet_node.persistence.aof_reader import RECEIPTS_MARK
 from trivet_node.receipts.records import MARK, new_record, split_records
 from trivet_node.receipts.sessions import Sessions
 from trivet_node.server.persistence.aof_loading import AofLoader
+from trivet_node.server.propagation import aof_point
 from trivet_node.server.synchronous import output_commit
 from trivet_wire.connection import encode_request
 from trivet_wire.errors import LOADING
@@ -270,7 +271,7 @@ def test_a_file_that_is_cut_off_has_both_or_neither(node):
 def test_writes_that_an_older_release_has_appended_make_all_sessions_unknown(node):
     _, session = opened(node)
     head = node.take_stream_bytes()
-    point = node.server.aof_point(False)
+    point = aof_point(node.server, False)
     write = encode_request(["INCR", "a"])
     assert resume(loaded(head + point + write), session, 0, 1) == [0, []]
     assert resume(loaded(head + point.replace(RECEIPTS_MARK + b"\r\n", b"") + write), session, 0, 1) == UNKNOWN

@@ -19,6 +19,7 @@ from trivet_node.config.settings import Config
 from trivet_node.engine import Engine
 from trivet_node.replication.replicas import ONLINE
 from trivet_node.server.cluster import handle_event, holds_writes
+from trivet_node.server.connections.lifecycle import add_client
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous import output_commit
@@ -341,7 +342,7 @@ def recorded_peers(node, stack, sent, client_count):
         recording = RecordingSocket(fileno=near.detach())
         recording.sent = sent
         recording.setblocking(False)
-        client = node.server.add_client("127.0.0.1:1", "")
+        client = add_client(node.server, "127.0.0.1:1", "")
         node.reactor.add(recording, client)
         if number == client_count:
             replicas.add(replicas.get_or_create(client), ONLINE)

@@ -25,6 +25,7 @@ from trivet_node.server import cluster
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.connections import pause
 from trivet_node.server.execution.blocking import serve_ready_keys
+from trivet_node.server.propagation import collect_expired, propagate
 from trivet_node.server.search.cluster import answers, plans
 from trivet_node.server.search.cluster.jobs import Job, Limits, about
 from trivet_node.server.search.cluster.messages import (
@@ -186,8 +187,8 @@ def _as_command(server: Server) -> Iterator[None]:
     finally:
         server.call_depth -= 1
         if server.checks & CHECK_LOADING == 0:
-            server.collect_expired()
-            server.propagate()
+            collect_expired(server)
+            propagate(server)
             if server.frozen_view is not None:
                 end_frozen_view(server)
             if server.keyspace.ready:

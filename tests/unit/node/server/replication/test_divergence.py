@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.replication.handshake import FULL_RESYNC
+from trivet_node.server.propagation import feed_stream
 from trivet_wire.connection import encode_request
 
 
@@ -16,7 +17,7 @@ def receive(data, step=1 << 30, **settings):
     primary, replica = ReplicationNode("a"), ReplicationNode("b", **settings)
     link = synchronized(replica, primary, step)
     primary.run("SET k a")
-    primary.server.feed_stream(stream("REPLCONF GETACK *") + data)
+    feed_stream(primary.server, stream("REPLCONF GETACK *") + data)
     primary.run("SET later 1")
     primary.send_request("WAIT", 1, 100)
     link.pump()

@@ -9,6 +9,7 @@ from tests.support.replication import ReplicationLink, ReplicationNode, synchron
 from tests.support.snapshots import start_from
 from trivet_node.clients.client import CLOSE_NOW, CLOSING
 from trivet_node.replication.handshake import FULL_RESYNC
+from trivet_node.server.connections.lifecycle import add_client
 from trivet_node.server.replication import sync
 from trivet_node.server.synchronous import output_commit
 
@@ -75,7 +76,7 @@ def test_with_synchronous_replication_no_replica_gets_a_snapshot_from_before_its
     output_commit.serve(primary.server, [], 1000)
     ReplicationLink(ReplicationNode("r"), primary)
     primary.send_request("SET", "a", "1")
-    client = primary.server.add_client("10.0.0.1:1", "10.0.0.2:6379")
+    client = add_client(primary.server, "10.0.0.1:1", "10.0.0.2:6379")
     sync.synchronize_replica(primary.server, client, b"?", -1)
     primary.finish_snapshot()
     sync.start_snapshot_if_needed(primary.server)

@@ -1,0 +1,89 @@
+"""Passes the effects of commands on to the append-only file and the replicas.
+
+Commands collect their effects in `Server.propagation`. The file and the replication stream get the same bytes, so that
+a restart can find the replication offset by counting them.
+"""
+
+from trivet_node.clients.client import Client
+from trivet_node.persistence.aof import OFF
+from trivet_node.persistence.aof_reader import OMISSION_MARK, RECEIPTS_MARK
+from trivet_node.persistence.aux_fields import NO_POINT, history_annotation
+from trivet_node.replication.replicas import ONLINE, RECEIVES_SNAPSHOT, SNAPSHOT_UNDER_WAY
+from trivet_node.server.state import Server
+
+
+def collect_expired(server: Server) -> None:
+    """Add the deletions of expired keys and fields to the effects that will be propagated."""
+    keyspace = server.keyspace
+    if keyspace.expired:
+        for index, key, fields in keyspace.expired:
+            server.propagation.add_deletion(index, key, fields)
+        keyspace.expired.clear()
+
+
+def propagate(server: Server, writer: Client | None = None) -> None:
+    """Append the collected effects to the append-only file and the replication stream.
+
+    If there are any, WAIT and WAITAOF of the client `writer` wait for them.
+    """
+    if server.propagation.is_split:
+        if not _propagate_split(server):
+            return
+    else:
+        data = server.propagation.take()
+        if len(data) == 0:
+            return
+        if server.aof.state != OFF:
+            _append_to_aof(server, data)
+        # A replica relays the stream of its primary instead.
+        if server.role.is_primary:
+            feed_stream(server, data, server.propagation.has_write)
+    server.propagation.has_write = False
+    if writer is not None:
+        writer.write_offset = server.replication.history.offset
+        writer.aof_write = server.aof.next_write
+
+
+def _propagate_split(server: Server) -> bool:
+    """Propagate a script that has kept effects from the file or the stream. Return whether either gets any."""
+    for_file, for_stream, file_lacks_effects = server.propagation.take_split()
+    is_primary = server.role.is_primary
+    if is_primary:
+        # A restart finds the replication offset by counting the bytes in the file, and these must not count.
+        server.aof.record_point(b"")
+    if file_lacks_effects:
+        server.aof.append(OMISSION_MARK + b"\r\n")
+    if for_file:
+        _append_to_aof(server, for_file)
+    if is_primary:
+        server.bookmarks.incomplete_until = server.replication.history.offset
+        if for_stream:
+            feed_stream(server, for_stream)
+        server.aof.record_point(aof_point(server, False))
+    return len(for_file) != 0 or len(for_stream) != 0
+
+
+def aof_point(server: Server, is_final: bool) -> bytes:
+    """Return the annotations for AofMachine.record_point(). `is_final`: the node ends."""
+    point = history_annotation(server.replication, server.propagation.selected, is_final)
+    return point if len(server.sessions) == 0 else (point or NO_POINT) + RECEIPTS_MARK + b"\r\n"
+
+
+def _append_to_aof(server: Server, data: bytes) -> None:
+    if server.config.aof_timestamp_enabled:
+        server.aof.annotate(int(server.keyspace.now_ms))
+    server.aof.append(data)
+
+
+def feed_stream(server: Server, data: bytes, has_write: bool = True) -> None:
+    """Append encoded commands to the backlog and to the output of every replica."""
+    server.replication.append(data, has_write)
+    for replica in server.replication.replicas.connected:
+        if replica.state == ONLINE:
+            replica.client.reply.raw(data)
+            server.mark_pending(replica.client)
+        elif replica.state in (SNAPSHOT_UNDER_WAY, RECEIVES_SNAPSHOT):
+            replica.hold(data)
+    for export in server.slot_exports:
+        if export.records_writes():
+            export.stream.feed(data)
