@@ -6,14 +6,17 @@ from typing import Any
 import click
 import trio
 
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, find_servers
-from trivet_deploy.admin.queries.connection import describe
+from trivet_client import Options
+from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, Servers, find_servers
+from trivet_deploy.admin.queries.connection import describe, server_connections
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import Watched, observe
 from trivet_deploy.cli.monitor_options import choose_target, find_cluster, target_options
 from trivet_deploy.local.launcher.watching import watched_of
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import echo
+from trivet_wire.addresses import Address
+from trivet_wire.reply_parsing import info_fields
 
 
 @click.command("watch")
@@ -32,12 +35,23 @@ def watch(server: str | None, port: int | None, folder: Path | None, **connectio
         target = choose_target(server=server, port=port, folder=folder, **connection)
         options = target.options
         try:
-            servers = trio.run(find_servers, target.entries[0], options)
+            servers = trio.run(_find_watchable, target.entries[0], options)
         except SERVER_ERRORS as error:
             raise click.ClickException(f"cannot watch {server}: {describe(error)}") from error
         nodes, sentinels = ([(str(each), each) for each in found] for found in (servers.nodes, servers.sentinels))
         watched = Watched(nodes, sentinels, options)
     trio.run(_run_until_signal, watched)
+
+
+async def _find_watchable(entry: Address, options: Options) -> Servers:
+    servers = await find_servers(entry, options)
+    if not servers.sentinels:
+        async with server_connections([(str(entry), entry)], options) as [node]:
+            if info_fields(await node.call("INFO", "cluster")).get("cluster_enabled") != "1":
+                raise click.ClickException(
+                    f"cannot watch {entry}: it is in no cluster, and no sentinel was heard there. Name a sentinel"
+                )
+    return servers
 
 
 async def _run_until_signal(watched: Watched) -> None:

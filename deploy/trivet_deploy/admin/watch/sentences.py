@@ -84,6 +84,7 @@ def timeline_sentence(event: str, primary: str, node: str, detail: str) -> str:
 _STEPS: Final = {
     "suspected": "{primary} does not answer",
     "failed": "{primary} is down: most primaries agree",
+    "replaced": "{primary} has restarted as a new node, outside the cluster",
     "answers-again": "{primary} answers again",
     "failover-requested": "{node} is told to take over",
     "votes-requested": "{node} asks for votes",

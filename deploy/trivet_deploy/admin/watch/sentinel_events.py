@@ -7,6 +7,7 @@ import trio
 from trivet_client import ConnectionRejected, Options, open_connection
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_wire.addresses import Address
+from trivet_wire.reply_reader import ErrorReply, checked
 
 _RETRY_INTERVAL_S = 0.2
 
@@ -14,19 +15,26 @@ _RETRY_INTERVAL_S = 0.2
 OnEvent = Callable[[str, str, str], object]
 
 
-async def subscribe_to_events(name: str, address: Address, on_event: OnEvent, options: Options) -> None:
+async def subscribe_to_events(
+    name: str,
+    address: Address,
+    on_event: OnEvent,
+    options: Options,
+    on_failure: Callable[[Exception], object] = lambda _: None,
+) -> None:
     """Pass all events of one sentinel to `on_event`, until cancelled. Reconnect if the connection breaks."""
     while True:
         try:
             await _receive_events(name, address, on_event, options)
-        except (ConnectionRejected, *UNREACHABLE):
+        except (ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
+            on_failure(error)
             await trio.sleep(_RETRY_INTERVAL_S)
 
 
 async def _receive_events(name: str, address: Address, on_event: OnEvent, options: Options) -> None:
     connection = await open_connection(address, options)
     try:
-        await connection.call("PSUBSCRIBE", "*")
+        checked(await connection.call("PSUBSCRIBE", "*"))
         while True:
             # pmessage, pattern, channel, payload
             _, _, channel, payload = await connection.receive()

@@ -4,8 +4,9 @@ import time
 
 import pytest
 
+from trivet_deploy.admin.queries.cluster_nodes import parse_nodes
 from trivet_deploy.admin.watch.event_writer import EventWriter
-from trivet_deploy.admin.watch.observers import Watched
+from trivet_deploy.admin.watch.observers import Watched, changes
 from trivet_deploy.admin.watch.sentences import SentinelSentences, order_of_step, timeline_sentence
 from trivet_wire.addresses import Address
 
@@ -77,3 +78,28 @@ def test_a_new_record_names_its_members() -> None:
         "b continues with one copy",
         "a replicates asynchronously",
     ]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        (("master -", "slave a"), ("master -", "slave a"), []),
+        (
+            ("master -", "slave a"),
+            ("master,fail? -", "slave,noaddr a"),
+            [("suspected", "a", ""), ("replaced", "b", "")],
+        ),
+        (("master,fail? -", "slave a"), ("master,fail -", "master -"), [("failed", "a", ""), ("promoted", "a", "b")]),
+        (("master,fail -", "master -"), ("slave b", "master -"), [("answers-again", "a", ""), ("demoted", "a", "")]),
+        (("myself,master -", "slave a"), ("myself,slave b", "master -"), [("demoted", "a", "")]),
+    ],
+)
+def test_steps_between_two_replies_to_cluster_nodes(before, after, expected):
+    def view(roles):
+        lines = [
+            f"{name} :1@2 {role} 0 1 1 connected {'0-9' * ('master' in role)}"
+            for name, role in zip("ab", roles, strict=True)
+        ]
+        return {node.id: node for node in parse_nodes("\n".join(lines).encode(), Address("127.0.0.1", 1))}
+
+    assert list(changes(view(before), view(after))) == expected
