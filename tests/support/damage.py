@@ -82,6 +82,7 @@ class Damage:
 
     def empty_primary(self) -> None:
         self._stop(self.replica, signal.SIGKILL)
+        self._wait_for_flag(self.replica, "fail")
         self._restart_empty(self.primary)
 
     def pause_primary(self) -> None:

@@ -157,6 +157,9 @@ async def leave(cluster: Cluster, leaver: NodeView, progress: Progress) -> None:
 async def forget(cluster: Cluster, node_id: str, others: Sequence[NodeView], note: Callable[[str], None]) -> None:
     """Let the other nodes forget a node. Raises ClusterProblem."""
     for node in others:
+        if node.flags & {"noaddr", "handshake"}:
+            # The first kind of entry has no server, and the second is no member yet.
+            continue
         try:
             (reply,) = await cluster.connection(node.address).call_all([("CLUSTER", "FORGET", node_id)])
         except (*UNREACHABLE, ConnectionRejected):

@@ -15,12 +15,14 @@ from trivet_wire.connection import ErrorReply
 from trivet_wire.slots import key_slot
 
 _SCAN_COUNT: Final = 1000
+# The key has left the node, or the user may read only other keys.
+_ERRORS_OF_ONE_KEY: Final = ("MOVED", "ASK", "NOPERM")
 
 
 async def most_frequent(node: Node, count: int, in_cluster: bool, interrupted: trio.Event) -> list[HotKey]:
     """Return the keys with the highest counters. After an interruption, return the best ones so far.
 
-    Raises SamplingError if the node has no LFU counters.
+    Raises SamplingError if the node has no LFU counters, and ErrorReply if it refuses to tell them.
     """
     if not await _keeps_frequencies(node):
         raise SamplingError(
@@ -31,8 +33,7 @@ async def most_frequent(node: Node, count: int, in_cluster: bool, interrupted: t
     cursor = b"0"
     while not interrupted.is_set():
         cursor, keys = await node.call("SCAN", cursor, "COUNT", _SCAN_COUNT)
-        replies = await node.call_all([("OBJECT", "FREQ", key) for key in keys])
-        counters = [(reply, key) for reply, key in zip(replies, keys, strict=True) if isinstance(reply, int)]
+        counters = await _counters(node, keys)
         # SCAN may return a key twice.
         hottest = heapq.nlargest(count, {*hottest, *counters})
         if cursor == b"0":
@@ -41,6 +42,19 @@ async def most_frequent(node: Node, count: int, in_cluster: bool, interrupted: t
         HotKey(key, str(node.address), int(key_slot(key)) if in_cluster else None, frequency=frequency)
         for frequency, key in hottest
     ]
+
+
+async def _counters(node: Node, keys: list[bytes]) -> list[tuple[int, bytes]]:
+    """Return the counter of each key that is still on the node."""
+    replies = dict(zip(keys, await node.call_all([("OBJECT", "FREQ", key) for key in keys]), strict=True))
+    # A node serves the keys of a slot that it imports only after ASKING.
+    arrived = [key for key, reply in replies.items() if isinstance(reply, ErrorReply) and reply.code == "MOVED"]
+    again = await node.call_all([request for key in arrived for request in [("ASKING",), ("OBJECT", "FREQ", key)]])
+    replies.update(zip(arrived, again[1::2], strict=True))
+    for reply in replies.values():
+        if isinstance(reply, ErrorReply) and reply.code not in _ERRORS_OF_ONE_KEY:
+            raise reply
+    return [(reply, key) for key, reply in replies.items() if isinstance(reply, int)]
 
 
 async def _keeps_frequencies(node: Node) -> bool:

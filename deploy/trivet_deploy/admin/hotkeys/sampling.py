@@ -68,9 +68,13 @@ class Node(ServerConnection):
                 return None
             options = asdict(evolve(self._options, retry_timeout_s=0), recurse=False)
             async with ClusterClient([self.address], **options) as client:
-                return tuple(client.topology.primaries)
+                topology = client.topology
         except (ErrorReply, ClientError) as error:
             raise SamplingError(f"{self.address}: {describe(error)}") from error
+        for slot, shard in topology.ranges:
+            if shard is not None and not shard.primary.port:
+                raise SamplingError(f"the primary of slot {slot} has failed, and has no address")
+        return topology.primaries
 
     async def start(self, seconds: float, sample_ratio: int) -> None:
         """Start to count. Raises SamplingError."""
