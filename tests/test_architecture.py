@@ -61,6 +61,7 @@ def _faults_of_list(package: Path) -> list[str]:
     return unlisted + [f"{name} does not exist" for name in listed if not fnmatch.filter(others, name)]
 
 
+@pytest.mark.long
 def test_tests_do_not_import_from_other_tests() -> None:
     """Shared code belongs to tests/support, or to a harness such as tests/simulation."""
     wrong = [
@@ -92,14 +93,17 @@ def test_compiling_needs_only_the_libraries_that_pip_provides() -> None:
 
 
 def test_only_one_module_uses_what_only_linux_has() -> None:
-    patterns = [rf"\b(from {module} import .*\b|{module}\.)({names})\b" for module, names in LINUX_NAMES.items()]
+    # Each pattern begins with plain text, which makes its search many times faster.
+    patterns = [rf"from {module} import .*\b({names})\b" for module, names in LINUX_NAMES.items()]
+    patterns += [rf"{module}(?<!\w{module})\.({names})\b" for module, names in LINUX_NAMES.items()]
     patterns += [r'"/(proc|sys|dev/shm)\b', r"\.(prctl|madvise|malloc_trim)\(", r'bind\(f?"\\0']
-    linux_only = re.compile("|".join(patterns))
     paths = [path for root in SOURCE_ROOTS for path in (ROOT / root).glob("trivet_*/**/*.py")]
-    users = {str(path.relative_to(ROOT)) for path in paths if linux_only.search(path.read_text())}
+    texts = {str(path.relative_to(ROOT)): path.read_text() for path in paths}
+    users = {name for name, text in texts.items() if any(re.search(each, text) for each in patterns)}
     assert users == {"wire/trivet_wire/process/linux.py"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("pattern", "owners"),
     [

@@ -56,6 +56,7 @@ def check(outcome):
     assert outcome.requests.total() > 0
 
 
+@pytest.mark.sweep(2)
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_system_keeps_its_promises(kind):
     check(outcome_of(seeds_of(kind)[0]))
@@ -131,6 +132,7 @@ def test_a_seed_gives_the_same_run_interpreted_and_compiled(kind):
     check_equal_runs(seeds_of(kind)[:3], python, "interpreted")
 
 
+@pytest.mark.long
 def test_the_command_counts_faults_steps_and_excuses():
     result = CliRunner().invoke(simulate, ["--seed", "0", "--seeds", "2", "--jobs", "2"])
     assert result.exit_code == 0, result.output

@@ -114,6 +114,7 @@ def test_rare_values_survive_a_restart(world, changes, question, preamble):
     assert node.restart().first.run_all(question) == answers
 
 
+@pytest.mark.long
 def test_a_value_with_commands_can_be_cut_off_at_any_byte(world):
     node = world.start()
     node.run("SET a 1")

@@ -107,6 +107,7 @@ def test_time_reaches_keys_through_ticks() -> None:
     assert node.database.size == 0
 
 
+@pytest.mark.long
 def test_a_flushed_database_is_freed_by_ticks() -> None:
     node = TestNode()
     for number in range(25_000):

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from tests.support.sentinel_harness import MY_ID, SentinelHarness
 from trivet_sentinel.machine import clusters
 from trivet_sentinel.machine.events import Effect, LinkLost, LogLine, Transmit
@@ -82,6 +84,7 @@ def test_without_ids_the_first_slot_names_a_shard() -> None:
     assert set(harness.sentinel.groups) == {"c-00000000", "c-00001f40"}
 
 
+@pytest.mark.long
 def test_replicas_may_follow_the_tls_port_of_their_primary() -> None:
     account = two_shards()
     for listed in account:

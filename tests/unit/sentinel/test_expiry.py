@@ -1,5 +1,7 @@
 """Replicas and sentinels that have been gone for long: when they expire, and when they must not."""
 
+import pytest
+
 from tests.support.sentinel_harness import OTHER_ID, PRIMARY, REPLICA, SECOND_REPLICA, THIRD_ID, SentinelHarness
 from trivet_sentinel.machine.events import LinkLost
 
@@ -57,6 +59,7 @@ def test_a_dead_replica_expires_unless_the_primary_lists_it() -> None:
     assert harness.event_count("-slave slave 10.0.0.2:6379") == 1
 
 
+@pytest.mark.long
 def test_a_former_primary_never_expires() -> None:
     harness = harness_with_peers("forget-replicas-after")
     harness.group.replicas[REPLICA].is_known_replica = False

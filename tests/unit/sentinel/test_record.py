@@ -137,6 +137,7 @@ def test_it_switches_when_the_records_primary_has_its_role(harness: SentinelHarn
     assert harness.event_count("+sdown") == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_reachable", [True, False])
 def test_clients_of_the_former_primary_are_closed_after_the_switch(
     harness: SentinelHarness, is_reachable: bool

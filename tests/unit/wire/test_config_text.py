@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from trivet_wire.config_text import config_line, lines_of, setting_lines, to_text, words_of
 
 
+@pytest.mark.long
 @settings(derandomize=True, deadline=None)
 @given(st.lists(st.binary().map(to_text) | st.text(" \"'\\\n\r\0#xé")), st.booleans())
 def test_any_words_are_read_back_from_one_line(words, always_quoted):

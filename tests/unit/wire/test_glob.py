@@ -95,6 +95,7 @@ def test_known_cases(pattern: bytes, text: bytes, matches: bool) -> None:
     assert reference(pattern, text) is matches
 
 
+@pytest.mark.long
 def test_random_patterns_match_as_in_the_reference() -> None:
     rng = random.Random(3)
     matched = 0

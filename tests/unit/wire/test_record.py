@@ -100,6 +100,7 @@ def run_all() -> int:
     return sum(len(voting.decided) for voting in votings)
 
 
+@pytest.mark.long
 def test_each_version_is_decided_once() -> None:
     assert run_all() > 5 * len(SEEDS)
 
@@ -114,6 +115,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize("rule", MISTAKES)
 def test_each_rule_is_needed(rule: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*MISTAKES[rule])

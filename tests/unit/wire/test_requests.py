@@ -34,12 +34,13 @@ def test_the_plainest_requests() -> None:
     assert parse(b"GET k\r\nGET 'a b'\n") == [[b"GET", b"k"], [b"GET", b"a b"]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("stream", CASES)
-@pytest.mark.sweep(3)
 def test_byte_by_byte_gives_the_same(stream: bytes) -> None:
     assert parse(stream, itertools.repeat(1)) == parse(stream)
 
 
+@pytest.mark.sweep(8)
 @pytest.mark.parametrize("stream", CASES)
 def test_random_pieces_give_the_same(stream: bytes) -> None:
     for seed in range(20):
@@ -167,6 +168,7 @@ HOSTILE: dict[str, Callable[[], bytes]] = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", sorted(HOSTILE))
 def test_hostile_bytes_allocate_no_more_than_they_are(name: str) -> None:
     stream = HOSTILE[name]()
@@ -175,6 +177,7 @@ def test_hostile_bytes_allocate_no_more_than_they_are(name: str) -> None:
     assert allocated <= len(stream) + 4 * INLINE_MAX_BYTES
 
 
+@pytest.mark.long
 def test_elements_that_never_end_allocate_in_proportion() -> None:
     """The largest cost of one byte: elements of two bytes, each with a bytes object and a frame of six bytes."""
     stream = b"*2147483647\r\n" + b"$2\r\nab\r\n" * 100_000
@@ -200,6 +203,7 @@ def peak_allocation(stream: bytes) -> int:
         tracemalloc.stop()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("stream", "size"),
     [

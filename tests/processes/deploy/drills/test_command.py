@@ -45,6 +45,7 @@ def test_trivet_processes_can_run_every_scenario() -> None:
     assert {missing_ability(TARGETS["processes"], each) for each in needs} == {""}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("error", [LocalServerError("no server starts"), ValueError("a mistake")])
 def test_a_drill_that_fails_does_not_stop_the_others(
     error: Exception, monkeypatch: pytest.MonkeyPatch, tmp_path: Path

@@ -87,6 +87,7 @@ def test_an_application_survives_a_killed_primary(cluster: LocalCluster, client:
     assert [node.state for node in cluster.nodes] == ["running"] * 6
 
 
+@pytest.mark.long
 def test_an_application_survives_a_paused_primary(cluster: LocalCluster) -> None:
     old = cluster.primary_of("cart:1")
     with (
@@ -98,6 +99,7 @@ def test_an_application_survives_a_paused_primary(cluster: LocalCluster) -> None
     assert old.port in [node.port for node in cluster.replicas_of("cart:1")]
 
 
+@pytest.mark.long
 def test_a_planned_failover_returns_the_new_primary(cluster: LocalCluster, client: RedisCluster) -> None:
     client.set("cart:1", "tea")
     (replica,) = cluster.replicas_of("cart:1")
@@ -106,6 +108,7 @@ def test_a_planned_failover_returns_the_new_primary(cluster: LocalCluster, clien
     assert client.get("cart:1") == b"tea"
 
 
+@pytest.mark.long
 def test_flush_deletes_the_keys_of_all_primaries(cluster: LocalCluster, client: RedisCluster) -> None:
     for number in range(20):
         client.set(f"key:{number}", number)
@@ -113,6 +116,7 @@ def test_flush_deletes_the_keys_of_all_primaries(cluster: LocalCluster, client: 
     assert client.dbsize(target_nodes=RedisCluster.PRIMARIES) == 0
 
 
+@pytest.mark.long
 def test_errors_name_the_way_out(cluster: LocalCluster) -> None:
     with pytest.raises(LocalServerError, match=r"no server on port 1\. The ports are: \d+, "):
         cluster.kill(1)
@@ -149,6 +153,7 @@ def test_a_single_server_keeps_its_data_over_a_restart(form) -> None:
         assert client.config_get("databases") == {"databases": "3"}
 
 
+@pytest.mark.long
 def test_sentinels_replace_a_killed_primary(form) -> None:
     with LocalSentinels(server=form) as servers:
         old = servers.primary
@@ -174,6 +179,7 @@ def test_a_password_protects_the_nodes(form) -> None:
         assert redis.Redis.from_url(servers.url).set("greeting", "hello")
 
 
+@pytest.mark.long
 def test_sentinels_watch_a_cluster(form) -> None:
     with LocalCluster(server=form, primaries=2, sentinels=3) as cluster:
         old = cluster.primary_of("cart:1")
@@ -181,6 +187,7 @@ def test_sentinels_watch_a_cluster(form) -> None:
             wait_until(lambda: cluster.primary_of("cart:1").port != old.port, 20.0, "there is a new primary")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("how", "server", "portable"),
     [
@@ -191,7 +198,6 @@ def test_sentinels_watch_a_cluster(form) -> None:
         (signal.SIGKILL, "redis-server", "1"),
     ],
 )
-@pytest.mark.sweep(4)
 def test_nothing_is_left_if_the_owner_is_killed(
     how: signal.Signals, server: str, portable: str, tmp_path: Path
 ) -> None:
@@ -210,6 +216,7 @@ def test_nothing_is_left_if_the_owner_is_killed(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.long
 def test_an_interrupted_start_leaves_nothing(tmp_path: Path) -> None:
     """The interruption arrives while the supervisor starts the servers, and the owner waits for their processes."""
     run = subprocess.run(
@@ -223,11 +230,13 @@ def test_an_interrupted_start_leaves_nothing(tmp_path: Path) -> None:
     assert (run.stdout, run.stderr) == ("interrupted\nTrue\n", "")
 
 
+@pytest.mark.long
 async def test_async_with_lets_the_event_loop_continue(cluster: LocalCluster) -> None:
     """Trio runs this test."""
     await survive_a_killed_primary(cluster, trio.sleep)
 
 
+@pytest.mark.long
 def test_async_with_lets_the_event_loop_of_asyncio_continue(cluster: LocalCluster) -> None:
     asyncio.run(survive_a_killed_primary(cluster, asyncio.sleep))
 
@@ -241,6 +250,7 @@ async def survive_a_killed_primary(cluster: LocalCluster, sleep: Callable[[float
     assert killed.port in [node.port for node in cluster.replicas_of("cart:1")]
 
 
+@pytest.mark.long
 def test_close_deletes_the_files() -> None:
     with LocalServer():
         assert len(list(supervisor().folder.iterdir())) >= 1
@@ -250,6 +260,7 @@ def test_close_deletes_the_files() -> None:
         assert set(supervisor().folder.iterdir()) == before
 
 
+@pytest.mark.long
 @always_on_processes
 def test_the_faults_of_a_single_server_need_no_node(form) -> None:
     with LocalServer(server=form) as server:

@@ -34,6 +34,7 @@ def test_each_write_counts_once_through_all_faults(server):
         assert (servers.proxy_url, client.get("count")) == (url, None)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_chaos_strikes_behind_the_proxy(seed):
     with LocalSentinels(proxy=True, sync=True, server="simulated", seed=seed) as servers, client_of(servers) as client:
@@ -43,6 +44,7 @@ def test_chaos_strikes_behind_the_proxy(seed):
         assert counts == list(range(1, 31)), chaos.story
 
 
+@pytest.mark.long
 def test_the_proxy_gives_up_in_virtual_time():
     with LocalSentinels(proxy=True, server="simulated") as servers, client_of(servers) as client:
         client.ping()
@@ -54,6 +56,7 @@ def test_the_proxy_gives_up_in_virtual_time():
         assert servers.proxy_info()["total_hold_timeouts"] == "1"
 
 
+@pytest.mark.long
 @pytest.mark.trivet_sentinels(proxy=True, sync=True, server="simulated")
 def test_the_marker_starts_a_proxy(trivet_sentinels):
     with client_of(trivet_sentinels) as client, trivet_sentinels.primary_killed():

@@ -66,6 +66,7 @@ def distance(owners: Sequence[str], costs: Sequence[int], weights: dict[str, flo
     return sum(abs(has[node] - sum(costs) * weight / total) for node, weight in weights.items())
 
 
+@pytest.mark.long
 @settings(max_examples=scaled(30), deadline=None)
 @given(clusters(), slot_costs())
 def test_a_plan_improves_the_shares_and_is_complete(

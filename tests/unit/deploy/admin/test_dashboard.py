@@ -13,6 +13,9 @@ from prometheus_client.metrics_core import Metric
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.samples import FleetSample
 
+# `make test` does not install the parsers.
+pytestmark = pytest.mark.long
+
 DASHBOARD = json.loads((Path(__file__).resolve().parents[4] / "deploy/grafana/dashboard.json").read_text())
 EXPRESSIONS = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
 ALERTS = yaml.safe_load((Path(__file__).resolve().parents[4] / "deploy/prometheus/alerts.yml").read_text())

@@ -18,8 +18,8 @@ SIX = ("a1", "a2", "b1", "b2", "c1", "c2")
 UNEVEN = ("a1", "a2", "a3", "b1", "b2", "c1")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [SIX, UNEVEN])
-@pytest.mark.sweep(2)
 def test_each_order_of_six_nodes_on_three_hosts_ends_apart(nodes: tuple[str, ...]) -> None:
     for order in permutations(nodes):
         shards = placement.arranged([order[index::3] for index in range(3)], places_of(*nodes), keeps_primaries=False)
@@ -28,8 +28,8 @@ def test_each_order_of_six_nodes_on_three_hosts_ends_apart(nodes: tuple[str, ...
         assert sorted(primary[0] for primary, _ in shards) == ["a", "b", "c"], order
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [SIX, UNEVEN])
-@pytest.mark.sweep(2)
 def test_the_steps_for_a_running_cluster_end_apart(nodes: tuple[str, ...]) -> None:
     places = places_of(*nodes)
     for order in permutations(nodes):

@@ -27,6 +27,7 @@ def unknown(marker: bytes) -> bytes:
     return b"-ERR unknown command '%s', with args beginning with: \r\n" % marker.split()[2]
 
 
+@pytest.mark.long
 @settings(max_examples=100)
 @given(st.lists(st.lists(st.binary(), min_size=1)), st.integers(1, 50))
 def test_requests_pass_unchanged(requests, size):

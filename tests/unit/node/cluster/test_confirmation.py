@@ -122,6 +122,7 @@ def test_a_primary_that_confirmed_a_claim_ignores_older_news_of_a_failure() -> N
     assert cluster.view(voter, primary).flags & FAIL
 
 
+@pytest.mark.long
 def test_a_node_that_was_paused_suspects_no_other_because_of_it() -> None:
     cluster = MachineCluster(3, 1)
     node = cluster.nodes[0]
@@ -150,6 +151,7 @@ def large():
     return cluster
 
 
+@pytest.mark.long
 def test_slow_answers_do_not_multiply_the_requests_of_a_large_cluster(large) -> None:
     for node in large.nodes:
         node.pause()
@@ -161,6 +163,7 @@ def test_slow_answers_do_not_multiply_the_requests_of_a_large_cluster(large) -> 
     assert {requests(node) for node in large.nodes} == {29}
 
 
+@pytest.mark.long
 def test_a_new_doubt_waits_for_the_next_round_and_needs_new_answers(large) -> None:
     primary = large.nodes[0]
     for _ in range(5):
@@ -172,6 +175,7 @@ def test_a_new_doubt_waits_for_the_next_round_and_needs_new_answers(large) -> No
     large.run_until(primary.write, 300, every_ms=10)
 
 
+@pytest.mark.long
 def test_answers_of_different_rounds_add_up_if_a_round_lasts_as_long_as_an_answer(large) -> None:
     primary, *others = large.nodes
     large.delays_ms = (10, 10)
@@ -186,6 +190,7 @@ def test_answers_of_different_rounds_add_up_if_a_round_lasts_as_long_as_an_answe
     large.run_until(primary.write, 300, every_ms=10)
 
 
+@pytest.mark.long
 def test_between_rounds_a_primary_that_may_have_to_defend_a_slot_hears_its_replica() -> None:
     cluster = MachineCluster(16, 1)
     set_node_timeout(cluster, 60_000)

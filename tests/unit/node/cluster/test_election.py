@@ -53,6 +53,7 @@ def test_a_replica_of_a_failed_primary_is_elected() -> None:
     assert replica.state.myself.config_epoch > before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_requested", [False, True])
 def test_the_replica_with_more_data_goes_first(is_requested: bool) -> None:
     cluster = MachineCluster(3, 2, no_failover=False)
@@ -68,6 +69,7 @@ def test_the_replica_with_more_data_goes_first(is_requested: bool) -> None:
     assert cluster.run_until(lambda: poorer.followed == richer.host, 1000) <= 50
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_same_history", [True, False])
 def test_a_replica_with_another_history_goes_last(has_same_history: bool) -> None:
     cluster = MachineCluster(3, 2, no_failover=False)
@@ -84,6 +86,7 @@ def test_a_replica_with_another_history_goes_last(has_same_history: bool) -> Non
     assert returned.is_serving == has_same_history
 
 
+@pytest.mark.long
 def test_no_failover_leaves_it_to_others() -> None:
     cluster = MachineCluster(3, 1, no_failover=True)
     cluster.nodes[0].crash()
@@ -99,6 +102,7 @@ def test_a_minority_elects_no_replica() -> None:
     assert cluster.nodes[3].state.last_vote_epoch == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("factor", "stands"), [(1, False), (0, True)])
 def test_a_replica_without_recent_data_does_not_stand(factor: int, stands: bool) -> None:
     cluster = MachineCluster(3, 1, no_failover=False)
@@ -121,6 +125,7 @@ def test_forced_elections_need_no_failure() -> None:
     assert cluster.run_until(lambda: primary.followed == replica.host, 1000) <= 20
 
 
+@pytest.mark.long
 def test_a_primary_votes_once_in_an_epoch(failed: MachineCluster) -> None:
     voter, first, second = failed.nodes[1], failed.nodes[3], failed.nodes[6]
     epoch = voter.state.current_epoch + 1
@@ -130,6 +135,7 @@ def test_a_primary_votes_once_in_an_epoch(failed: MachineCluster) -> None:
     assert not ask(failed, voter, second, epoch)
 
 
+@pytest.mark.long
 def test_a_primary_votes_for_one_replica_of_a_shard_within_the_node_timeout(failed: MachineCluster) -> None:
     voter, first, second = failed.nodes[1], failed.nodes[3], failed.nodes[6]
     epoch = voter.state.current_epoch + 1

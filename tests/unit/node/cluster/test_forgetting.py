@@ -20,6 +20,7 @@ def knows(cluster: MachineCluster, node: MachineNode) -> list[bool]:
     return [node.state.myself.id in other.state.nodes for other in cluster.nodes if other is not node and other.is_up]
 
 
+@pytest.mark.long
 def test_a_failed_replica_is_forgotten_everywhere(cluster: MachineCluster) -> None:
     replica = cluster.nodes[3]
     replica.crash()
@@ -40,6 +41,7 @@ def test_a_failed_primary_with_slots_is_kept(cluster: MachineCluster) -> None:
     assert all(knows(cluster, primary))
 
 
+@pytest.mark.long
 def test_a_forgotten_primary_that_returns_follows_its_successor(
     cluster: MachineCluster,
 ) -> None:
@@ -56,6 +58,7 @@ def test_a_forgotten_primary_that_returns_follows_its_successor(
     cluster.run_until(lambda: all(knows(cluster, old)), 1000)
 
 
+@pytest.mark.long
 def test_nodes_are_kept_by_default() -> None:
     cluster = MachineCluster(3, 1)
     cluster.nodes[3].crash()

@@ -341,6 +341,7 @@ def test_a_link_with_too_much_unsent_data_is_replaced() -> None:
     cluster.run_until(lambda: other.link_is_up and cluster.all_healthy(), 1000)
 
 
+@pytest.mark.long
 def test_a_failure_causes_few_messages() -> None:
     cluster = MachineCluster(3, 4)
 

@@ -200,6 +200,7 @@ def test_a_forced_failover_ends_after_a_while(cluster: MachineCluster) -> None:
     assert replica.state.myself.is_replica()
 
 
+@pytest.mark.long
 def test_an_election_ends_when_another_replica_takes_over() -> None:
     cluster = MachineCluster(3, 2)
     loser, winner = cluster.nodes[3], cluster.nodes[6]
@@ -216,6 +217,7 @@ def test_an_election_ends_when_another_replica_takes_over() -> None:
     assert loser.state.current_epoch == epoch
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(8)))
 def test_no_write_is_lost_whatever_is_paused_or_cut_off(seed: int) -> None:
     """Nodes are paused and cut off at random, and only CLUSTER FAILOVER promotes replicas."""

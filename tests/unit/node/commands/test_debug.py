@@ -154,10 +154,12 @@ def test_debug_replicate_sends_any_command_to_replicas(node: TestNode) -> None:
     assert history.previous_end == -1
 
 
+@pytest.mark.long
 def test_patterns_are_tried(node: TestNode) -> None:
     assert node.run("DEBUG STRINGMATCH-TEST") == b"Apparently Redis did not crash: test passed"
 
 
+@pytest.mark.long
 def test_a_large_digest_is_quick(node: TestNode, time_limit) -> None:
     node.run("DEBUG POPULATE 50000")
     with time_limit(5):

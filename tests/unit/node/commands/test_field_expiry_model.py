@@ -269,6 +269,7 @@ def fields_of(node: ReplicationNode) -> dict[bytes, tuple[list[bytes], dict[byte
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(SEED, SEED + scaled(3)))
 def test_a_random_walk(seed: int) -> None:
     walk = Walk(seed)

@@ -1,5 +1,7 @@
 """HyperLogLog commands: propagation and errors."""
 
+import pytest
+
 from tests.support.node import TestNode
 
 
@@ -15,6 +17,7 @@ def test_pfcount_is_propagated_if_it_updates_its_cache() -> None:
     assert node.take_stream() == [[b"SELECT", b"0"], *[line.split() for line in expected]]
 
 
+@pytest.mark.long
 def test_merging_counts_each_element_once() -> None:
     node = TestNode()
     node.call("PFADD", "one", *range(1000))
@@ -43,6 +46,7 @@ def test_strings_that_are_no_sketches() -> None:
     assert node.run("EXISTS new") == 0
 
 
+@pytest.mark.long
 def test_the_self_test_finds_nothing() -> None:
     assert TestNode().run("PFSELFTEST") == b"OK"
 

@@ -22,13 +22,12 @@ def scan_all(node: TestNode, *options: bytes | str | int) -> list[bytes]:
 
 
 def fill(node: TestNode, count: int, form: str = "key:%d") -> list[bytes]:
-    for number in range(count):
-        node.call("SET", form % number, number)
+    node.first.send("".join(f"SET {form % number} {number}\r\n" for number in range(count)))
     return [(form % number).encode() for number in range(count)]
 
 
 @pytest.mark.parametrize("form", ["key:%d", "{tag}%d"])
-@pytest.mark.parametrize("count", [0, 1, 30, 3000])
+@pytest.mark.parametrize("count", [0, 1, 30, pytest.param(3000, marks=pytest.mark.long)])
 def test_scan_returns_every_key_once(count: int, form: str) -> None:
     node = TestNode(Config(cluster_enabled=True))
     keys = fill(node, count, form)
@@ -38,6 +37,7 @@ def test_scan_returns_every_key_once(count: int, form: str) -> None:
     assert scan_all(node, "TYPE", "list") == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("tag", ["", "{tag}"])
 def test_scan_returns_what_stays_whatever_else_changes(tag: str) -> None:
     node = TestNode(Config(cluster_enabled=True))
@@ -58,6 +58,7 @@ def test_scan_returns_what_stays_whatever_else_changes(tag: str) -> None:
     assert all(counts[key] == 1 for key in stays)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("form", "count", "most"), [("key:%d", 1, 30), ("key:%d", 100, 130), ("{tag}%d", 500, 700)])
 def test_a_call_of_scan_returns_about_as_many_keys_as_asked_for(form: str, count: int, most: int) -> None:
     node = TestNode(Config(cluster_enabled=True))
@@ -66,6 +67,7 @@ def test_a_call_of_scan_returns_about_as_many_keys_as_asked_for(form: str, count
     assert count <= len(keys) < most
 
 
+@pytest.mark.long
 def test_keys_of_one_slot_are_scanned_in_parts_of_the_size_asked_for() -> None:
     node = TestNode(Config(cluster_enabled=True))
     fill(node, 5000, "{tag}%d")
@@ -106,6 +108,7 @@ def test_a_cursor_may_have_any_number_of_digits() -> None:
     assert node.call("SCAN", "9" * 5000) == "ERR invalid cursor"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("count", "form"), [(7, "key:%d"), (20, "{tag}%d"), (2500, "key:%d")])
 def test_random_keys_are_drawn_evenly(count: int, form: str) -> None:
     node = TestNode(Config(cluster_enabled=True))
@@ -199,6 +202,7 @@ def test_select_is_for_one_client() -> None:
     assert other.run("GET k") == b"v"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("state", ["PING", "REPLICAOF primary 6379", "CLIENT PAUSE 100000 WRITE"])
 def test_randomkey_finds_the_few_keys_among_many_expired_ones(state: str) -> None:
     node = TestNode()
@@ -211,6 +215,7 @@ def test_randomkey_finds_the_few_keys_among_many_expired_ones(state: str) -> Non
     assert {node.run("RANDOMKEY") for _ in range(30)} == {b"lasting", b"later"}
 
 
+@pytest.mark.long
 def test_hrandfield_finds_the_field_among_many_expired_ones() -> None:
     node = TestNode()
     fields = [f"f{number}" for number in range(5000)]

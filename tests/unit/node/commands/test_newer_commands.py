@@ -81,6 +81,7 @@ def test_an_expired_key_is_missing(line: str) -> None:
     assert node.take_stream()[-3:] == [[b"DEL", b"k"], [b"SET", b"k", b"1"], [b"EXEC"]]
 
 
+@pytest.mark.long
 def test_a_large_counted_union_reaches_replicas_whole() -> None:
     node, replica = TestNode(), TestNode()
     node.call("SADD", "s", *range(2500))

@@ -147,6 +147,7 @@ def test_a_scan_meets_every_member_that_stays() -> None:
     assert calls > 10
 
 
+@pytest.mark.long
 def test_many_members_at_once() -> None:
     node = TestNode()
     members = [b"member:%d" % (number % 12_000) for number in range(20_000)]

@@ -71,6 +71,7 @@ def test_ownership_of_entries_is_propagated() -> None:
     assert node.take_stream() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(10)))
 def test_a_replica_has_the_same_groups(seed: int) -> None:
     choose = random.Random(seed)
@@ -188,6 +189,7 @@ def test_a_blocked_reader_claims_nothing_while_writes_are_stopped(stop: str, res
     assert reader.read() == [[[b"s", [[*entry(1), 600, 1]]]]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(4)))
 def test_claims_follow_the_order_of_deliveries(seed: int) -> None:
     rng = random.Random(seed)

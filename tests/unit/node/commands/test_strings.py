@@ -96,6 +96,7 @@ def reference_matches(first: bytes, second: bytes) -> list[tuple[int, int, int, 
     return matches
 
 
+@pytest.mark.long
 def test_common_subsequences_are_those_of_the_table() -> None:
     rng = random.Random(2)
     for _ in range(400):

@@ -120,6 +120,7 @@ def test_waiting_for_a_sorted_set_goes_on_while_the_key_is_something_else() -> N
     assert waiting.read() == [None]
 
 
+@pytest.mark.long
 def test_many_members_at_once() -> None:
     node = TestNode()
     numbers = [number % 12_000 for number in range(20_000)]

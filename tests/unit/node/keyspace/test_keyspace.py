@@ -129,6 +129,7 @@ def test_only_reads_of_clients_count_as_hits_and_misses() -> None:
     assert (keyspace.hits, keyspace.misses) == (2, 1)
 
 
+@pytest.mark.long
 def test_keys_are_found_and_counted_by_slot() -> None:
     keyspace = Keyspace(16, by_slot=True)
     database = keyspace.database(0)
@@ -224,6 +225,7 @@ def calls_to_free(keyspace: Keyspace) -> int:
     return calls
 
 
+@pytest.mark.long
 def test_flushed_values_are_freed_in_bounded_pieces() -> None:
     keyspace, database = make()
     for number in range(10_000):
@@ -240,6 +242,7 @@ def huge_hash(count: int) -> Hash:
     return from_pairs([b"%d" % number for number in range(2 * count)], EncodingLimits())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lose", ["delete", "expire", "put", "flush"])
 def test_huge_values_are_freed_in_bounded_pieces(lose: str) -> None:
     keyspace, database = make()
@@ -258,6 +261,7 @@ def test_huge_values_are_freed_in_bounded_pieces(lose: str) -> None:
     assert 15 <= calls_to_free(keyspace) <= 60
 
 
+@pytest.mark.long
 def test_flushed_values_of_medium_size_are_freed_in_bounded_pieces() -> None:
     keyspace, database = make()
     for number in range(100):

@@ -47,8 +47,8 @@ def _large(rng: random.Random) -> list[str]:
     return [name, f"key:{rng.randrange(12)}", *pairs]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(20)))
-@pytest.mark.sweep(3)
 def test_the_count_is_that_of_a_new_count(seed: int) -> None:
     rng = random.Random(seed)
     node = TestNode(Config(maxmemory=1 << 40))

@@ -26,6 +26,7 @@ def reloaded(node: TestNode) -> TestNode:
     return other
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("maker", ALL_MAKERS)
 def test_values_of_each_type(maker: object) -> None:
     assert callable(maker)

@@ -33,6 +33,7 @@ def test_random_bytes_never_reach_the_slow_loop(scanned, size):
     assert scanned == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("encode", [bytes, base64.b64encode, base64.b16encode])
 @pytest.mark.parametrize("size", [64, 8000])
 def test_a_snapshot_skips_most_random_values(scanned, encode, size):
@@ -42,6 +43,7 @@ def test_a_snapshot_skips_most_random_values(scanned, encode, size):
     assert sum(scanned) < MEGABYTE / 2
 
 
+@pytest.mark.long
 def test_values_that_shrink_are_compressed_again_after_random_ones():
     rng, sink = random.Random(0), RdbSink(True)
     for _ in range(500):

@@ -174,6 +174,7 @@ def test_a_snapshot_is_of_the_newer_version_only_while_it_must_be() -> None:
     assert written(keyspace).startswith(b"REDIS0010")
 
 
+@pytest.mark.long
 def test_a_large_hash_is_written_in_parts() -> None:
     rng = random.Random(1)
     keyspace = Keyspace(1)
@@ -243,6 +244,7 @@ def test_fields_that_expired_meanwhile_are_loaded_and_then_deleted() -> None:
     assert node.take_stream() == [[b"HDEL", b"h", b"soon"]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("payload", [SMALL_PAYLOAD, LARGE_PAYLOAD])
 def test_broken_bytes_are_refused_or_make_a_sound_value(payload: bytes) -> None:
     rng = random.Random(2)

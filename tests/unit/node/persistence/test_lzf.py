@@ -9,6 +9,7 @@ from tests.support.string_samples import sample
 from trivet_node.persistence.lzf import Compressor, LzfError, decompress
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(10)))
 def test_compressed_data_can_be_decompressed(seed: int) -> None:
     rng = random.Random(seed)

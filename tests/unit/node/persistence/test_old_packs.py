@@ -17,6 +17,7 @@ TEXTS = [
 ]
 
 
+@pytest.mark.long
 def test_ziplists_hold_every_kind_of_entry() -> None:
     assert ziplist_texts(ziplist(TEXTS)) == TEXTS
     assert ziplist_texts(ziplist([])) == []

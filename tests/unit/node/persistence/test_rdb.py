@@ -132,6 +132,7 @@ def test_keys_past_their_expiry_time_are_left_out_by_a_primary() -> None:
     assert reader.keys_expired == 1
 
 
+@pytest.mark.long
 def test_large_keyspaces_come_in_chunks() -> None:
     keyspace = Keyspace(1)
     for number in range(20_000):
@@ -229,6 +230,7 @@ def test_refusals_name_the_reason_and_the_offset(data: bytes, offset: int, words
         assert caught.value.offset == offset
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(10)))
 def test_broken_bytes_are_refused_or_load(seed: int) -> None:
     rng = random.Random(seed)

@@ -102,6 +102,7 @@ def expiry_times(node: TestNode) -> dict[tuple[int, bytes], int]:
     return found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("copied", [by_snapshot, by_child_process, by_commands, by_dump])
 @settings(max_examples=scaled(60), deadline=None, suppress_health_check=list(HealthCheck))
 @given(keyspace=KEYSPACES)

@@ -42,6 +42,7 @@ def run(script):
     return state.run(state.compile(script.encode()), 0, []), server.commands
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     "catch",
     [
@@ -106,6 +107,7 @@ def test_handlers_give_the_results_of_lua(call, expected):
     assert run(f"redis.call((select(2, {call})))")[1] == [expected.encode()]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "call",
     [

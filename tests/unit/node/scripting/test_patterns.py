@@ -83,6 +83,7 @@ def random_pattern(source: random.Random) -> bytes:
     return b"".join(parts) + source.choice([b"", b"", b"", b"$"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(4)))
 def test_random_patterns_match_as_in_c(lua: Any, compare: Any, seed: int) -> None:
     source = random.Random(seed)

@@ -17,6 +17,7 @@ from trivet_node.search.searching import parse_search
 ALL = [b"NOCONTENT", b"WITHSCORES", b"LIMIT", b"0", b"1000"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(4, 16))])
 def test_search_equals_scan(seed: int) -> None:
     check(seed, rounds=3)

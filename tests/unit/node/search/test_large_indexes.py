@@ -47,6 +47,7 @@ def test_tables_beyond_one_dict_and_one_block() -> None:
         assert found == sorted(key for key in kept if key.startswith(start))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("spread", [3, 10**6])
 def test_numbers_in_many_blocks(spread: int) -> None:
     random = Random(spread)
@@ -65,6 +66,7 @@ def test_numbers_in_many_blocks(spread: int) -> None:
                 assert search(index, f"@n:[{low} {high}]", *options) == [len(keys), *keys[400:409]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("metric", "offset"), [("L2", 0), ("L2", 1000), ("IP", 0), ("COSINE", 0), ("COSINE", 1000)])
 def test_vectors_in_many_blocks_are_exact_even_if_the_estimates_are_not(metric: str, offset: int) -> None:
     """A block has 256 of these vectors. With an offset, they differ by less than the rounding of a product."""
@@ -105,6 +107,7 @@ def index_with_five_rare(size: int) -> Index:
     return index
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.interpreted
 @pytest.mark.parametrize(
     "query",
@@ -120,6 +123,7 @@ def test_a_selective_search_costs_the_same_in_a_larger_index(query: str, options
     assert_constant(prepare, 200, 2000)
 
 
+@pytest.mark.long
 def test_used_bytes_is_close_to_the_allocated_memory() -> None:
     """tracemalloc sees neither the rounding of the allocator nor the inside of bitmaps, which both add a little."""
     random = Random(1)

@@ -23,6 +23,7 @@ def node() -> TestNode:
     return node
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("command", "option"), [("FT.SEARCH", "RETURN"), ("FT.AGGREGATE", "LOAD")])
 def test_a_path_that_matches_one_value_many_times(node: TestNode, command: str, option: str) -> None:
     path = f"$.l[{','.join('0' * 130)}]"
@@ -60,6 +61,7 @@ def test_the_time_is_checked_after_each_path_that_searches_a_document(line: str)
     assert len(reads) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("query", ["." * 100_001, '"' + "b " * 100_001 + '"'], ids=["punctuation", "phrase"])
 def test_all_words_and_signs_of_a_query_count(node: TestNode, query: str) -> None:
     assert node.call("FT.SEARCH", "i", query, "DIALECT", 2) == "ERR A query is limited to 100000 words and signs"

@@ -53,8 +53,8 @@ CHANGES = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("batch", range(4))
-@pytest.mark.sweep(4)
 def test_a_continued_watch_ends_as_the_original_does(batch):
     outcomes = set()
     for seed in range(100 * batch, 100 * batch + 100):

@@ -52,6 +52,7 @@ def test_a_result_that_is_stored_again_and_again_needs_bounded_memory(source):
     assert node.keyspace.lazyfree.pending_bytes() < 1.2 * MIB
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("deletion", ["DEL list", "FLUSHALL ASYNC", "RENAME list other", "PEXPIREAT list 1"])
 @pytest.mark.parametrize("is_saving", [False, True])
 def test_writes_free_what_was_deleted(deletion, is_saving):

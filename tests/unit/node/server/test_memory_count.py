@@ -51,8 +51,8 @@ def uneven_request(rng):
     return [argument for word in template.split() for argument in (makers[word]() if word in makers else [word])]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(max(len(FAMILIES), scaled(26))))
-@pytest.mark.sweep(3)
 def test_every_command_keeps_the_count(seed):
     node = TestNode()
     generator = Generator(seed, START_MS, mixture(seed))
@@ -64,6 +64,7 @@ def test_every_command_keeps_the_count(seed):
             node.keyspace.check_invariants()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(4)))
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-ttl"])
 def test_uneven_values_are_evicted_or_refused_only_above_the_limit(policy, seed):
@@ -89,6 +90,7 @@ def test_uneven_values_are_evicted_or_refused_only_above_the_limit(policy, seed)
     assert times_above != 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("command", "score"), [("SADD", []), ("ZADD", [1])])
 def test_room_for_members_that_exist_already_counts(command, score):
     node = TestNode()

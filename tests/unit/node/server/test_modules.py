@@ -53,6 +53,7 @@ def test_rules_apply_to_documents(rules, allowed):
     assert [node.run(f"ACL DRYRUN u {line}") == b"OK" for line in lines] == allowed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("newer", [[], ["@json", "@search", "json.get", "json.debug", "json.debug|help", "@bloom"]])
 def test_listed_rules_give_the_same_permissions_and_name_modules_only_if_the_user_has(newer):
     rng, node = random.Random(1), TestNode()

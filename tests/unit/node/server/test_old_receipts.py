@@ -93,6 +93,7 @@ def test_the_client_gets_the_whole_time_after_a_pause(link):
     assert resume(link.primary, session, 0, 1) == UNKNOWN
 
 
+@pytest.mark.long
 def test_the_receipts_of_many_sessions_end(link):
     for _ in range(1200):
         opened(link.primary)[0].run("INCR n")

@@ -63,6 +63,7 @@ def test_cycles_are_deleted() -> None:
     assert older() is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("per_second", [1_000, 100_000])
 def test_many_new_objects_are_not_examined(per_second: int) -> None:
     garbage = GarbageCollector()
@@ -74,6 +75,7 @@ def test_many_new_objects_are_not_examined(per_second: int) -> None:
     assert len(values) == 10 * per_second
 
 
+@pytest.mark.long
 def test_cycles_are_deleted_among_many_older_objects() -> None:
     garbage = GarbageCollector()
     values = []
@@ -85,6 +87,7 @@ def test_cycles_are_deleted_among_many_older_objects() -> None:
     assert len(values) == 10_000
 
 
+@pytest.mark.long
 def test_the_new_segments_of_a_growing_key_table_are_not_examined(followed: list[int]) -> None:
     """They are few objects with many references. Cycles of the same second are deleted nevertheless."""
     table = KeyTable(False, MemoryUse())
@@ -99,6 +102,7 @@ def test_the_new_segments_of_a_growing_key_table_are_not_examined(followed: list
     assert sum(1 for _ in table.items()) == 60_000
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [list, tuple, set, deque, dict.fromkeys])
 @pytest.mark.parametrize("collect", [GarbageCollector().collect_new, empty_free_lists])
 def test_a_large_container_is_not_examined_and_still_frees_its_members(
@@ -115,6 +119,7 @@ def test_a_large_container_is_not_examined_and_still_frees_its_members(
     assert alive() is None
 
 
+@pytest.mark.long
 def test_a_container_that_grows_after_its_first_collection_is_not_examined(followed: list[int]) -> None:
     garbage = GarbageCollector()
     members = {0}
@@ -124,6 +129,7 @@ def test_a_container_that_grows_after_its_first_collection_is_not_examined(follo
     assert len(followed) == 2 and max(followed) < 5_000
 
 
+@pytest.mark.long
 def test_many_new_objects_are_not_examined_if_as_many_old_ones_were_deleted(followed: list[int]) -> None:
     values = [_Member() for _ in range(50_000)]
     gc.freeze()

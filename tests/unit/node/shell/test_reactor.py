@@ -111,6 +111,7 @@ def test_pipelined_requests_are_answered_in_order(node: ReactorNode) -> None:
         assert node.serve_until_received(sock, len(expected)) == expected
 
 
+@pytest.mark.long
 def test_a_slow_reader_receives_everything_and_does_not_delay_others(node: ReactorNode) -> None:
     with closing(node.connect()) as slow, closing(node.connect()) as other:
         node.server.keyspace.database(0).put(b"large", LARGE)

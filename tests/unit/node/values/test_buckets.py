@@ -38,6 +38,7 @@ def random_value(rng: random.Random, kind: str) -> object:
     return rng.randbytes(rng.choice((0, 1, 8, 8, 20)))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["short", "mixed", "colliding"])
 @pytest.mark.parametrize("seed", range(scaled(2)))
 def test_a_table_and_its_copies_behave_like_dicts(seed: int, kind: str) -> None:
@@ -83,6 +84,7 @@ def table_of_many_pages() -> tuple[Buckets, dict[bytes, object]]:
     return buckets, model
 
 
+@pytest.mark.long
 def test_copies_share_their_pages_until_they_change() -> None:
     buckets, model = table_of_many_pages()
     copy, copied = buckets.copy(), dict(model)
@@ -155,6 +157,7 @@ def test_short_keys_need_little_memory_beyond_their_text(value_bytes: int, overh
     assert buckets.memory_bytes() / 3000 < 16 + value_bytes + overhead_bytes
 
 
+@pytest.mark.long
 def test_buckets_stay_small_and_disappear_again() -> None:
     buckets = table(20_000)
     assert max(buckets.bucket_lengths()) < 64
@@ -171,6 +174,7 @@ class CountingRandom(random.Random):
         return super().random()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(4)))
 def test_every_key_can_be_drawn_in_a_few_attempts_while_the_table_changes(seed: int) -> None:
     rng = CountingRandom(seed)
@@ -191,6 +195,7 @@ def test_every_key_can_be_drawn_in_a_few_attempts_while_the_table_changes(seed: 
     assert rng.calls < 4 * draws
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize("stored", [20_000, 100, 0])
 def test_reserved_buckets_are_used_or_removed(stored: int) -> None:
     buckets = table(10)
@@ -263,6 +268,7 @@ def test_the_hash_is_the_same_compiled_and_interpreted(key: bytes, expected: int
     assert stable_hash(key) == hash_of_part(b"before" + key + b"behind", 6, 6 + len(key)) == expected
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize("form", [b"%d", b"%05d", b"user:%d", b"{tag}:item:%09d", b"%d:a key with a long name"])
 def test_numbered_keys_have_evenly_distributed_hashes(form: bytes) -> None:
     counts = [0] * 1024
@@ -272,6 +278,7 @@ def test_numbered_keys_have_evenly_distributed_hashes(form: bytes) -> None:
     assert sum((count - mean) ** 2 / mean for count in counts) < 1.2 * len(counts)
 
 
+@pytest.mark.long
 def test_draws_are_fair() -> None:
     # 200 keys leave the table half divided: the sizes of the buckets differ by a factor of two.
     buckets = table(200)

@@ -40,6 +40,7 @@ def check(expiry_times: ExpiryTimes, model: dict[bytes, int], now_ms: int) -> No
     assert {name: rest.get(name) for name in model} == {name: left.get(name, NO_EXPIRY) for name in model}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("names", "seed"), [(5, 1), (33, 2), (400, 3), (3000, 4)])
 def test_names_are_due_in_the_order_of_their_expiry_times(names: int, seed: int) -> None:
     rng = random.Random(seed)
@@ -107,9 +108,9 @@ def test_expired_fields_are_invisible(fields: int) -> None:
     assert (len(copy), len(copy.expiry_times), copy.hash.get(names[0])) == (fields, fields // 2, b"v" + names[0])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fields", [12, 900])
 @pytest.mark.parametrize("past_share", [0.1, 0.5, 0.99])
-@pytest.mark.sweep(5)
 def test_every_field_that_is_not_expired_is_drawn_as_often_as_another(fields: int, past_share: float) -> None:
     names = [b"f%d" % number for number in range(fields)]
     hashed = ExpiringHash(from_pairs([word for name in names for word in (name, b"v")], EncodingLimits()))

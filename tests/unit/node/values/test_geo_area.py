@@ -21,6 +21,7 @@ def _members(rng: random.Random, count: int, spread: float) -> SortedSet:
     return from_items(items, EncodingLimits())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("count", "spread"), [(50, 0.5), (2000, 0.5), (2000, 20.0), (500, 180.0)])
 def test_everything_inside_is_found_once(count: int, spread: float) -> None:
     rng = random.Random(count)

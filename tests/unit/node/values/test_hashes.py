@@ -23,6 +23,7 @@ def filled(count: int) -> Hash:
     return from_pairs([b"%d" % (number // 2) for number in range(2 * count)], LIMITS)
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize("seed", range(8))
 def test_behaves_like_a_dict(seed: int) -> None:
     rng = random.Random(seed)
@@ -71,6 +72,7 @@ def test_becomes_a_table_beyond_the_limits_and_stays_one() -> None:
     assert from_listpack(listpack.build([b"a", b"1", b"b", b"2"]), limits(1)).encoding() == b"hashtable"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [5, 2000])
 def test_every_field_is_drawn_as_often_as_another(count: int) -> None:
     hashed = filled(count)

@@ -3,6 +3,8 @@
 import math
 import random
 
+import pytest
+
 from trivet_node.values import hyperloglog
 
 _NO_LIMIT = 1 << 20
@@ -50,6 +52,7 @@ def test_a_sketch_has_the_bytes_that_redis_makes() -> None:
     assert sketch.hex() == "48594c4c010000000000000000000080466d80560c80443c84388050b184498c80426d80425a"
 
 
+@pytest.mark.long
 def test_encodings_hold_the_same_registers() -> None:
     elements = [b"%d" % number for number in range(2000)]
     sparse = _sketch(elements, _NO_LIMIT)
@@ -83,6 +86,7 @@ def test_a_merge_gives_the_same_bytes_as_raising_one_register_after_the_other() 
     assert hyperloglog.estimate_of(merged) == hyperloglog.estimate(bytes(registers))
 
 
+@pytest.mark.long
 def test_the_estimation_error_is_as_small_as_in_theory() -> None:
     """The standard error is 1.04/sqrt(16384) = 0.81 %. The mean square error of many sketches shows it."""
     rng = random.Random(3)

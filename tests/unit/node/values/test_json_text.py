@@ -72,6 +72,7 @@ def _error_of(text: bytes) -> bytes:
     return caught.value.text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("before", "after"), [(b"[0,", b",0"), (b'{"":0,"":', b',"":0'), (b"[" * 124 + b"0,", b",0")])
 def test_a_long_text_has_the_same_error_as_a_short_one(before: bytes, after: bytes) -> None:
     valid = rb'{"a": [1, -0.5e-3, "\n\u00e9\ud83d\ude00", [true, {}]], "b": {"c": null, "d": [[[1E99]]]}}'
@@ -82,6 +83,7 @@ def test_a_long_text_has_the_same_error_as_a_short_one(before: bytes, after: byt
         assert _error_of(text + b" " * 70_000) == _error_of(text), value
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.interpreted
 @pytest.mark.parametrize("element", [1, "a\nb", {"id": 1, "tags": ["red", {"weight": 0.5}]}])
 def test_the_scanner_skips_most_of_a_text_that_is_cut_off(element: object) -> None:
@@ -105,6 +107,7 @@ def test_a_small_document_needs_little_more_than_its_text() -> None:
     assert 1000 < len(text) < parse_document(text).memory_bytes() < 1.25 * len(text)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "text",
     [

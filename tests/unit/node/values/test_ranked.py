@@ -24,6 +24,7 @@ def check_blocks(ranked: Ranked) -> None:
     assert len(sizes) == 1 or min(sizes) > 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(6))
 def test_as_a_sorted_list(seed: int) -> None:
     rng = random.Random(seed)

@@ -16,6 +16,7 @@ def filled(count: int, form: bytes = b"%d") -> Set:
     return from_members([form % number for number in range(count)], LIMIT)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(8)))
 def test_behaves_like_a_set(seed: int) -> None:
     rng = random.Random(seed)
@@ -61,6 +62,7 @@ def test_small_sets_are_packed_with_any_members() -> None:
     assert from_members([b"x" * 5000, b"y"], LIMIT).buckets is not None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("count", "form"), [(7, b"%d"), (7, b"m%d"), (2000, b"%d")])
 def test_every_member_is_drawn_as_often_as_another(count: int, form: bytes) -> None:
     made = filled(count, form)

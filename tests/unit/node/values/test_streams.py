@@ -73,6 +73,7 @@ def test_approximate_trimming_takes_whole_nodes_up_to_its_limit() -> None:
     assert (stream.length, stream.first_id, stream.node_count()) == (300, make_id(701, 0), 3)
 
 
+@pytest.mark.long
 def test_a_range_in_the_middle_reads_one_node() -> None:
     stream = filled(100_000)
     walk = EntryCursor(stream, make_id(54_321, 0), LARGEST_ID, backwards=False)

@@ -1,5 +1,7 @@
 """The memory of indexes."""
 
+import pytest
+
 from tests.support.indexed_node import COUNT, CREATE, fill, settle
 from tests.support.node import TestNode
 
@@ -13,6 +15,7 @@ def write(node, number):
     return node.call("HSET", f"doc:{number}", "tag", ",".join(["red", *[f"{number:x}x{each}" for each in range(10)]]))
 
 
+@pytest.mark.long
 def test_an_index_counts_until_it_is_freed_in_steps():
     node = TestNode()
     for number in range(1500):
@@ -29,6 +32,7 @@ def test_an_index_counts_until_it_is_freed_in_steps():
     assert (memory(node, "mem_lazyfree_pending"), node.database.changed_keys) == (0, None)
 
 
+@pytest.mark.long
 def test_eviction_makes_room_for_the_index_and_no_more():
     node = TestNode()
     node.first.run_all(f"{CREATE}\r\nCONFIG SET maxmemory 1000000 maxmemory-policy allkeys-random")

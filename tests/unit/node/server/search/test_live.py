@@ -35,7 +35,7 @@ def scanned(node, tag):
     return sorted(key for key in KEYS[:-1] if node.call("HGET", key, "tag") == tag.encode())
 
 
-@pytest.mark.sweep(4)
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_a_search_equals_a_scan_on_primary_and_replica(seed):
     rng = random.Random(seed)

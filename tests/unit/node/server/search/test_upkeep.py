@@ -78,6 +78,7 @@ def test_writes_before_behind_and_at_the_build_are_indexed_once(is_taken_at_once
     assert not indexes.live[b"docs"]._ahead
 
 
+@pytest.mark.long
 def test_info_counts_all_documents_that_are_written_during_the_build():
     node = TestNode()
     node.call("MSET", *(word for number in range(5000) for word in (f"doc:string:{number}", 1)))

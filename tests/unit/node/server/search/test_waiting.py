@@ -43,6 +43,7 @@ def test_ft_info_tells_the_progress(node):
     assert (int(info["indexing"]), float(info["percent_indexed"]), int(info["num_docs"])) == (0, 1, MANY)
 
 
+@pytest.mark.long
 def test_a_build_survives_a_table_that_grows_and_shrinks(node):
     fill(node, 1500)
     node.run("FT.ALTER docs SCHEMA ADD n NUMERIC")
@@ -88,6 +89,7 @@ def test_a_script_gets_an_error_at_the_time_limit():
     assert error.startswith("Timeout limit was reached: the index is not up to date yet (")
 
 
+@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     ("lines", "reply"),
     [
