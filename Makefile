@@ -5,6 +5,8 @@ PYTHON ?= $(shell command -v python3.11 || command -v python3)
 VENV := .venv
 
 .PHONY: demo up compiled tuned drills test test-all test-release soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
+# Several targets install into the same environment.
+.NOTPARALLEL:
 
 help:
 	@echo "make demo      start a cluster, kill a primary, watch the failover"
@@ -12,8 +14,8 @@ help:
 	@echo "make compiled  only compile Trivet, and install it into .venv-compiled"
 	@echo "make tuned     the same with a profile from a training: faster, and takes about 25 minutes"
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drills.md"
-	@echo "make test      run lint, type checks and the quick tests, in three to six minutes"
-	@echo "make test-all  also run the long, compiled and container tests, as CI does"
+	@echo "make test      run the quick tests, in about four minutes on two processors"
+	@echo "make test-all  also run lint and the long, compiled and container tests, as CI does"
 	@echo "make test-release  also run the variants: Kubernetes, older releases, installers, all seeds"
 	@echo "make wheel     compile Trivet into build/wheels, in four to eight minutes"
 	@echo "make soak      put a compiled node under mixed load for ten minutes, then check it"
@@ -54,10 +56,10 @@ drills: $(VENV)/test-installed
 screenshots: $(VENV)/installed
 	$(VENV)/bin/python docs/tools/screenshots.py live-page drill-report
 
-test: $(VENV)/test-installed
+test: $(VENV)/quick-installed
 	$(VENV)/bin/python tests/run.py
 
-test-all: test
+test-all: test $(VENV)/test-installed
 	$(VENV)/bin/python tests/run.py --only long
 
 test-release: test-all
@@ -94,9 +96,13 @@ $(VENV)/installed: pyproject.toml setup.py | $(VENV)/bin/pip
 	$(VENV)/bin/pip install --quiet --editable .
 	touch $@
 
+$(VENV)/quick-installed: pyproject.toml setup.py | $(VENV)/bin/pip
+	$(VENV)/bin/pip install --quiet --no-compile --editable '.[quick]'
+	touch $@ $(VENV)/installed
+
 $(VENV)/test-installed: pyproject.toml setup.py | $(VENV)/bin/pip
 	$(VENV)/bin/pip install --quiet --no-compile --editable '.[test]'
-	touch $@ $(VENV)/installed
+	touch $@ $(VENV)/quick-installed $(VENV)/installed
 
 $(VENV)/docs-installed: pyproject.toml setup.py | $(VENV)/bin/pip
 	$(VENV)/bin/pip install --quiet --editable '.[docs]'

@@ -1,6 +1,7 @@
 """Fixtures for several folders of tests, their selection by tests/tiers.py, their order, and summaries."""
 
 import fcntl
+import functools
 import gc
 import time
 from collections import Counter
@@ -45,15 +46,17 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "release: an expensive variant, which only `make test-release` runs")
     config.addinivalue_line("markers", "variants: after its first case, the long ones get the marker `release`")
     config.addinivalue_line("markers", "sample(n): of its long cases, all but each nth get the marker `release`")
-    config.addinivalue_line("markers", "quick: `make test` runs this file, although its directory is long")
     config.addinivalue_line("markers", "other_python: the release tier repeats this file on a newer Python")
     config.addinivalue_line("markers", "heavy: this file of the release tier saturates the machine, so it runs alone")
     config.addinivalue_line("markers", "benchmark: it uses the fixture `time_limit`")
+    # With the default of 700 objects, the garbage collector takes 7% of the time.
+    gc.set_threshold(10_000, 5, 5)
     config.pluginmanager.register(programs.PLUGIN)
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(timing.Times(config.getoption("stage", None)))
 
 
+@functools.cache
 def _name_of(path: Path) -> str:
     return path.relative_to(_TESTS).as_posix()
 

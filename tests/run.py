@@ -1,14 +1,14 @@
 """Runs the checks and tests. tests/tiers.py says which tests belong to which tier.
 
-    python3 tests/run.py                lint, types, layers and the quick tests, interpreted (`make test`)
-    python3 tests/run.py --all          then the site, long and compiled tests, containers, fuzz, soak (`make test-all`)
+    python3 tests/run.py                the quick tests, interpreted (`make test`)
+    python3 tests/run.py --all          then lint, the site, long, compiled and container tests (`make test-all`)
     python3 tests/run.py --only PART    one part; `long` is what --all adds, `release` what `make test-release` adds
 
 It uses the Python of .venv, which has Trivet interpreted and editable. Another Python first creates .venv. While the
 long interpreted tests run, it compiles Trivet in the background, and installs the wheel in .venv-compiled, for the
 compiled tests, the soak test and the benchmarks.
 
-The summary has the time of each step. build/times has it too, with that of each file and each test.
+The summary has the time of each step, and of each tier against its budget. build/times also has each file and test.
 
 If a program is missing, such as Docker, the tests that need it are skipped, and the summary names them. With CI=true
 that is a failure. tests/support/tools.py unpacks Redis 7.0 into the clone if the machine has none or another one.
@@ -24,7 +24,7 @@ import tomllib
 import venv
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, NamedTuple, Never
 
@@ -34,7 +34,7 @@ sys.path.insert(0, str(ROOT))
 
 from tests import timing  # noqa: E402
 from tests.support import promtool, tools  # noqa: E402
-from tests.tiers import Stage  # noqa: E402
+from tests.tiers import BUDGETS_CPU_S, Stage  # noqa: E402
 
 BIN = Path(sys.executable).parent
 COMPILED = ROOT / ".venv-compiled"
@@ -52,6 +52,8 @@ PIP_INSTALL = ("install", "--quiet", "--no-compile")
 PROCESSORS = min(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1, 8)
 # The tests of a file stay together, because they share servers, in the order of tests/conftest.py.
 BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
+# If pytest finds its plugins itself, it rewrites the assertions in all modules of their packages, Trivet's included.
+PLUGINS = ("--disable-plugin-autoload", "-pxdist", "-ptimeout", "-ptrio", "-panyio", "-phypothesispytest")
 # Many long tests wait for servers: two workers for each processor keep it busy.
 IN_PARALLEL = (*BY_FILE, f"--numprocesses={2 * PROCESSORS}")
 
@@ -72,6 +74,7 @@ class Run:
         self.environment = environment
         self.results: list[Result] = []
         self.not_run: list[str] = []
+        self._tiers_cpu_s: dict[str, float] = {}
         self._output = background_output
         self._process: subprocess.Popen[bytes] | None = None
         self._is_stopped = False
@@ -111,6 +114,13 @@ class Run:
         self.results += [each._replace(name=each.name + IN_BACKGROUND) for each in other.results]
         self.not_run += other.not_run
 
+    @contextmanager
+    def tier(self, name: str) -> Iterator[None]:
+        """Count the body of the `with` against the budget of a tier."""
+        started_cpu_s = timing.machine_cpu_s()
+        yield
+        self._tiers_cpu_s[name] = timing.machine_cpu_s() - started_cpu_s
+
     def stop(self) -> None:
         """End the step that another thread runs, and start no further one."""
         self._is_stopped = True
@@ -133,6 +143,12 @@ class Run:
         print("\n=== summary\n        elapsed  CPU of the machine")
         for row in rows:
             print(f"{'ok    ' if row.has_passed else 'FAILED'} {row.elapsed_s:6.1f} s  {row.cpu_s:6.1f} s  {row.name}")
+        for name, used_s in self._tiers_cpu_s.items():
+            budget_s = BUDGETS_CPU_S[name]
+            print(f"{name} tier: {used_s:.0f} s of CPU, {used_s / budget_s:.0%} of its budget of {budget_s} s")
+            # This is no failure, because a slow or busy machine exceeds any budget.
+            if used_s > budget_s:
+                print("OVER BUDGET: unless this machine is slow or busy, look for expensive tests in build/times")
         for what in self.not_run:
             print(f"not run: {what}")
         timing.write_table(f"{part}-steps", [(row.elapsed_s, row.cpu_s, row.name) for row in rows])
@@ -152,7 +168,7 @@ def main() -> int:
     )
     options = parser.parse_args()
     if sys.prefix == sys.base_prefix:
-        continue_in_environment()
+        continue_in_environment("test" if options.all or options.only else "quick")
     # Many container images set this. Each process that a test starts would then compile Trivet again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     run = Run(dict(os.environ))
@@ -168,25 +184,33 @@ def main() -> int:
             with_compiled_node(run, options.only, options.seconds or 600)
     elif options.only == "release":
         find_redis(run)
-        release_tier(run)
+        with run.tier("release"):
+            release_tier(run)
     else:
         find_redis(run)
         if options.only != "long":
-            quick_tier(run, only_tests=options.only == "tests")
+            with run.tier("quick"):
+                quick_tier(run)
         if options.all or options.only:
-            long_tier(run, options.seconds, only_tests=options.only == "tests")
+            with run.tier("long"):
+                long_tier(run, options.seconds, only_tests=options.only == "tests")
     return run.conclude(options.only or ("all" if options.all else "quick"))
 
 
-def quick_tier(run: Run, only_tests: bool = False) -> None:
-    """Run `make test`."""
-    with nullcontext() if only_tests else run.in_background(lint):
-        tests(run, Stage.QUICK, *BY_FILE, f"--numprocesses={PROCESSORS + 1}")
+def quick_tier(run: Run) -> None:
+    """Run `make test`. Each worker collects all tests, so more workers than processors would cost more than gain."""
+    tests(run, Stage.QUICK, *BY_FILE, f"--numprocesses={PROCESSORS}")
 
 
 def long_tier(run: Run, seconds: int | None = None, only_tests: bool = False) -> None:
-    """Run what `make test-all` adds. `seconds` is for fuzzing and the soak test, which `only_tests` omits."""
+    """Run what `make test-all` adds. `seconds` is for fuzzing and the soak test.
+
+    `only_tests` omits these two, and lint.
+    """
     with run.in_background(install_compiled_if_possible):
+        # This uses one processor, and the installation in the background another.
+        if not only_tests:
+            lint(run)
         fetch_from_conda(run, *tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, *tools.WORKFLOW_CHECKERS)
         if promtool.find_promtool() is None:
             run.missing("tests of the alert rules: apt-get is missing, or could not download promtool")
@@ -231,7 +255,7 @@ def release_tier(run: Run) -> None:
 
 def tests(run: Run, stage: Stage, *options: str, python: Path = BIN / "python", **variables: str) -> None:
     """Run the tests of a stage. TRIVET_PART shortens those with many repetitions: see tests/support/amount.py."""
-    command = (python, "-m", "pytest", "-q", "--durations=10", f"--stage={stage}", *options)
+    command = (python, "-m", "pytest", "-q", *PLUGINS, "--durations=10", f"--stage={stage}", *options)
     run.step(f"tests: {stage}", *command, **{"TRIVET_PART": "4", **variables})
 
 
@@ -296,12 +320,12 @@ def benchmarks(run: Run) -> None:
     run.step("embedded servers", BIN / "trivet", "bench", "--embedded")
 
 
-def continue_in_environment() -> Never:
-    """Start again with the Python of .venv, where Trivet is installed interpreted and editable."""
+def continue_in_environment(extra: str) -> Never:
+    """Start again with the Python of .venv, where Trivet is installed editable and with this extra."""
     environment = ROOT / ".venv"
     if not (environment / "bin/python").exists():
         venv.create(environment, with_pip=True)
-    subprocess.run([environment / "bin/pip", *PIP_INSTALL, "--editable", ".[test]"], cwd=ROOT, check=True)
+    subprocess.run([environment / "bin/pip", *PIP_INSTALL, "--editable", f".[{extra}]"], cwd=ROOT, check=True)
     python = environment / "bin/python"
     os.execv(python, [str(python), *sys.argv])
 
@@ -310,8 +334,10 @@ def lint(run: Run) -> None:
     """Check format, lint, types and layers."""
     run.step("ruff format", BIN / "ruff", "format", "--check", ".")
     run.step("ruff check", BIN / "ruff", "check", ".")
-    run.step("mypy --strict", BIN / "mypy", *(part for package in PACKAGES for part in ("-p", package)))
-    run.step("types of the client's results", BIN / "mypy", "tests/client/commands/typed_calls.py")
+    # mypyc can be writing to the default cache meanwhile.
+    mypy = (BIN / "mypy", "--cache-dir=.mypy_cache/lint")
+    run.step("mypy --strict", *mypy, *(part for package in PACKAGES for part in ("-p", package)))
+    run.step("types of the client's results", *mypy, "tests/client/commands/typed_calls.py")
     run.step("layers", BIN / "lint-imports")
 
 

@@ -92,6 +92,26 @@ def test_a_failed_step_fails_the_run_also_in_the_background(monkeypatch, tmp_pat
     assert names == ["name", "good", "bad (in the background)", "in all"]
 
 
+@pytest.mark.parametrize(("share", "is_over"), [(0.5, False), (1.5, True)])
+def test_the_summary_shows_a_tier_against_its_budget(monkeypatch, tmp_path, capsys, share, is_over):
+    cpu_s = 1000
+    monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
+    monkeypatch.setattr("tests.timing.machine_cpu_s", lambda: cpu_s)
+    steps = run.Run({})
+    with steps.tier("quick"):
+        cpu_s += share * tiers.BUDGETS_CPU_S["quick"]
+    assert steps.conclude("quick") == 0
+    output = capsys.readouterr().out
+    assert f" {share:.0%} of its budget" in output
+    assert ("OVER BUDGET" in output) == is_over
+
+
+def test_the_long_tier_checks_lint_and_types(started):
+    steps = run.Run({})
+    run.long_tier(steps)
+    assert all(map(steps.has_passed, ("ruff format", "ruff check", "mypy --strict", "layers")))
+
+
 def test_a_call_that_runs_no_test_keeps_the_times_of_its_stage(monkeypatch, tmp_path):
     monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
     times = timing.Times(Stage.QUICK)
@@ -108,6 +128,11 @@ def test_a_file_has_its_own_markers_and_those_of_its_directory():
     assert "long" not in tiers.file_markers("interop/test_clients.py")
     assert tiers.file_markers("test_tiers.py") == set()
     assert all((TESTS / each).is_dir() for each in itertools.chain(tiers.COMPILED, *tiers.DIRECTORIES.values()))
+
+
+def test_outside_the_unit_tests_only_the_listed_files_are_quick():
+    quick = {path for path in FILES if Stage.QUICK in tiers.stages_of(path, tiers.file_markers(path))}
+    assert {path for path in quick if not path.startswith(("unit/", "test_"))} == tiers.QUICK_FILES
 
 
 @pytest.mark.release

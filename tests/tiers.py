@@ -8,9 +8,11 @@
 
 A test gets its marker from a decorator, from its file's `pytestmark`, or from its directory. tests/run.py runs a tier
 in stages, one for each call of pytest, and `stages_of()` gives each test at least one of them.
+
+Tests with real or simulated servers are expensive. So outside unit/, the quick tier has only the QUICK_FILES, and the
+long tier runs the other files even if they have no marker.
 """
 
-import ast
 import functools
 import itertools
 import re
@@ -19,7 +21,30 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
-# The markers of whole directories. A file with the marker `quick` is exempt from `long`.
+# The CPU time that each tier may take at 2 GHz, without the installation into .venv.
+BUDGETS_CPU_S: Final = {"quick": 300, "long": 5400, "release": 10_800}
+# By directory, without "test_" and ".py". They include a failover of processes, the client, the proxy and seeds.
+_QUICK_NAMES: Final = {
+    "client": "cluster deadlines_and_order failures near_cache single subscriptions transactions",
+    "client/commands": "arguments interface json keys newer_commands scripting server sets sorted_sets streams strings",
+    "client/recipes": "cache leaderboard limits lock queue sessions",
+    "differential": "server_commands",
+    "interop": "clients",
+    "processes": "handover",
+    "processes/deploy/admin": "check",
+    "processes/deploy/drills": "command",
+    "processes/deploy/testing": "embedded_store local_servers proxy_kit",
+    "simulation": "chaos seeds tools",
+    "simulation/application": "races time",
+    "simulation/chaos": "classic_bugs",
+    "simulation/client": "exactly_once",
+    "simulation/persistence": "starts",
+    "simulation/search": "cursors",
+}
+QUICK_FILES: Final = frozenset(
+    f"{directory}/test_{name}.py" for directory, names in _QUICK_NAMES.items() for name in names.split()
+)
+# The markers of whole directories. The QUICK_FILES are exempt from `long`.
 DIRECTORIES: Final = {
     "long": ("crashes/", "differential/", "docker/", "installation/", "interop/", "manual/", "operation/", "releases/"),
     "release": ("kubernetes/", "machines/"),
@@ -39,7 +64,7 @@ COMPILED: Final = (
     "unit/node/",
     "unit/wire/",
 )
-# The markers of single tests that decide their stages. `quick`, `other_python` and `heavy` are only for whole files.
+# The markers of single tests that decide their stages. `other_python` and `heavy` are only for whole files.
 MARKERS: Final = ("long", "release", "interpreted", "benchmark")
 
 
@@ -60,6 +85,7 @@ class Stage(StrEnum):
     BENCHMARKS = "benchmarks"
 
 
+@functools.cache
 def _text_of(path: str) -> str:
     return (Path(__file__).parent / path).read_text(encoding="utf-8")
 
@@ -68,13 +94,12 @@ def _text_of(path: str) -> str:
 def file_markers(path: str) -> frozenset[str]:
     """Return the markers that all tests of a file have, without importing it."""
     text = _text_of(path)
-    # A search of the text would also find the suites that the tests of the plugin keep in strings.
-    body = ast.parse(text).body if "pytestmark" in text else []
-    assignments = [each for each in body if isinstance(each, ast.Assign)]
-    statements = [ast.unparse(each.value) for each in assignments if ast.unparse(each.targets[0]) == "pytestmark"]
+    # The tests of the plugin keep suites in strings. Parsing all files would cost each worker seconds.
+    code = re.sub(r"(?s)(\"{3}|'{3}).*?\1", "", text) if "pytestmark" in text else ""
+    statements = re.findall(r"(?m)^pytestmark = .*(?:\n[ )\]].*)*", code)
     own = frozenset(re.findall(r"pytest\.mark\.(\w+)", " ".join(statements)))
     inherited = {marker for marker, directories in DIRECTORIES.items() if path.startswith(directories)}
-    return own | (inherited - {"long"} if "quick" in own else inherited)
+    return own | (inherited - {"long"} if path in QUICK_FILES else inherited)
 
 
 def stages_of(path: str, markers: Set[str]) -> set[Stage]:
@@ -93,7 +118,8 @@ def stages_of(path: str, markers: Set[str]) -> set[Stage]:
     stages = {Stage.BENCHMARKS} if "benchmark" in markers else set()
     if "other_python" in markers:
         stages.add(Stage.OTHER_PYTHON)
-    is_quick = "long" not in markers and not is_release
+    is_in_quick_file = path in QUICK_FILES or path.startswith(("unit/", "test_"))
+    is_quick = is_in_quick_file and "long" not in markers and not is_release
     if is_quick:
         stages.add(Stage.QUICK)
     if path.startswith(COMPILED) and "interpreted" not in markers:
@@ -106,7 +132,7 @@ def stages_of(path: str, markers: Set[str]) -> set[Stage]:
             stages.add(Stage.RELEASE_INTERPRETED)
     elif is_release:
         stages.add(Stage.RELEASE_INTERPRETED)
-    elif "long" in markers:
+    elif not is_quick:
         stages.add(Stage.LONG)
     return stages
 

@@ -2,6 +2,7 @@
 
 import functools
 import time
+import zlib
 from contextlib import ExitStack, asynccontextmanager
 
 import anyio
@@ -12,7 +13,7 @@ from tests.support.processes import require_redis_server
 from tests.support.servers import STARTERS, running_servers
 from tests.support.shells import SHELLS, Entered, Shell, collected_errors, run_in_shell
 
-# A test is quick against Trivet, on asyncio and on the blocking shell. Its other cases get these markers.
+# A test is quick against Trivet, on asyncio or on the blocking shell. Its further cases get these markers.
 MARKERS = {"redis": pytest.mark.long, "trio": pytest.mark.long, "uvloop": pytest.mark.release}
 # These fixtures pair each of their cases with a shell, and set the markers themselves.
 PAIRING_FIXTURES = {"check", "store"}
@@ -35,6 +36,10 @@ def pytest_itemcollected(item):
     # Both trio and Redis have a long case without the other.
     if cases.get("shell") == "trio" and "redis" in map(cases.get, ("cluster", "own_cluster", "shared_server")):
         item.add_marker(pytest.mark.release)
+    # The blocking client is generated from the async one, so the quick tier runs each test on only one of the two.
+    postponed = ("asyncio", "sync")[zlib.crc32(item.originalname.encode()) % 2]
+    if cases.get("shell") == postponed and not any(map(item.get_closest_marker, ("shells", "variants"))):
+        item.add_marker(pytest.mark.long)
     run_in_shell(item)
 
 

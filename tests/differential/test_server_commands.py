@@ -27,8 +27,6 @@ from trivet_node.config.settings import SETTINGS
 from trivet_node.system.config_files import read_config_files
 from trivet_wire.version import REDIS_VERSION
 
-pytestmark = pytest.mark.quick
-
 CONVERSATIONS: Final = [
     ["PING", "PING a", "PING a b", "ECHO", "ECHO a", "TIME a", "NONSENSE a 'b c'", "NONSENSE", "get", "GET a b"],
     ["HELLO a", "HELLO 1", "HELLO 4", "HELLO 2 foo", "HELLO 2 AUTH a", "HELLO 2 AUTH a b", "HELLO 2 SETNAME 'a b'"],

@@ -13,8 +13,6 @@ from tests.differential.harness.peers import SocketPeer
 from tests.differential.harness.scenes import assert_same
 from tests.support.processes import require_redis_server, start_redis_server, start_trivet_node
 
-pytestmark = pytest.mark.quick
-
 SCENES = {
     "errors that abort a transaction": """
         0 MULTI
@@ -632,7 +630,6 @@ def test_transactions_go_as_with_redis(real: SocketPeer, scene: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-@pytest.mark.sweep(4)
 def test_random_transactions_of_several_clients_go_as_with_redis(real: SocketPeer, seed: int) -> None:
     assert_same(real, random_scene(seed))
 

@@ -19,8 +19,6 @@ from redis.retry import Retry
 from tests.support.processes import HOST, ServerProcess, require_redis_server, start_trivet_node, wait_until
 from trivet_node.commands.documentation import load
 
-pytestmark = pytest.mark.quick
-
 _TIMEOUT_S = 20.0
 # The colors and cursor movements in the output of redis-cli.
 _ESCAPES = re.compile(rb"\x1b\[[0-9;]*[A-Za-z]")

@@ -98,7 +98,7 @@ def test_with_the_newest_python_and_redis_8_but_no_apt(machine):
     machine.install(*tools.NEWEST_PYTHON, "python3")
     machine.install(*tools.NEWER_SERVERS["redis-8"], "redis-*")
     [variable] = re.findall(r"`(PYSTEMMER_\w+=1)`", (tools.ROOT / "docs/install.md").read_text())
-    machine.run(f"{variable} make .venv/test-installed")
+    machine.run(f"{variable} make .venv/quick-installed")
     assert "2 passed" in machine.run(".venv/bin/pytest tests/processes/node/test_fallbacks.py -k each_lupa")
     assert re.search(r"(?m)^skipped: \d+ \(needs Redis 7.0: redis-server is Redis 8", machine.check_readme())
 
@@ -107,5 +107,5 @@ def test_with_the_newest_python_and_redis_8_but_no_apt(machine):
 def test_with_the_oldest_python_and_apt_but_no_redis_or_compiler(machine):
     machine.link_programs(without=r"(^|-)(g?cc|[cg]\+\+|clang)\b")
     machine.install("python", "3.11", "python3")
-    machine.run("make .venv/test-installed; python3 -c 'from tests.support import tools; tools.unpack_redis()'")
+    machine.run("make .venv/quick-installed; python3 -c 'from tests.support import tools; tools.unpack_redis()'")
     assert "needs Redis" not in machine.check_readme()

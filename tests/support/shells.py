@@ -28,7 +28,6 @@ from typing import Any, Final
 import anyio
 import pytest
 import trio
-import uvloop
 from attrs import frozen
 
 from trivet_client.commands import Commands
@@ -73,6 +72,8 @@ class Shell:
         if self.name == "asyncio":
             asyncio.run(main())
         elif self.name == "uvloop":
+            import uvloop  # noqa: PLC0415 (`make test` does not install it)
+
             uvloop.run(main())
         else:
             trio.run(main)
