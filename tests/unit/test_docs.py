@@ -18,7 +18,7 @@ INDEX = ROOT / "docs/README.md"
 NOT_EXAMPLES = {"text", "mermaid", "pyi"}
 # The sections with blocks that no test can run, and what runs their commands instead.
 RUN_ELSEWHERE = {
-    ("docs/tour.md", "Set up"): "`make test` makes the same installation",
+    ("docs/tour.md", "Set up"): "`make test-all` makes the same installation",
 }
 # What `trivet node` and `trivet sentinel` take beside settings.
 SERVER_FLAGS = {"--help", "--version", "--sentinel", "--include", "--user", "--rename-command"}
