@@ -3,12 +3,16 @@
 import time
 
 import pytest
+import trio
 
 from tests.support import verdicts
 from tests.support.commands import run_trivet
 from tests.support.verdicts import Verdict, catch_up, meanwhile, pair_of, run, server_of, tamper, writing
 from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_deploy.admin.monitoring.comparison import walk
+from trivet_deploy.admin.queries.connection import server_connections
+from trivet_deploy.admin.queries.key_counts import ask_difference, key_counts
+from trivet_wire.reply_parsing import info_fields
 
 
 @pytest.fixture
@@ -149,6 +153,33 @@ def test_moving_slots_are_no_difference():
         with cluster.slot_half_moved("{a}:1"):
             found = Verdict(port, "--data")
         assert (found.rules, list(found.skipped)) == ({"open-slots", "not-compared"}, [(0, "{a}:1")])
+
+
+@pytest.mark.long
+def test_keys_that_arrive_with_an_atomic_move_are_no_split():
+    with LocalCluster(server="simulated") as cluster:
+        source, target = (server_of(cluster, cluster.primary_of(tag)) for tag in "ab")
+        fill(source, 3000, "{a}")
+        slot, target_id = source.call("CLUSTER", "KEYSLOT", "a"), target.call("CLUSTER", "MYID")
+        shards = [(cluster.primary_of(tag), *cluster.replicas_of(tag)) for tag in "ab"]
+
+        async def ask_until_moved(shard):
+            async with server_connections((node.name, server_of(cluster, node).address) for node in shard) as pair:
+                counts = []
+                while not counts or counts[-1] != 3000 - counts[0]:
+                    infos = [info_fields(await each.call("INFO", "replication", "keyspace")) for each in pair]
+                    assert await ask_difference(*zip(pair, infos, strict=True)) is None
+                    counts.append(key_counts(infos[1]).get(0, 0))
+                    await trio.sleep(0.005)
+
+        async def ask_both():
+            async with trio.open_nursery() as nursery:
+                for shard in shards:
+                    nursery.start_soon(ask_until_moved, shard)
+
+        with cluster.replicas_lagging(60):
+            source.call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target_id)
+            trio.run(ask_both)
 
 
 def test_a_pause_needs_the_comparison():

@@ -1,9 +1,9 @@
 """Proves from the numbers of keys in INFO that a replica differs from its primary, without reading a key.
 
 At one position of the replication stream, correct copies have the same number of keys. Under load, two nodes rarely
-answer at one position. But a new key takes some bytes of the stream, so the node that is ahead can have only a limited
-number of keys more. It can have any number fewer, because FLUSHALL is short. The nodes are therefore asked in turns,
-so that each gets a chance to be ahead.
+answer at one position. So the primary is asked before and after the replica, and the replica's number must be further
+from both answers than the writes between them can explain. One answer would not do, because a few bytes of the stream
+can remove many keys (FLUSHALL) or add many (the end of an atomic slot move).
 """
 
 import re
@@ -17,8 +17,9 @@ from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import entry_fields, info_fields
 
 # An empty key with an empty value in MSET.
-_NEW_KEY_MIN_BYTES: Final = 12
-_TURNS: Final = 3
+_KEY_MIN_BYTES: Final = 12
+_TURNS: Final = 5
+_LAG_WAIT_S: Final = 0.05
 
 _Info = Mapping[str, str]
 
@@ -35,31 +36,48 @@ def follows(replica: _Info, primary: _Info) -> bool:
     return is_linked and replica["master_replid"] == primary["master_replid"]
 
 
-def proven_difference(primary: _Info, replica: _Info) -> str | None:
-    """Return a text such as `5 keys, but its primary has 1,005`, or None if writes can explain the numbers."""
-    if not follows(replica, primary):
+def proven_difference(before: _Info, replica: _Info, after: _Info) -> str | None:
+    """Return a text such as `5 keys, but its primary has 1,005`, or None if writes can explain the numbers.
+
+    `before` and `after` are two answers of the primary.
+    """
+    if not (follows(replica, before) and follows(replica, after)):
         return None
-    wanted, found = key_counts(primary), key_counts(replica)
-    lead_bytes = int(primary["master_repl_offset"]) - int(replica["slave_repl_offset"])
-    surplus = (sum(wanted.values()) - sum(found.values())) * (1 if lead_bytes > 0 else -1)
-    if wanted == found or (lead_bytes and surplus * _NEW_KEY_MIN_BYTES <= abs(lead_bytes)):
+    if not _offset(before) <= _offset(replica) <= _offset(after):
         return None
-    database = max(sorted(wanted | found), key=lambda number: abs(wanted.get(number, 0) - found.get(number, 0)))
-    count, place = found.get(database, 0), f" in database {database}" if database else ""
-    return f"{count:,} {'key' if count == 1 else 'keys'}{place}, but its primary has {wanted.get(database, 0):,}"
+    margin = (_offset(after) - _offset(before)) // _KEY_MIN_BYTES
+    counts = [key_counts(info) for info in (before, replica, after)]
+    for database in sorted(set().union(*counts)):
+        first, found, last = (each.get(database, 0) for each in counts)
+        if not min(first, last) - margin <= found <= max(first, last) + margin:
+            place = f" in database {database}" if database else ""
+            return f"{found:,} {'key' if found == 1 else 'keys'}{place}, but its primary has {last:,}"
+    return None
 
 
 async def ask_difference(
     primary: tuple[ServerConnection, _Info], replica: tuple[ServerConnection, _Info]
 ) -> str | None:
     """Return proven_difference() of two nodes, which come with their INFO. Asks only while their numbers differ."""
-    servers, infos = (primary[0], replica[0]), ([primary[1]], [replica[1]])
+
+    async def ask(server: ServerConnection) -> _Info:
+        return info_fields(await server.call("INFO", "replication", "keyspace"))
+
+    before, found = primary[1], replica[1]
     with suppress(ErrorReply, ConnectionRejected, LookupError, ValueError, *UNREACHABLE):
-        for turn in range(2 * _TURNS):
-            if key_counts(infos[0][-1]) == key_counts(infos[1][-1]):
+        for _ in range(_TURNS):
+            if key_counts(before) == key_counts(found):
                 break
-            infos[turn % 2].append(info_fields(await servers[turn % 2].call("INFO", "replication", "keyspace")))
-            proofs = (proven_difference(one, other) for one in infos[0] for other in infos[1])
-            if proof := next(filter(None, proofs), None):
+            found = await ask(replica[0])
+            if _offset(found) < _offset(before):
+                await replica[0].runtime.sleep(_LAG_WAIT_S)
+                continue
+            after = await ask(primary[0])
+            if proof := proven_difference(before, found, after):
                 return proof
+            before = after
     return None
+
+
+def _offset(info: _Info) -> int:
+    return int(info.get("slave_repl_offset", info["master_repl_offset"]))

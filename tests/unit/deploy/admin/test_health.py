@@ -158,20 +158,25 @@ def test_a_healthy_cluster_has_no_findings(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("keys", "copied", "lag_bytes", "proof"),
+    ("counts", "offsets", "proof"),
     [
-        (1005, 5, 0, "5 keys, but its primary has 1,005"),
-        (1005, 5, 500, "5 keys, but its primary has 1,005"),
-        (5, 1005, -500, "1,005 keys, but its primary has 5"),
-        (5, 5, 0, None),
-        pytest.param(1005, 5, 30_000, None, id="the keys are on their way"),
-        pytest.param(5, 1005, 500, None, id="FLUSHALL is on its way"),
-        pytest.param(1005, 5, -500, None, id="FLUSHALL came between the questions"),
+        ((6, 5, 6), (0, 0, 0), "5 keys, but its primary has 6"),
+        ((1000, 5, 1005), (0, 200, 500), "5 keys, but its primary has 1,005"),
+        ((5, 1005, 5), (0, 200, 500), "1,005 keys, but its primary has 5"),
+        ((5, 5, 5), (0, 0, 0), None),
+        pytest.param((1005, 5, 1005), (50, 0, 50), None, id="the replica lags"),
+        pytest.param((5, 1005, 5), (0, 30_000, 30_020), None, id="keys have come and gone"),
+        pytest.param((1005, 1005, 0), (0, 0, 20), None, id="FLUSHALL"),
+        pytest.param((5, 5, 1005), (0, 0, 90), None, id="a slot has arrived"),
     ],
 )
-def test_numbers_of_keys_prove_only_what_writes_cannot_explain(keys, copied, lag_bytes, proof) -> None:
-    replica = node(3, info={"db0": f"keys={copied}", "slave_repl_offset": str(50_000_000 - lag_bytes)})
-    assert proven_difference(node(0, info={"db0": f"keys={keys}"}).info, replica.info) == proof
+def test_numbers_of_keys_prove_only_what_writes_cannot_explain(counts, offsets, proof) -> None:
+    fields = ((0, "master_repl_offset"), (3, "slave_repl_offset"), (0, "master_repl_offset"))
+    infos = [
+        node(number, info={"db0": f"keys={count}", field: str(offset)}).info
+        for (number, field), count, offset in zip(fields, counts, offsets, strict=True)
+    ]
+    assert proven_difference(*infos) == proof
 
 
 def without_cluster(sample: FleetSample) -> FleetSample:

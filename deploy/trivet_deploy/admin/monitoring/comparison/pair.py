@@ -285,7 +285,8 @@ class Pair:
         readings: dict[Copy, _Reading] = {}
 
         async def read(copy: Copy) -> None:
-            await copy.reach(offset)
+            if copy is self.replica:
+                await copy.reach(offset)
             readings[copy] = await copy.read(pieces, _PAUSED_STEP_BYTES)
 
         try:
