@@ -1,14 +1,19 @@
 """The machine of synchronous replication: events in, ordered effects out.
 
 An event is a call of a method here, or of `voting`. After events, and as time passes, the driver calls observe() and
-carries out effects(). These come in an order that the rules need:
+carries out effects(). Their order protects acknowledged writes. In the examples, A is the primary and B its replica.
 
-    1. fence          before a configuration with another primary has any consequence
-    2. save           the node acts only on a configuration and a candidacy that it will know after a restart
-    3. role           a replaced primary closes its held replies before it follows; a new one takes its role
-    4. sync to disk   all data is on disk before the node proposes to be the only copy, or replies as that
-    5. replies        the primary waits for a new member before it proposes that member
-    6. propose
+1. Fence. If B acknowledged a write of A after it has learned of another primary, A would reply to its client, and the
+   new primary would lack the write.
+2. Save. If B proposed itself and forgot that in a restart, it would acknowledge A's writes again, although the
+   sentinels may have made B the primary.
+3. Change the role. A replaced A closes its held replies before it follows B. They may concern writes that B lacks, and
+   that A is about to drop.
+4. Sync to disk. Before A proposes to go on without B, its disk has all data. Otherwise a power failure of A would lose
+   writes that were safe only because B had them.
+5. Decide on replies. A waits for a new member before it proposes that member. The sentinels may accept the proposal
+   without A hearing of it, and may then promote that member.
+6. Propose. This comes last, because a proposal cannot be taken back.
 
 effects() is a generator: the driver finishes an effect, and reports the outcome, before the next one is decided.
 (etcd raft, doc.go: Step and Ready.)
@@ -136,13 +141,16 @@ class SyncMachine:
             return ""
         if configuration.primary == in_sync.myself:
             return "This node copies no data: the record of its shard names it as the primary"
-        is_current = answer.record == configuration
-        if in_sync.is_member() and may_take_over and (is_gone or (is_current and answer.lacks_data)):
+        has_lost_data = is_gone or (answer.record == configuration and answer.lacks_data)
+        if has_lost_data and in_sync.is_member() and may_take_over:
+            # The node at the primary's address answers PING, so the sentinels may never start a failover.
             in_sync.request_promotion()
             return "The primary may lack writes that this member of the in-sync set has. Taking over"
-        if is_gone:
-            return ""
-        if is_current and answer.leads:
+        return "" if is_gone else self._accept_source(answer, configuration)
+
+    def _accept_source(self, answer: HandshakeMessage, configuration: Record) -> str:
+        in_sync = self.in_sync
+        if answer.record == configuration and answer.leads:
             in_sync.set_source(configuration.primary)
             if answer.hands_over:
                 in_sync.request_promotion()
@@ -150,20 +158,18 @@ class SyncMachine:
             # A later version may have overtaken the answer. On this link, the replica could then never become a member.
             return "This replica keeps its data: that node does not serve as the primary of the in-sync set"
         else:
+            # A version that this node has not heard of may list its IDs. They must not stand for the copied data.
             in_sync.rename(new_member(self._random))
         return ""
 
     def effects(self) -> Iterator[Effect]:
+        """Yield what the driver must do now, in the order that the top of this file explains."""
         in_sync = self.in_sync
         self._check_identity()
         state_before, known = in_sync.state, in_sync.configuration
         in_sync.step(self._facts())
         configuration = in_sync.configuration
-        if not in_sync.may_acknowledge():
-            yield Action.FENCE
-        if configuration != known:
-            yield Reach(_LEARNED)
-        yield Action.SAVE_STATE
+        yield from self._fence_and_save(configuration != known)
         if in_sync.state is not state_before:
             yield from self._change_state(state_before)
         if configuration is not None and configuration != known:
@@ -172,9 +178,21 @@ class SyncMachine:
         yield from self._treat_replies()
         if in_sync.state is not state_before and in_sync.state is State.LEADS:
             yield Reach(_PROMOTED)
-        proposal = in_sync.proposal
-        may_propose = not self.save_error and (self._is_data_stored or not in_sync.is_only_copy())
-        if proposal is not None and may_propose and self.voting.propose(proposal):
+        if in_sync.proposal is not None:
+            yield from self._propose(in_sync.proposal)
+
+    def _fence_and_save(self, has_new_configuration: bool) -> Iterator[Effect]:
+        if not self.in_sync.may_acknowledge():
+            yield Action.FENCE
+        if has_new_configuration:
+            yield Reach(_LEARNED)
+        yield Action.SAVE_STATE
+
+    def _propose(self, proposal: Record) -> Iterator[Effect]:
+        """If the disk has failed in step 2 or 4, the proposal waits for a later call of effects()."""
+        in_sync = self.in_sync
+        is_durable = not self.save_error and (self._is_data_stored or not in_sync.is_only_copy())
+        if is_durable and self.voting.propose(proposal):
             yield Reach(_PROPOSES_ITSELF if in_sync.state is State.PROMOTING else _PROPOSES_MEMBERS)
 
     def state_to_save(self) -> SavedState:
@@ -201,6 +219,10 @@ class SyncMachine:
         return f"{text}. Only if all members have lost their data: FAILOVER ACCEPT-LOSS" if may_be_stuck else text
 
     def _check_identity(self) -> None:
+        """Take new IDs if the data are no longer those for which a configuration lists this node.
+
+        For example, a replica that could not apply a write would otherwise stay a member, and could be promoted.
+        """
         in_sync, node = self.in_sync, self._node
         if node.shard_id != self._shard_id and (in_sync.configuration or in_sync.proposal):
             self._leave_shard()
@@ -251,11 +273,7 @@ class SyncMachine:
             yield Log("notice", text)
 
     def _change_configuration(self, before: Record | None, now: Record) -> Iterator[Effect]:
-        if now.members:
-            members = " ".join(one.address for one in now.members)
-            yield Log("notice", f"In-sync set, version {now.version}: primary {now.primary.address}, members {members}")
-        else:
-            yield Log("warning", "Synchronous replication has ended: the primary has `replication-mode async`")
+        yield _describe(now)
         if before is None or not before.members:
             return
         if 0 < len(now.members) < len(before.members) and len(now.members) <= self._node.min_replicas:
@@ -266,6 +284,11 @@ class SyncMachine:
             yield ChangePrimary(now)
             if now.primary == myself and myself not in before.members:
                 yield from self._accept_loss([one.node for one in before.members])
+        yield from self._name_step(before, now)
+
+    def _name_step(self, before: Record, now: Record) -> Iterator[Effect]:
+        """Tell a simulation which change this node has made, so that it can aim a fault at this moment."""
+        myself = self.in_sync.myself
         if now.primary == myself and self.in_sync.state is State.PROMOTING and self.in_sync.proposal is None:
             yield Reach(_WAITS_FOR_LEASES)
         elif now.primary == before.primary == myself and len(now.members) != len(before.members):
@@ -296,23 +319,45 @@ class SyncMachine:
         in_sync, node = self.in_sync, self._node
         is_starting = in_sync.state is State.STARTING and node.is_primary
         self._was_serving = in_sync.state in (State.OFF, State.LEADS) or (self._was_serving and is_starting)
-        timeout_ms = self._down_after_ms + _REMOVAL_MS
         # A node without slots can import some before the sentinels know it.
         serves_alone = is_starting and node.lacks_slots
         yield Action.SYNC_EACH_BURST if in_sync.is_only_copy() or serves_alone else Action.SYNC_AS_CONFIGURED
-        if not node.is_primary:
-            is_willing = (node.is_mode_on or in_sync.is_member()) and not self.save_error
-            lease_ms = min(max(self._down_after_ms // 2, _LEASE_MIN_MS), _LEASE_MAX_MS)
-            acknowledge = Acknowledge(member_name(in_sync.myself), lease_ms)
-            yield acknowledge if is_willing and in_sync.may_acknowledge() else Action.FENCE
-        elif in_sync.state is State.LEADS and not self.save_error and not node.successor:
-            yield Serve([member_name(one) for one in in_sync.waits_for()], timeout_ms)
-        elif serves_alone:
-            self._changed_ms = node.now_ms
-            yield Serve([], timeout_ms)
-        elif self._was_serving and not in_sync.members():
-            yield Action.SWITCH_OFF
-        else:
-            yield Suspend("" if node.now_ms - self._changed_ms < _PATIENCE_MS else self.wait_reason(node, False))
+        yield self._replies_of_primary(serves_alone) if node.is_primary else self._acknowledgements()
         if not in_sync.members() and (self._was_serving or not node.is_primary) and not serves_alone:
+            # Without the mode, slots move without an entry in the ledger, which would be wrong when the mode returns.
             yield Action.FORGET_LEDGER
+
+    def _acknowledgements(self) -> Effect:
+        """Decide whether this replica acknowledges writes.
+
+        A member does so even if its own setting is `async` already. An operator switches one node after the other, and
+        the primary would otherwise hold all replies until it has removed this member.
+        """
+        in_sync = self.in_sync
+        is_willing = (self._node.is_mode_on or in_sync.is_member()) and not self.save_error
+        if not (is_willing and in_sync.may_acknowledge()):
+            return Action.FENCE
+        # A successor waits for the end of its lease. A lease below down-after is over before the failover begins.
+        lease_ms = min(max(self._down_after_ms // 2, _LEASE_MIN_MS), _LEASE_MAX_MS)
+        return Acknowledge(member_name(in_sync.myself), lease_ms)
+
+    def _replies_of_primary(self, serves_alone: bool) -> Effect:
+        in_sync, node = self.in_sync, self._node
+        timeout_ms = self._down_after_ms + _REMOVAL_MS
+        if in_sync.state is State.LEADS and not self.save_error and not node.successor:
+            return Serve([member_name(one) for one in in_sync.waits_for()], timeout_ms)
+        if serves_alone:
+            self._changed_ms = node.now_ms
+            return Serve([], timeout_ms)
+        if self._was_serving and not in_sync.members():
+            # CONFIG SET replication-mode sync must not stop a working primary while the sentinels vote.
+            return Action.SWITCH_OFF
+        # Most votes end within moments, so clients first wait. Later they get the reason as an error.
+        return Suspend("" if node.now_ms - self._changed_ms < _PATIENCE_MS else self.wait_reason(node, False))
+
+
+def _describe(configuration: Record) -> Log:
+    if not configuration.members:
+        return Log("warning", "Synchronous replication has ended: the primary has `replication-mode async`")
+    primary, members = configuration.primary.address, " ".join(one.address for one in configuration.members)
+    return Log("notice", f"In-sync set, version {configuration.version}: primary {primary}, members {members}")
