@@ -20,7 +20,11 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
 
 So nothing excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
 nothing excuses what a handover loses. A paused replica is down once the sentinels must have noticed that.
-conditions.py says what a fault is, and when a node is settled.
+conditions.py says what a fault is, and when a node is settled. seeds/idle_shard.py checks the converse.
+
+An excuse is granted at its event, and not when check() finds the loss. By then all nodes have the same data, and
+nothing shows whether a better replica was passed over. Each write appends a value of its own, so the code works with
+sets of values: if the primary had {1, 2, 3} and its successor has {1, 2}, the promotion can excuse at most {3}.
 """
 
 import itertools
@@ -190,7 +194,19 @@ class Losses:
                     self._excuses.grant(Excuse(reason, nodes, 1 << slot, _start_ms(run[0]), _start_ms(run[-1])))
 
     def _sample(self) -> None:
+        """Look for the changes that no step of a protocol announces."""
         self._world.after(_SAMPLE_MS, self._sample)
+        self._watch_processes()
+        self._follow_promotions()
+        self._excuse_older_primaries()
+        self._end_replacements()
+        if not self._system.shape.has_files:
+            self._excuse_empty_caches()
+        for move, excuse in self._interrupted.items():
+            # The operator repeats an interrupted move, possibly with the successors of its nodes.
+            excuse.nodes, excuse.end_ms = move.nodes, max(excuse.end_ms, move.end_ms + SETTLED_MS)
+
+    def _watch_processes(self) -> None:
         for node in self._system.nodes:
             if node not in self._watched:
                 self._watched.add(node)
@@ -198,26 +214,38 @@ class Losses:
                 self._note_life(node)
             if not node.is_up and node in self._lives:
                 self._ended_ms[self._lives[node].server] = self._lives[node].seen_ms
+
+    def _follow_promotions(self) -> None:
+        """Once the others have heard of a promotion, a later demotion needs an excuse of its own."""
         for node in list(self._unheard_ms):
             if self._is_heard(node):
                 del self._unheard_ms[node]
             elif node.is_ready and not node.is_primary and not node.server.role.is_recovering():
                 self._excuse_unheard(node)
+
+    def _excuse_older_primaries(self) -> None:
+        """Judge a restarted primary when it serves again, because until then it can still copy from a replica.
+
+        If it has loaded {1}, a settled replica has {1, 2} and a paused one {1, 2, 3}, only 3 may be lost.
+        """
         for node in [each for each in self._forgotten if served(each) or _has_handed_over(each)]:
             lost = self._forgotten.pop(node) - self._values(node)
             self._grant(Reason.OLDER_PRIMARY, node, lost - self._values(*self._settled_nodes()))
+
+    def _end_replacements(self) -> None:
+        """If the whole shard follows a replaced primary again, its further writes have no excuse."""
         for node in [each for each in self._replaced if each.is_primary and self._conditions.has_copy(each)]:
             if all(each is node or _follows(each, node) for each in self._system.shard_of(node)):
                 del self._replaced[node]
-        for node, start_ms in list(self._empty_ms.items()) if not self._system.shape.has_files else ():
-            # A cache does not keep a replica waiting that returns too late.
+
+    def _excuse_empty_caches(self) -> None:
+        """A cache that has restarted empty does not keep a replica waiting that returns too late."""
+        for node, start_ms in list(self._empty_ms.items()):
             if self._world.now_ms - start_ms > _EMPTY_SERVICE_MS and not self._conditions.has_copy(node):
                 away = self._values(*self._system.nodes) - self._values(node, *self._settled_nodes())
                 self._grant(Reason.OLDER_PRIMARY, node, away)
                 self._replaced.pop(node, None)
                 del self._empty_ms[node]
-        for move, excuse in self._interrupted.items():
-            excuse.nodes, excuse.end_ms = move.nodes, max(excuse.end_ms, move.end_ms + SETTLED_MS)
 
     def _settled_nodes(self) -> list[SimulatedNode]:
         return [node for node in self._system.nodes if self._conditions.is_settled(node)]
@@ -246,19 +274,25 @@ class Losses:
         self._note_life(node)
         self._replaced.pop(node, None)
         self._unheard_ms[node] = now_ms
+        reason = self._reason_of_promotion(node)
+        self._excuse_promotion(node, reason)
+        for other in self._system.shard_of(node):
+            # A handover from a2 to a3 does not end the excuse of a1, which is still cut off and knows of neither.
+            if other is not node and (reason is not None or other not in self._replaced):
+                self._replaced[other] = _Replacement(reason, now_ms, other.host)
+
+    def _excuse_promotion(self, node: SimulatedNode, reason: Reason | None) -> None:
+        """Excuse what a promoted node lacks. An inherited import loses no write, so even a handover may cause one."""
+        now_ms = self._world.now_ms
         known_ms = max(self._conditions.in_step_ms(node), self._conditions.followed_ms(node) - _AFTERMATH_MS)
         for move in self._key_moves(node, known_ms) if self._system.was_async else ():
             self._excuses.grant(Excuse(Reason.OPEN_IMPORT, move.nodes, 1 << move.slot, now_ms, math.inf))
-        reason = self._reason_of_promotion(node)
         if reason is Reason.FORCED:
             self._grant(reason, node, self._lacking(node))
         elif reason is Reason.REPLACED:
             self._excuse_lag(node)
         if reason is not None:
             self._interrupt_moves(node, known_ms)
-        for other in self._system.shard_of(node):
-            if other is not node and (reason is not None or other not in self._replaced):
-                self._replaced[other] = _Replacement(reason, now_ms, other.host)
 
     def _reason_of_promotion(self, node: SimulatedNode) -> Reason | None:
         """Return None if the promotion must lose nothing: the primary has paused for it, or has had no fault."""
@@ -278,22 +312,36 @@ class Losses:
         written = self._select(lambda write: write.worker in names and slots >> write.slot & 1)
         return (written | self._values(*shard)) - self._values(node)
 
-    def _excuse_lag(self, node: SimulatedNode) -> None:
-        def acknowledged_before(time_ms: float) -> set[str]:
-            return self._select(lambda write: write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS)
+    def _acknowledged_before(self, time_ms: float) -> set[str]:
+        """Return the values that a working link has certainly replicated by a time."""
+        return self._select(lambda write: write.acknowledged_s * MS_PER_S < time_ms - _REPLICATION_LAG_MS)
 
+    def _lag_of(self, node: SimulatedNode) -> set[str]:
+        """Return the values that a replica lacks, and that lag can explain.
+
+        Lag does not explain a value from before the replica was last in step, or one that sentinels have seen it miss.
+        Nor does it explain what was written while all replicas were down: then the shard must wait for its primary.
+        """
         in_step_ms = self._conditions.in_step_ms(node)
         if self._system.shape.has_files:
             in_step_ms = max(in_step_ms, self._conditions.witnessed_ms(node))
-        lacking = self._lacking(node) - (acknowledged_before(in_step_ms) - self._imported_after(node, in_step_ms))
+        # An old value of another shard is new to this one when its slot arrives.
+        overdue = self._acknowledged_before(in_step_ms) - self._imported_after(node, in_step_ms)
+        lacking = self._lacking(node) - overdue
         # A cache does not wait for its primary.
-        if self._system.shape.has_files:
-            lacking &= self._missed_by_followers(node)
+        return lacking & self._missed_by_followers(node) if self._system.shape.has_files else lacking
+
+    def _excuse_lag(self, node: SimulatedNode) -> None:
+        """Excuse the lag of a promoted replica, unless a better one was at hand.
+
+        If a2 is promoted with {1} while the settled a3 has {1, 2}, the choice has lost 2, and not the lag.
+        """
+        lacking = self._lag_of(node)
         # An operator who gives a replica a better priority accepts that it may have less data.
         priority = node.server.config.replica_priority
         rivals = self._settled_nodes()
         settled = [each for each in rivals if each.is_primary or each.server.config.replica_priority <= priority]
-        passed_over = self._values(*settled) & acknowledged_before(self._world.now_ms)
+        passed_over = self._values(*settled) & self._acknowledged_before(self._world.now_ms)
         self._grant(Reason.LAG, node, lacking - passed_over)
         unknown = self._unknown_to_leader(node, settled)
         known = self._values(*(each for each in settled if each not in unknown))
@@ -364,17 +412,25 @@ class Losses:
     def _note_life(self, node: SimulatedNode) -> None:
         if not node.is_ready:
             return
-        life, now_ms = self._lives.get(node), self._world.now_ms
+        life = self._lives.get(node)
         if life is not None and life.server is node.server:
-            life.seen_ms, disk = now_ms, node.storage
-            life.has_had_bad_disk |= bool(disk.write_error or disk.sync_error or disk.sync_ms)
-            is_foreign = node.server.role.has_foreign_data()
-            if is_foreign and life.has_files and node in self._system.nodes:
-                self.note_lost_files(node)
-            life.has_files = not is_foreign
-            return
+            self._note_running(node, life)
+        else:
+            self._note_start(node, life)
+
+    def _note_running(self, node: SimulatedNode, life: _Life) -> None:
+        life.seen_ms, disk = self._world.now_ms, node.storage
+        life.has_had_bad_disk |= bool(disk.write_error or disk.sync_error or disk.sync_ms)
+        # A replica that has joined another shard still has its old keys, but no failover may use them.
+        is_foreign = node.server.role.has_foreign_data()
+        if is_foreign and life.has_files and node in self._system.nodes:
+            self.note_lost_files(node)
+        life.has_files = not is_foreign
+
+    def _note_start(self, node: SimulatedNode, life: _Life | None) -> None:
+        """`life` is the previous process. Its values must be read before the new one takes its place."""
         before = self._values(node)
-        self._lives[node] = _Life(node.server, node.boot_id, now_ms)
+        self._lives[node] = _Life(node.server, node.boot_id, self._world.now_ms)
         self._forgotten.setdefault(node, set())
         if life is None or node not in self._system.nodes:
             return
@@ -382,6 +438,13 @@ class Losses:
         if node.is_primary and life.server.role.is_replica and self._system.shape.shards:
             # It has saved its promotion in nodes.conf, and has stopped before it changed its role.
             self._note_promotion(node, PROMOTED)
+        self._excuse_restart(node, life, before)
+
+    def _excuse_restart(self, node: SimulatedNode, life: _Life, before: set[str]) -> None:
+        """Excuse the values that the disk did not need to have yet, and that no other node has.
+
+        A value that a replica still has is not excused here, because a restarted primary must try to get it back.
+        """
         saved_ms = self._saved_ms(node, life)
         lost = (before - self._values(node)) & self._select(lambda write: write.acknowledged_s * MS_PER_S >= saved_ms)
         self._grant(Reason.UNSAVED, node, lost - self._values(*self._system.nodes))
@@ -409,6 +472,7 @@ class Losses:
         if life.has_had_bad_disk:
             return -math.inf
         if life.boot_id == node.boot_id:
+            # Only the process has ended, so the kernel still has what was written without an fsync.
             return math.inf
         return life.seen_ms - _UNSYNCED_MS if mode == "everysec" else -math.inf
 
