@@ -149,10 +149,19 @@ class Turns:
         if wait.is_in_client:
             actor.note_use_of_servers()
         if has_only_client_timers or wait.is_in_client:
+            # The client's own timers never stop. If they counted as work, no deadlock would ever be reported.
             wait.is_upkeep = not has_deadline()
+        self._give_up_turn(wait)
+        __tracebackhide__ = wait.error is not None
+        return self._result(wait)
+
+    def _give_up_turn(self, wait: Wait) -> None:
+        """Return when the actor has the turn again, or the simulation has ended."""
+        actor = wait.actor
         self._looks = 0
         if actor.green is None:
             self._wait_on_thread(wait)
+            # As after a real signal, sleep(10) goes on to its first deadline when the handler has returned.
             while actor.interruptions and wait.error is None:
                 actor.interruptions.popleft()()
                 self._wait_on_thread(wait)
@@ -160,6 +169,14 @@ class Turns:
             self._waits.append(wait)
             assert actor.green.parent is not None
             actor.green.parent.switch()
+
+    def _result(self, wait: Wait) -> bool:
+        """Return or raise what a wait ends with.
+
+        The end of the actor's process comes first: a worker that was killed must not get a reply that has arrived
+        meanwhile. An error comes before the end of the simulation, or a deadlock would go on in real time.
+        """
+        actor = wait.actor
         if self.processes.ends_wait(actor.process):
             return False
         if wait.error is not None:
@@ -167,11 +184,13 @@ class Turns:
             raise wait.error
         if self.timeline.has_ended:
             if actor.green is not None:
+                # Unlike a thread, a greenlet cannot go on without the dispatcher.
                 raise GreenletExit
-            raise Ended(None if is_endless else max(until_us - self._scheduler.now_us, 0) / US_PER_S)
+            left_us = max(wait.until_us - self._scheduler.now_us, 0)
+            raise Ended(None if left_us == math.inf else left_us / US_PER_S)
         if wait.polls_queue:
-            actor.has_no_work = not is_ready()
-        return bool(is_ready())
+            actor.has_no_work = not wait.is_ready()
+        return bool(wait.is_ready())
 
     def _stand_still(self) -> NoReturn:
         """Give up the turn for ever."""
@@ -257,6 +276,7 @@ class Turns:
             if actor.green and actor.thread_id == real.get_ident():
                 unmeasured(self._switch_to, actor)
         self._inside_id = inside_id
+        # The gates open last, so that the next sleep() of a thread is a real one.
         Turns.current = None
         for actor in (wait.actor for wait in waits):
             if actor.green is None:
@@ -317,25 +337,10 @@ class Turns:
         timeline = self.timeline
         self._inside_id = real.get_ident()
         while not timeline.has_ended:
-            timeline.take_input()
-            self._collect_garbage()
-            if self._scheduler.stranded:
-                self._resume_stranded()
-            now_us = self._scheduler.now_us
-            waits = [each for each in self._waits.copy() if self._can_run(each.actor)]
-            if self._limit.is_reached(timeline.awake_us):
-                self._fail(waits, partial(self._limit.error, timeline.awake_us, now_us))
-            ready = [each for each in waits if each.can_end(now_us)]
-            if not ready:
-                self._advance(waits)
+            wait = self._next_wait()
+            if wait is None:
                 continue
-            self._turns_at_moment = self._turns_at_moment + 1 if now_us == self._moment_us else 0
-            self._moment_us = now_us
-            if self._turns_at_moment >= _TURNS_PER_MOMENT:
-                timeline.pass_moment()
-                continue
-            self._limit.turns += 1
-            wait = ready[0] if len(ready) == 1 else self._random.choice(ready)
+            # end() may run on another thread, and takes all waits away.
             with self._mutex:
                 if timeline.has_ended:
                     return
@@ -344,12 +349,41 @@ class Turns:
                 timeline.note_turn()
             if wait is own:
                 return
-            if wait.actor.is_guest:
-                wait.actor.is_away = True
-                self.outside.touch()
-                _open(wait.actor.gate)
-            else:
-                self._give_turn(wait.actor)
+            self._give_turn(wait.actor)
+
+    def _next_wait(self) -> Wait | None:
+        """Return the wait that ends next. If none may end now, let time pass and return None.
+
+        Input and finalizers come first, because both can end a wait. Otherwise time would jump to the timeout of an
+        actor whose connection has just been closed.
+        """
+        timeline = self.timeline
+        timeline.take_input()
+        self._collect_garbage()
+        if self._scheduler.stranded:
+            self._resume_stranded()
+        now_us = self._scheduler.now_us
+        waits = [each for each in self._waits.copy() if self._can_run(each.actor)]
+        if self._limit.is_reached(timeline.awake_us):
+            self._fail(waits, partial(self._limit.error, timeline.awake_us, now_us))
+        ready = [each for each in waits if each.can_end(now_us)]
+        if not ready:
+            self._advance(waits)
+            return None
+        return self._choose(ready, now_us)
+
+    def _choose(self, ready: list[Wait], now_us: int) -> Wait | None:
+        """Let the seed choose a wait, unless this moment has had too many turns.
+
+        Two threads that pass an item back and forth are always ready. Without the limit, no server would run again.
+        """
+        self._turns_at_moment = self._turns_at_moment + 1 if now_us == self._moment_us else 0
+        self._moment_us = now_us
+        if self._turns_at_moment >= _TURNS_PER_MOMENT:
+            self.timeline.pass_moment()
+            return None
+        self._limit.turns += 1
+        return ready[0] if len(ready) == 1 else self._random.choice(ready)
 
     def _can_run(self, actor: Actor) -> bool:
         if self.processes.is_stopped(actor.process):
@@ -383,7 +417,12 @@ class Turns:
         return bool(threads)
 
     def _give_turn(self, actor: Actor) -> None:
-        if actor.green is None:
+        if actor.is_guest:
+            # A thread from before the simulation may never wait here again, so the dispatcher does not wait for it.
+            actor.is_away = True
+            self.outside.touch()
+            _open(actor.gate)
+        elif actor.green is None:
             self._let_thread_run(actor)
         elif actor.thread_id in (0, self._dispatcher_id):
             self._switch_to(actor)
@@ -412,7 +451,13 @@ class Turns:
                 self._let_thread_run(self._threads[thread_id])
 
     def _let_thread_run(self, actor: Actor) -> None:
+        """Open the gate of a thread, and return when it waits again, ends, or blocks where no stand-in is.
+
+        For example, a thread may block in C on a lock whose owner stands at its gate. If it kept the turn, both would
+        wait for ever.
+        """
         self._holder = actor
+        # The previous thread may have opened this lock after the dispatcher had stopped waiting for it.
         self._returned.acquire(blocking=False)
         _open(actor.gate)
         stall = Stall()
@@ -454,6 +499,21 @@ class Turns:
             real.start_new_thread(self._watch_first_actor, ())
 
     def _watch_first_actor(self) -> None:
+        """Become the dispatcher if the first actor blocks or ends, because nobody else would give turns then."""
+        self._wait_for_stall()
+        while not self.timeline.has_ended:
+            try:
+                self._dispatch(None)
+            except BaseException as error:
+                # No test would see an exception of this thread, so the actors raise it.
+                for wait in self._waits.copy():
+                    wait.error = wait.error or error
+
+    def _wait_for_stall(self) -> None:
+        """Return when this thread has taken the turn from the first actor, or the simulation has ended.
+
+        That makes the run unrepeatable. So a first actor for which nobody waits may block as long as it likes.
+        """
         first, turns, stall = self.first, -1, Stall()
         while not self.timeline.has_ended:
             real.sleep(4 * LOOK_EVERY_S)
@@ -466,12 +526,6 @@ class Turns:
                     break
             elif (frame := stall.found(first.thread_id, first.native_id)) and self._take_turn_from(first, frame):
                 break
-        while not self.timeline.has_ended:
-            try:
-                self._dispatch(None)
-            except BaseException as error:
-                for wait in self._waits.copy():
-                    wait.error = wait.error or error
 
 
 def _open(lock: real.LockType) -> None:
