@@ -214,6 +214,9 @@ async def _form_and_wait(cluster: Cluster) -> list[AddedNode]:
         await wait_until_answering(layout, timeout_s)
         await _switch_mode(cluster, [node.address for node in cluster.plan.added if node not in absent])
     await wait_until_ready(layout, timeout_s)
+    if cluster.formed and not layout.is_cluster:
+        # A primary without replicas looks ready while it still loads, and may yet find its files damaged.
+        await wait_until_answering(layout, timeout_s)
     return absent
 
 

@@ -124,6 +124,14 @@ def test_down_keeps_many_keys(launcher):
     assert call(launcher.port, "DBSIZE") == 500_000
 
 
+def test_up_waits_until_the_saved_keys_are_loaded(launcher):
+    launcher.up(*ONLY_SNAPSHOTS, "--set", "key-load-delay=20000")
+    assert call(launcher.port, "DEBUG", "POPULATE", 100) == b"OK"
+    launcher.down()
+    launcher.up()
+    assert call(launcher.port, "DBSIZE") == 100
+
+
 @pytest.mark.usefixtures("_impatient")
 def test_down_kills_a_node_that_hangs_and_fails(launcher):
     launcher.up()
