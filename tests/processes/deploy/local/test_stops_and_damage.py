@@ -42,7 +42,7 @@ class Launcher:
     def up(self, *options, replicas=0, status=0):
         shape = ("--no-cluster", "--replicas", replicas, "--sentinels", 0, "--port", self.port)
         options += ("--set", "enable-debug-command=yes", "--dir", self.folder)
-        return checked(run_forked("up", "--detach", *map(str, shape + options)), status)
+        return checked(run_forked("up", "--detach", *map(str, shape + options), timeout_s=600), status)
 
     def down(self, *options, status=0):
         return checked(run_trivet("down", "--dir", self.folder, *options), status)
