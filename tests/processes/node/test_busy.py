@@ -39,9 +39,9 @@ def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
     with LocalCluster(sentinels=sentinels) as cluster:
         old, (new,) = cluster.primary_of("cart"), cluster.replicas_of("cart")
         with redis.Redis(HOST, old.port, socket_timeout=60) as client:
-            client.config_set("busy-failover-timeout", 1000)
             client.mset({f"{{cart}}{number}": number for number in range(20_000)})
             assert client.wait(1, 20_000) == 1
+            client.config_set("busy-failover-timeout", 3000)
         with (
             socket.create_connection((HOST, old.port)) as worker,
             redis.Redis(HOST, new.port, socket_timeout=60) as client,
