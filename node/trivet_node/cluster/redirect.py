@@ -10,6 +10,7 @@ from trivet_node.cluster.endpoint import client_endpoint
 from trivet_node.cluster.nodes import ClusterNode
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import ASKING, MAY_REPLICATE, WRITE
+from trivet_node.values.progress import with_progress
 from trivet_wire import errors
 from trivet_wire.slots import key_slot
 
@@ -24,8 +25,8 @@ def redirection(
     if not keys:
         return None
     slot = key_slot(keys[0])
-    owner = state.table.owners[slot]
     unserved = _slot_error(state, client, slot, keys)
+    owner = state.table.owners[slot]
     if owner is None or unserved is not None:
         return unserved
     writes = flags & WRITE != 0
@@ -59,8 +60,8 @@ def channel_redirection(state: ClusterState, client: Client, channels: list[byte
     if not channels:
         return None
     slot = key_slot(channels[0])
-    owner = state.table.owners[slot]
     unserved = _slot_error(state, client, slot, channels)
+    owner = state.table.owners[slot]
     if owner is None or unserved is not None:
         return unserved
     if not state.healthy and not state.options.allow_pubsubshard_when_down:
@@ -82,10 +83,14 @@ def _unowned_slot_error(state: ClusterState, client: Client, slot: i64) -> bytes
 
 
 def _slot_error(state: ClusterState, client: Client, slot: i64, names: list[bytes]) -> bytes | None:
-    """Return the error if `slot` has no owner or `names` are in different slots, else None."""
+    """Return the error if `slot` has no owner or `names` are in different slots, else None.
+
+    With very many names, the node serves the bus meanwhile. So read the slot's owner only afterwards.
+    """
+    is_mixed = len(names) > 1 and any(key_slot(name) != slot for name in with_progress(names))
     if state.table.owners[slot] is None:
         return _unowned_slot_error(state, client, slot)
-    return errors.CROSS_SLOT if any(key_slot(name) != slot for name in names) else None
+    return errors.CROSS_SLOT if is_mixed else None
 
 
 def _is_importing(state: ClusterState, slot: i64) -> bool:

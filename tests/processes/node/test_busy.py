@@ -36,20 +36,20 @@ def test_a_sentinel_connects_with_tls_and_a_password(tmp_path, request):
 @pytest.mark.variants
 @pytest.mark.parametrize("sentinels", [3, 0])
 def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
-    with LocalCluster(sentinels=sentinels) as cluster:
+    with LocalCluster(sentinels=sentinels, down_after_ms=3000) as cluster:
         old, (new,) = cluster.primary_of("cart"), cluster.replicas_of("cart")
         with redis.Redis(HOST, old.port, socket_timeout=60) as client:
             client.mset({f"{{cart}}{number}": number for number in range(20_000)})
             assert client.wait(1, 20_000) == 1
-            client.config_set("busy-failover-timeout", 3000)
+            client.config_set("busy-failover-timeout", 1000)
         with (
             socket.create_connection((HOST, old.port)) as worker,
             redis.Redis(HOST, new.port, socket_timeout=60) as client,
         ):
-            worker.sendall(b"MULTI\r\n" + b"KEYS *[x]*\r\n" * 50_000 + b"EXEC\r\n")
+            worker.sendall(b"CLIENT SETNAME report\r\nMULTI\r\n" + b"KEYS *[x]*\r\n" * 50_000 + b"EXEC\r\n")
             wait_until(lambda: client.info("replication")["role"] == "master", 60, "a failover")
             assert client.dbsize() == 20_000
-            (line,) = [line for line in cluster.log(old).splitlines() if "exceeds busy-failover-timeout" in line]
+            *_, line = [line for line in cluster.log(old).splitlines() if "exceeds busy-failover-timeout" in line]
             assert "'exec' (50000 commands, most often 'keys')" in line
-            assert f":{worker.getsockname()[1]} " in line
+            assert 'name="report"' in line
         cluster.kill(old)

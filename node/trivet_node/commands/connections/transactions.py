@@ -26,7 +26,7 @@ from trivet_node.server.connections.limits import limit_output
 from trivet_node.server.execution.execute import call_observed
 from trivet_node.server.replication import bookmarks
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, release
 from trivet_wire import errors
 
 _RULES_CHANGED: Final = (
@@ -94,6 +94,7 @@ def execute(server: Server, client: Client, arguments: list[bytes]) -> None:
         PROGRESS.step()
     if server.pubsub.deferred and server.call_depth == 1:
         pubsub.send_deferred(server, client)
+    release(client.queued)
     # While the commands ran, CLIENT LIST still showed the transaction.
     discard_transaction(server, client)
     # Each command has propagated its own changes.

@@ -54,6 +54,7 @@ from trivet_node.server.state import (
     CHECK_SUSPENDED,
     Server,
 )
+from trivet_node.values.progress import with_progress
 from trivet_wire import errors
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.replies import RESP2
@@ -130,7 +131,7 @@ def _redirected(server: Server, client: Client, command: Command, arguments: lis
 def _has_only_channels(client: Client) -> bool:
     """Return whether a transaction neither writes nor names a key, so that a replica can serve its shard channels."""
     return not client.watch.keys and not any(
-        queued.command.has_keys() or queued.command.flags & WRITE != 0 for queued in client.queued
+        queued.command.has_keys() or queued.command.flags & WRITE != 0 for queued in with_progress(client.queued)
     )
 
 
@@ -138,7 +139,7 @@ def keys_of(client: Client, command: Command, arguments: list[bytes]) -> list[by
     """Return the keys of a request. EXEC has the keys of all its commands."""
     keys = command.keys(arguments)
     if command.name == "exec":
-        for queued in client.queued:
+        for queued in with_progress(client.queued):
             keys += queued.command.keys(queued.arguments)
     return keys
 
@@ -150,7 +151,7 @@ def effective_flags(server: Server, client: Client, command: Command, arguments:
     """
     flags = _declared_flags(server, command, arguments)
     if command.name == "exec":
-        for queued in client.queued:
+        for queued in with_progress(client.queued):
             its_flags = _declared_flags(server, queued.command, queued.arguments)
             flags = (flags | its_flags) & (its_flags | ~(LOADING | STALE))
     return flags
@@ -159,7 +160,9 @@ def effective_flags(server: Server, client: Client, command: Command, arguments:
 def may_write_keys(server: Server, client: Client, command: Command, arguments: list[bytes]) -> bool:
     """Return whether a request is a write, a script that can write, or the EXEC of any of these."""
     if command.name == "exec":
-        return any(may_write_keys(server, client, queued.command, queued.arguments) for queued in client.queued)
+        return any(
+            may_write_keys(server, client, queued.command, queued.arguments) for queued in with_progress(client.queued)
+        )
     flags = _declared_flags(server, command, arguments)
     return flags & WRITE != 0 or (command.is_scripting and flags & MAY_REPLICATE != 0)
 
@@ -229,7 +232,9 @@ def _refused_without_data(checks: i64, flags: i64) -> bytes | None:
 def is_dataless(client: Client, command: Command, arguments: list[bytes]) -> bool:
     """Return whether a request neither changes nor shows data. The greetings of sentinels count as such."""
     if command.name == "exec":
-        return not client.watch.keys and all(_is_dataless(client, queued.command) for queued in client.queued)
+        return not client.watch.keys and all(
+            _is_dataless(client, queued.command) for queued in with_progress(client.queued)
+        )
     if client.wants_bookmarks and command.flags & PUBSUB != 0 and command.is_dataless:
         # The reply has a bookmark, which each possible successor must know.
         return False

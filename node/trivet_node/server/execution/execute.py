@@ -21,7 +21,7 @@ from trivet_node.server.monitoring.latency import record_duration
 from trivet_node.server.monitoring.metrics import count_key_command, count_slot_command
 from trivet_node.server.propagation import collect_expired, propagate
 from trivet_node.server.state import CHECK_METRICS, CHECK_MONITORED, Server
-from trivet_node.values.progress import PROGRESS, encode_with_progress
+from trivet_node.values.progress import PROGRESS, encode_with_progress, with_progress
 from trivet_wire.replies import LONG_ARRAY_LENGTH, encoded_size
 from trivet_wire.slots import key_slot
 
@@ -151,7 +151,7 @@ def _call_without_touch(server: Server, client: Client, command: Command, argume
 def _call_with_metrics(server: Server, client: Client, command: Command, arguments: list[bytes]) -> None:
     """Run `command` and count its cost for its keys. EXEC counts for the slot of its transaction."""
     if command.name == "exec":
-        keys = [key for queued in client.queued for key in queued.command.keys(queued.arguments)]
+        keys = [key for queued in with_progress(client.queued) for key in queued.command.keys(queued.arguments)]
     else:
         keys = command.keys(arguments)
     if not keys:

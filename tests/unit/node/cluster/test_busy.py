@@ -10,6 +10,7 @@ from trivet_node.cluster.effects import DeliverToSubscribers, Tick
 from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.server import cluster
 from trivet_node.server.connections import pause
+from trivet_node.values.progress import PROGRESS
 
 # The loop takes several milliseconds. A script is interrupted no more often than that.
 LONG_WRITE = "local reply = redis.call('SET', KEYS[1], 'x') for i = 1, 1e7 do end return reply"
@@ -33,6 +34,24 @@ def test_the_role_changes_after_a_command() -> None:
     cluster.carry_out_deferred(node.server)
     assert node.server.replication.primary_link is not None
     assert not cluster.lost_slots(node.server)
+
+
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_the_bus_is_served_while_many_keys_are_checked(is_transaction: bool) -> None:
+    node = TestClusterNode()
+    node.assign_slots(ALL_SLOTS, 0)
+    for line in ["MULTI", *["DEL a"] * 1000] if is_transaction else []:
+        node.run(line)
+
+    def demote_once() -> None:
+        PROGRESS.attach(None)
+        demote(node)
+
+    PROGRESS.attach(demote_once)
+    try:
+        assert node.run("EXEC" if is_transaction else "DEL" + " a" * 1000) == f"MOVED {SLOT_OF_A} 10.0.0.2:7002"
+    finally:
+        PROGRESS.attach(None)
 
 
 def test_a_node_without_its_new_primary_is_not_synchronized() -> None:
