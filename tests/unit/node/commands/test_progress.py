@@ -60,6 +60,7 @@ def reports() -> Iterator[list[None]]:
 
 
 @pytest.mark.parametrize("line", COMMANDS, ids=lambda line: line[:20])
+@pytest.mark.sweep(7)
 def test_long_commands_report_progress(node: TestNode, reports: list[None], line: str) -> None:
     # Some of them need a few thousand more elements for a report.
     for _ in range(20):
@@ -78,6 +79,7 @@ WITH_MANY_ARGUMENTS = [
 
 
 @pytest.mark.parametrize(("start", "words"), WITH_MANY_ARGUMENTS, ids=[start for start, _ in WITH_MANY_ARGUMENTS])
+@pytest.mark.sweep(7)
 def test_loops_over_arguments_report_progress(node: TestNode, reports: list[None], start: str, words: list) -> None:
     node.call(*start.split(), *words)
     assert len(reports) > 30
@@ -138,6 +140,7 @@ def test_leaving_out_fields_reports_progress(node: TestNode, reports: list[None]
 
 
 @pytest.mark.parametrize("different", [1, 3, 1000, 10**9])
+@pytest.mark.long
 def test_sorting_in_runs_is_sorting(different: int) -> None:
     source = random.Random(1)
     items = [(source.randrange(different), number) for number in range(40_000)]
