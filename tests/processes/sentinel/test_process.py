@@ -161,7 +161,7 @@ def test_a_client_that_reads_slowly_gets_every_byte_once(tmp_path: Path) -> None
         slow.settimeout(10)
         word = b"x" * 16_000
         requests = 500
-        slow.sendall(b"PING %s\r\n" % word * requests + b"QUIT\r\n")
+        slow.sendall(encode_request(["PING", word]) * requests + b"QUIT\r\n")
         expected = b"$%d\r\n%s\r\n" % (len(word), word) * requests + b"+OK\r\n"
         received = bytearray()
         while data := slow.recv(1 << 20):
