@@ -42,6 +42,7 @@ from trivet_node.keyspace.prefetch import PREFETCHED_KEYS, Prefetcher, is_worth_
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.references import LARGE_BYTES
 from trivet_node.replication.primary_link import PrimaryLinkState
+from trivet_node.replication.writes import is_write
 from trivet_node.server import cron
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.config import apply_at_start, rename_commands
@@ -58,7 +59,6 @@ from trivet_node.server.persistence.snapshots import replace_snapshot
 from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
-from trivet_node.server.replication.writes import is_write
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_CLUSTER,

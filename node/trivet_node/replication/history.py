@@ -25,7 +25,7 @@ class History:
     def __init__(self, replication_id: bytes) -> None:
         self.id: bytes = replication_id
         self.offset: int = 0
-        # The stream has no write after this offset: see server/replication/writes.py.
+        # The stream has no write after this offset: see writes.py.
         self.last_write: int = 0
         self.previous_id: bytes = NO_ID
         self.previous_end: int = _NOWHERE

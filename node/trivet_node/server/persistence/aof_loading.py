@@ -19,9 +19,9 @@ from trivet_node.persistence.aux_fields import HistoryPoint, annotated_point
 from trivet_node.persistence.rdb_format import MAGIC, MAGIC_VALKEY, RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.receipts.records import MARK
+from trivet_node.replication.writes import is_write
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
-from trivet_node.server.replication.writes import is_write
 from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
 from trivet_node.server.state import Server

@@ -5,7 +5,6 @@
     cron.py           pings, acknowledgements, timeouts
     divergence.py     a replica that cannot apply what its primary sends
     replaced_data.py  which data a node sets aside before it replaces them
-    writes.py         which commands of a stream are writes
     witnesses.py      tells sentinels and voters where the writes end
     wait.py           WAIT
     bookmarks.py      positions in the stream, from which a watch or a subscription continues

@@ -1,7 +1,7 @@
 """Decides which data a node sets aside before it replaces them. shell/replaced_data.py writes the files.
 
 Sentinels, votes and operators choose the copy that leads, and each of them can be wrong. This guard does not ask who
-has chosen. Data may go without a file only if the new history provably contains their last write (writes.py).
+has chosen. Data may go without a file only if the new history provably contains their last write.
 
 A history contains a backup, too, together with the FLUSHALL that the backup should undo. So a node also keeps a
 backup, which it recognizes after a shutdown (shell/backups.py). After a crash, it cannot tell one from its own files.
