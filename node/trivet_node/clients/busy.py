@@ -1,4 +1,4 @@
-"""For how long work has kept a node from serving its clients. server/connections/busy.py acts on that."""
+"""For how long work has kept a node from serving its clients. server/failover/patience.py acts on that."""
 
 from typing import Final, final
 

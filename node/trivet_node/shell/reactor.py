@@ -35,11 +35,12 @@ from trivet_node.clients.client import (
 from trivet_node.engine import Engine
 from trivet_node.server import output
 from trivet_node.server.cluster import check_absence, holds_writes, lost_slots, may_be_replaced
-from trivet_node.server.connections.busy import continue_period, end_period, is_ping_link, may_be_answered
+from trivet_node.server.connections.busy import is_ping_link, may_be_answered
 from trivet_node.server.connections.lifecycle import add_client, remove_client
 from trivet_node.server.connections.limits import connection_refusal, exceeds_output_limit, exceeds_query_limit
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
+from trivet_node.server.failover.patience import continue_period, end_period
 from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import host_and_port

@@ -1,0 +1,74 @@
+"""For how long a busy primary keeps its role. connections/busy.py has its answers to sentinels meanwhile.
+
+A failover would not help against a command of a few seconds: its client would repeat it on the successor. So a busy
+node answers sentinels and the cluster bus. But it serves no client meanwhile, so this patience has two ends:
+
+- After `busy-failover-timeout`, a primary falls silent, and is replaced like one that hangs.
+- An operator's order does not wait for the work. PONG tells the sentinels that the node is busy, so SENTINEL FAILOVER
+  promotes a replica without it. For CLUSTER FAILOVER, see cluster/manual_failover.py.
+"""
+
+from collections import Counter
+from typing import Final
+
+from trivet_node.clients.busy import BusyPeriod
+from trivet_node.server import cluster
+from trivet_node.server.state import CHECK_LOADING, Server
+from trivet_wire.quoting import quoted
+
+_LOGGED_AFTER_MS: Final = 2000
+# The log names the most frequent command of a transaction by a sample of about this size.
+_SAMPLED_COMMANDS: Final = 1000
+
+
+def continue_period(server: Server) -> None:
+    """Note that work goes on, and do what is due after its duration. Loading has its own rules."""
+    if server.checks & CHECK_LOADING != 0:
+        return
+    now_ms = server.stopwatch.clock.monotonic_ms()
+    if server.busy is None:
+        server.busy = BusyPeriod(now_ms)
+    period = server.busy
+    period.duration_ms = now_ms - period.began_ms
+    if period.is_silent or not period.is_long():
+        return
+    if 0 < server.config.busy_failover_timeout <= period.duration_ms and _may_be_replaced(server):
+        period.is_silent = period.is_logged = True
+        server.log.warning(
+            f"Busy for {period.duration_ms} ms with {_describe_work(server)}. That exceeds busy-failover-timeout: "
+            "this primary stops answering sentinels and other nodes, so that a replica can replace it."
+        )
+        cluster.begin_silence(server, now_ms)
+        return
+    if period.duration_ms >= _LOGGED_AFTER_MS and not period.is_logged:
+        period.is_logged = True
+        server.log.warning(f"Busy for {period.duration_ms} ms with {_describe_work(server)}. Other clients wait.")
+    cluster.hand_over_while_busy(server)
+
+
+def end_period(server: Server, period: BusyPeriod) -> None:
+    server.busy = None
+    if period.is_logged:
+        server.log.notice(f"No longer busy, after {server.stopwatch.clock.monotonic_ms() - period.began_ms} ms.")
+
+
+def _may_be_replaced(server: Server) -> bool:
+    """In a cluster, the silence of a primary without a replica could only take the other shards down, too."""
+    if server.cluster is None:
+        return server.role.is_primary
+    state = server.cluster.state
+    return state.myself.is_voter() and any(not each.is_failing() for each in state.replicas_of(state.myself))
+
+
+def _describe_work(server: Server) -> str:
+    """Name the running command and its client. Arguments are left out, because they may be secret."""
+    for client in server.clients.values():
+        if client.has_turn and client.last_command is not None:
+            work = f"'{client.last_command.name}'"
+            if client.queued:
+                sample = client.queued[:: 1 + len(client.queued) // _SAMPLED_COMMANDS]
+                name = Counter([each.command.name for each in sample]).most_common(1)[0][0]
+                work += f" ({len(client.queued)} commands, most often '{name}')"
+            names = f"name={quoted(client.name).decode()} user={quoted(client.user_name()).decode()}"
+            return f"{work} of the client id={client.id} addr={client.address} {names}"
+    return "many commands or its own upkeep" if server.role.is_primary else "the stream of its primary"
