@@ -1,13 +1,15 @@
 """With synchronous replication, each call runs exactly once on real processes. One group serves all shells."""
 
 from functools import partial
+from itertools import count
 
 import anyio
 import pytest
 
 from tests.simulation.client.applications import connect, together
-from tests.support.client_checks import PATIENCE_S, blocked_clients, eventually
+from tests.support.client_checks import PATIENCE_S, blocked_clients, calls_of, eventually
 from tests.support.exactly_once import STEPS, new_key
+from tests.support.processes import call
 from trivet_client import ConnectionLost
 from trivet_deploy import LocalCluster, LocalSentinels
 
@@ -32,6 +34,26 @@ async def test_a_lost_reply_comes_from_its_receipt(shell, servers, protocol):
         for step, command in STEPS.items():
             async with servers.reply_lost(command, times=2):
                 await step(client, "a")
+
+
+async def test_a_new_token_keeps_the_numbers_of_a_session(shell, servers):
+    key, tokens = new_key("a"), count()
+    port = (servers.primary_of("a") if isinstance(servers, LocalCluster) else servers.primary).port
+    # A user without a password accepts any.
+    options = {"credentials": lambda: ("app", str(next(tokens))), "credentials_refresh_s": 0.02}
+    for node in servers.nodes:
+        call(node.port, "ACL", "SETUSER", "app", "on", "nopass", "+@all", "~*")
+
+    async def has_new_token():
+        assert await client.get(key) == b"1"
+        return calls_of(port, "auth") > logins
+
+    async with connect(shell, servers, retry_timeout_s=PATIENCE_S, **options) as client:
+        assert await client.incr(key) == 1
+        logins = calls_of(port, "auth")
+        await eventually(has_new_token)
+        async with servers.reply_lost("INCR"):
+            assert await client.incr(key) == 2
 
 
 async def test_an_explicit_retry_lost_keeps_its_meaning(shell, servers):
