@@ -182,3 +182,16 @@ def test_only_an_operator_can_promote_a_primary_before_it_has_taken_the_newer_da
     assert not any(b"replicaof" in data for data in primary.storage.files().values())
     heals[0]()
     check_all_have(system, value)
+
+
+def test_failover_works_while_a_restarted_primary_waits_for_replicas(simulate):
+    system = simulate(UNSYNCED)
+    first, second = system.nodes
+    write(system, first, "kept")
+    first.kill()
+    first.start()
+    system.expect(lambda: first.is_ready and first.server.replication.replicas.connected, "the replica", 1000)
+    system.world.run(20)
+    demand(system, first, "FAILOVER")
+    system.expect(lambda: second.is_primary, "the failover", 2000)
+    check_all_have(system, b"kept")

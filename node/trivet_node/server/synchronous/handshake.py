@@ -37,7 +37,7 @@ def new_handshake(server: Server) -> Handshake:
         "" if server.cluster is None else server.cluster.state.myself.primary_id,
     )
     purpose = FAILOVER if failover.is_under_way(server) else b""
-    if recovery.is_under_way(server):
+    if server.role.is_recovering():
         purpose = RECOVERY
     if not purpose and server.replication.history.has_torn_end():
         purpose = TORN
