@@ -140,6 +140,7 @@ def test_an_operator_promotes_a_former_primary_if_all_newer_nodes_are_lost(simul
     old, *replicas = system.nodes
     old.kill()
     system.wait_until_whole(without={old})
+    demand(system, next(node for node in replicas if node.is_primary), "SET", "newer", "1")
     for node in replicas:
         node.kill()
     old.start()
@@ -247,7 +248,7 @@ def test_a_primary_that_cannot_save_is_not_replaced_by_a_replica_that_cannot_cop
     assert system.call(primary, "GET", "kept") == b"1"
     # An operator can accept the loss.
     demand(system, system.sentinels[0], "SENTINEL", "FAILOVER", GROUP)
-    run_until_logged(system, replica, "role: a replica has become a primary")
+    system.expect(lambda: promoted_at(replica), "the promotion")
 
 
 def test_sentinels_agree_again_after_two_failovers_in_one_epoch(simulate):
