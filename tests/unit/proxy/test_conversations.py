@@ -123,12 +123,12 @@ def faults(seed, steps):
         yield at, rng.choice(["interrupt", "fail_over"]), rng.randrange(1, 300)
 
 
-def seeds(quick, long, release):
-    marks = [()] * quick + [pytest.mark.long] * long + [pytest.mark.release] * release
-    return [pytest.param(seed, marks=mark) for seed, mark in enumerate(marks)]
+def seeds(long, release):
+    return [pytest.param(seed, marks=[pytest.mark.release] * (seed >= long)) for seed in range(long + release)]
 
 
-@pytest.mark.parametrize("seed", seeds(2, 10, 120))
+@pytest.mark.parametrize("seed", seeds(12, 120))
+@pytest.mark.long
 def test_within_the_limits_a_break_changes_nothing(seed):
     steps, seen, count = converse(seed)
     for fault in faults(seed, steps):
@@ -140,7 +140,8 @@ def test_within_the_limits_a_break_changes_nothing(seed):
 
 
 @pytest.mark.parametrize("limit", ["backlog", "no receipts"])
-@pytest.mark.parametrize("seed", seeds(1, 3, 40))
+@pytest.mark.parametrize("seed", seeds(4, 40))
+@pytest.mark.long
 def test_beyond_the_limits_the_first_difference_is_an_error(seed, limit):
     steps, seen, _ = converse(seed)
     if limit == "backlog":
