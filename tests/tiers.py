@@ -25,7 +25,7 @@ from typing import Final
 BUDGETS_CPU_S: Final = {"quick": 300, "long": 5400, "release": 10_800}
 # By directory, without "test_" and ".py". They include a failover of processes, the client, the proxy and seeds.
 _QUICK_NAMES: Final = {
-    "client": "cluster deadlines_and_order failures near_cache single subscriptions transactions",
+    "client": "cluster deadlines_and_order near_cache single subscriptions transactions",
     "client/commands": "arguments interface json keys newer_commands scripting server sets sorted_sets streams strings",
     "client/recipes": "cache leaderboard limits lock queue sessions",
     "differential": "server_commands",
@@ -34,7 +34,7 @@ _QUICK_NAMES: Final = {
     "processes/deploy/admin": "check",
     "processes/deploy/drills": "command",
     "processes/deploy/testing": "embedded_store local_servers proxy_kit",
-    "simulation": "chaos seeds tools",
+    "simulation": "seeds tools",
     "simulation/application": "races time",
     "simulation/chaos": "classic_bugs",
     "simulation/client": "exactly_once",

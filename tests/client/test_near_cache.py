@@ -60,6 +60,7 @@ async def test_a_lost_connection_empties_the_cache(shell, server):
 @pytest.mark.parametrize(
     ("cluster", "how"), [("redis", "move"), ("trivet", "move"), ("trivet", "move_atomically")], indirect=["cluster"]
 )
+@pytest.mark.long
 async def test_replies_leave_with_their_slot(client, cluster, how):
     await client.set("a", "old")
     assert (await client.get("a"), await client.get("{a}absent")) == (b"old", None)

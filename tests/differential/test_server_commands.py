@@ -208,6 +208,7 @@ def _settings(server: ServerProcess) -> dict[str, str]:
     return dict(zip(words[::2], words[1::2], strict=True))
 
 
+@pytest.mark.long
 def test_settings_accept_and_refuse_the_same_values_as_redis(pair: tuple[ServerProcess, ServerProcess]) -> None:
     ours, real = pair
     known = _settings(real)

@@ -55,6 +55,7 @@ async def test_dumps_stay_bytes(c, check):
     await check(c.exists(C), 0)
 
 
+@pytest.mark.long
 async def test_databases(single, check):
     await check(single.mset({A: 1, B: 2}), True)
     await check(single.move(A, 1), True)

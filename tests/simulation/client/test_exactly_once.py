@@ -75,6 +75,7 @@ async def test_in_a_cluster(shell, trivet_cluster):
 @pytest.mark.trivet_seeds(scaled(1))
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize("application", [with_a_silent_primary, with_a_link_to_a_silent_primary])
+@pytest.mark.long
 async def test_a_silent_primary_does_not_hide_its_successor(shell, trivet_sentinels, application):
     await application(shell, trivet_sentinels)
 

@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.cluster_machines import MachineCluster, MachineNode
 
+pytestmark = pytest.mark.long
+
 NODE_TIMEOUT_MS = 5000
 ISOLATION_TIMEOUT_MS = 1000
 SLOW_MS = 400
@@ -49,7 +51,6 @@ def test_a_primary_with_the_majority_continues(cluster: MachineCluster) -> None:
         assert second.write()
 
 
-@pytest.mark.long
 def test_a_primary_that_others_answer_late_continues(cluster: MachineCluster) -> None:
     """On a busy machine an answer can take almost the whole time."""
     primary = cluster.nodes[0]
@@ -62,7 +63,6 @@ def test_a_primary_that_others_answer_late_continues(cluster: MachineCluster) ->
         cluster.run(ISOLATION_TIMEOUT_MS)
 
 
-@pytest.mark.long
 def test_a_primary_behind_a_slow_link_continues(cluster: MachineCluster) -> None:
     """An answer takes most of the time for it."""
     cluster.delays_ms = (SLOW_MS, SLOW_MS)

@@ -13,6 +13,8 @@ from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
 
+pytestmark = pytest.mark.long
+
 GIVES_UP_MS = 5000
 
 
@@ -200,7 +202,6 @@ def test_a_forced_failover_ends_after_a_while(cluster: MachineCluster) -> None:
     assert replica.state.myself.is_replica()
 
 
-@pytest.mark.long
 def test_an_election_ends_when_another_replica_takes_over() -> None:
     cluster = MachineCluster(3, 2)
     loser, winner = cluster.nodes[3], cluster.nodes[6]
@@ -217,7 +218,6 @@ def test_an_election_ends_when_another_replica_takes_over() -> None:
     assert loser.state.current_epoch == epoch
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(8)))
 def test_no_write_is_lost_whatever_is_paused_or_cut_off(seed: int) -> None:
     """Nodes are paused and cut off at random, and only CLUSTER FAILOVER promotes replicas."""
