@@ -6,10 +6,10 @@ So the client remembers the IDs of the members. One known ID proves little eithe
 The client takes an answer at once if it has most of the known IDs. Otherwise it asks all other servers too, and then:
 
     the best answer                                          the client takes it
-    has some known IDs, as after the cluster has shrunk      at once
-    has none, and a known node is busy or refuses the login  never
-    has none, but has a known address, and no node hangs     at once: the cluster was made anew
-    has none, and no known node answers                      after SILENCE_S: the URL may name a successor
+    lacks a known node that is busy or refuses the login     never
+    lacks a known node that hangs                            after SILENCE_S
+    has a known ID or address, and the other nodes are gone  at once: nodes were replaced, or the whole cluster
+    has neither, and no known node answers                   after SILENCE_S: the URL may name a successor
 
 Before its first answer the client knows no IDs. Then it prefers the cluster that has most of the user's addresses.
 """
@@ -53,13 +53,15 @@ class Membership:
 
     def patience_s(self, best: "Membership", failures: Mapping[Address, Exception]) -> float:
         """Return for how long searches must end like this one, before the client takes their best answer."""
-        if not self.is_foreign(best):
+        if not self.ids:
             return 0.0
-        ours = [error for address, error in failures.items() if address in self.addresses]
+        is_foreign = self.is_foreign(best)
+        lacking = self.addresses if is_foreign else self.addresses - best.addresses
+        ours = [error for address, error in failures.items() if address in lacking]
         if any(map(_shows_life, ours)):
             return math.inf
         may_be_cut_off = any(isinstance(error, TimeoutError) for error in ours)
-        return SILENCE_S if may_be_cut_off or self.addresses.isdisjoint(best.addresses) else 0.0
+        return SILENCE_S if may_be_cut_off or (is_foreign and self.addresses.isdisjoint(best.addresses)) else 0.0
 
 
 def _shows_life(failure: Exception) -> bool:

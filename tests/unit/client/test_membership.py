@@ -107,6 +107,14 @@ def test_the_client_outwaits_short_outages(site, state):
         site.host.run(2 * SILENCE_S)
 
 
+@pytest.mark.parametrize("state", [LOADING, HUNG])
+def test_the_id_of_a_node_that_has_left_unnoticed_proves_nothing(site, state):
+    site.form(b"other", 8, 9, 1)
+    site.damage(state, 2, 3)
+    site.host.after(SILENCE_S - 1, site.form, b"ours", 2, 3)
+    assert site.writes_between_searches() == {b"ours"}
+
+
 def test_a_node_that_loads_still_answers(site):
     let_first_node_change_sides(site)
     site.damage(DOWN, 2)
