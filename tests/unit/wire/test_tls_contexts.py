@@ -85,10 +85,20 @@ def test_the_interval_zero_switches_reloading_off(server):
     assert server.left_after(50) == 50
 
 
-def test_of_a_bundle_only_the_issuer_counts(server):
-    unused = trustme.CA().issue_cert("unused", not_after=NOW)
-    unused.cert_chain_pems[0].write_to_path(server.settings.ca_cert_file, append=True)
+def trust_others(server, count):
+    for _ in range(count):
+        other = server.authority.issue_cert("other", not_after=NOW + timedelta(seconds=25))
+        other.cert_chain_pems[0].write_to_path(server.settings.ca_cert_file, append=True)
     server.left_after(5)
+
+
+def test_a_further_authority_counts(server):
+    trust_others(server, 1)
+    assert server.tls.info(server)["tls_ca_cert_expires_in_seconds"] == "20"
+
+
+def test_of_a_large_bundle_only_the_issuer_counts(server):
+    trust_others(server, 11)
     fields, issuer = server.tls.info(server), x509.load_pem_x509_certificate(server.authority.cert_pem.bytes())
     assert int(fields["tls_ca_cert_serial"], 16) == issuer.serial_number
     assert int(fields["tls_ca_cert_expires_in_seconds"]) == issuer.not_valid_after_utc.timestamp() - server.now_s

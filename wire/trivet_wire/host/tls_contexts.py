@@ -12,12 +12,14 @@ import ssl
 from collections.abc import Callable
 from operator import attrgetter
 from pathlib import Path
+from typing import Final
 
 from trivet_wire.host.certificates import Certificate, certificates_in
 from trivet_wire.host.host import Host
 from trivet_wire.host.tls import TlsError, TlsListener, TlsSettings, server_context
 from trivet_wire.units import MS_PER_S, US_PER_S
 
+_CHOSEN_AUTHORITIES_MAX: Final = 10
 # A function such as server_context().
 MakeContext = Callable[[TlsSettings], ssl.SSLContext]
 
@@ -120,12 +122,14 @@ def _certificates(settings: TlsSettings) -> dict[str, list[Certificate]]:
     trusted = [each for path in _authority_files(settings) for each in _read(path)]
     # A renewed authority replaces the older one with its name.
     by_name = {each.subject: each for each in sorted(trusted, key=attrgetter("expires_at_s"))}
-    # The bundle of an operating system has expired authorities that nobody uses. So only our own issuers count.
+    # The bundle of an operating system has expired authorities that nobody uses, so only our own issuers count.
+    # A few authorities were chosen by hand, such as one for the clients, and all count.
     chain = server + client
     for certificate in chain:
         if certificate.issuer in by_name:
             chain.append(by_name.pop(certificate.issuer))
-    return {"server": server, "client": client, "ca": chain[len(server + client) :] or list(by_name.values())}
+    others = list(by_name.values()) if len(by_name) <= _CHOSEN_AUTHORITIES_MAX else []
+    return {"server": server, "client": client, "ca": chain[len(server + client) :] + others}
 
 
 def _require_valid(certificates: dict[str, list[Certificate]], now_s: int) -> None:
