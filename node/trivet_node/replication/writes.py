@@ -9,6 +9,7 @@ see only the commands. If in doubt they count a write, which at worst makes a sh
 
 from typing import Final
 
+from trivet_node.clients.bookmarks import EVENTS_MARK
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.search.catalog import FORGET, STORE
 from trivet_node.values.expiring_hash import ExpiringHash
@@ -22,8 +23,8 @@ def is_write(database: Database, arguments: list[bytes]) -> bool:
     """Return whether a command of the stream is a write. Call this before it runs in `database`."""
     name = arguments[0]
     if name in _DATALESS:
-        # The definitions of search indexes travel as arguments of PING.
-        return arguments[-1].startswith((STORE, FORGET))
+        # The definitions of search indexes and the shared keyspace events travel as arguments of PING.
+        return arguments[-1].startswith((STORE, FORGET, EVENTS_MARK))
     if name == b"DEL" and len(arguments) == 2:
         return not _is_past(database, int(database.expires_at_ms(arguments[1])))
     if name == b"HDEL" and len(arguments) > 2:

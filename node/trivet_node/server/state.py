@@ -167,7 +167,7 @@ class Server:
         self.stay_alive_at_us: i64 = 0
         # Set while a long command runs: see cluster/frozen_view.py.
         self.frozen_view: FrozenView | None = None
-        # Set while work keeps the clients waiting: see connections/busy.py.
+        # Set while work keeps the clients waiting: see failover/patience.py.
         self.busy: BusyPeriod | None = None
         # The replication offset up to which the stream has left. No client has a reply to a later write.
         self.flushed_offset: int = 0

@@ -34,12 +34,15 @@ def tick(server: Server) -> None:
     events = server.bookmarks.events
     if events.is_unsent and server.propagation.enabled:
         server.propagation.add_keyless(encode_command([b"PING", *events.changes()]))
+        server.propagation.has_write = True
         propagate(server)
     events.is_unsent = False
 
 
 def apply(server: Server, value: bytes) -> None:
-    """Apply a value from the primary or from a file."""
+    """Apply a value from the primary or from a file. A node of a cluster has no proxy, and ignores it."""
+    if server.cluster is not None:
+        return
     events, config = server.bookmarks.events, server.config
     own = config.notify_keyspace_events if events.own is None else events.own
     try:
