@@ -48,7 +48,7 @@ _OBSERVATION_MIN_S: Final = SILENCE_MAX_MS / MS_PER_S + 1.5
 )
 @click.option("--json", "as_json", is_flag=True, help="Print the findings as JSON.")
 def check(*, ignored: tuple[str, ...], data: bool, pause_ms: int | None, as_json: bool, **common: Any) -> None:
-    """Name what endangers the data, and what to do. It changes nothing.
+    """Name what endangers the data, and what to do. It changes no data, but --data can delay writes.
 
     HOST:PORT is any node or sentinel. Without it, check a cluster of `trivet up`.
     The exit status is 0 without problems, 1 for warnings, 2 for critical problems, and 3 if nothing could be checked.

@@ -72,7 +72,7 @@ def rdb(*, file: Path, count: int, separator: str, as_json: bool) -> None:
 
 @click.command("aof")
 @click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
-@click.option("--repair", is_flag=True, help="Copy the files to FOLDER.damaged-N, and cut off all from the damage on.")
+@click.option("--repair", is_flag=True, help="Copy the files to FOLDER.damaged-N, and cut them off at the damage.")
 @_options
 def aof(*, folder: Path, repair: bool, count: int, separator: str, as_json: bool) -> None:
     """Check or repair an append-only file, and show which keys need most memory.
@@ -127,6 +127,10 @@ def _read_aof(host: SystemHost, folder: Path, manifest: Manifest, summary: Summa
     loading = FileLoading(host, server, folder, manifest, Repair.COMMANDS if repair else Repair.NONE)
     for _ in loading.steps(_KEYS_PER_STEP):
         yield server.snapshots.loaded_bytes
+    if loading.originals is not None and loading.edit:
+        # The keyspace can have writes that the repair has removed.
+        yield from _read_aof(host, folder, _manifest_in(folder), summary, repair=False)
+        return
     if repair and loading.originals is None:
         echo("the files need no repair", err=True)
     if loading.edit:

@@ -10,6 +10,9 @@ earlier releases ignore:
 
 Only the last kind reveals that the end of the file was cut away. Without it, such a file looks like one that a power
 failure has left, and the point at its new end is true.
+
+An edited primary replaces the data of its replicas, so damage must not pass for an edit. A power failure can leave
+sectors of zeros, and inside a large value they still give valid commands: see find_hole().
 """
 
 import zlib
@@ -26,6 +29,9 @@ _PIECE_BYTES: Final = 1024 * 1024
 # A snapshot begins with its time and ends with its own checksum, which the loader verifies.
 _SNAPSHOT_END_BYTES: Final = 4096
 _CHECKSUM_LINE: Final = CHECKSUM_MARK + b"%08x\r\n"
+_EMPTY_SECTOR: Final = bytes(512)
+# With this last line, an operator accepts a file that seems to have a hole.
+EDITED_LINE: Final = CHECKSUM_MARK + b"edited"
 
 
 class Checksums:
@@ -97,8 +103,8 @@ def prefix_checksums(disk: Disk, path: Path, sizes: list[int]) -> Generator[None
     return found
 
 
-def find_edit(commands: AofReader, prefixes: dict[int, int], summary: bytes, ending: Ending | None) -> str:
-    """Return what shows that the files were edited; empty if nothing does.
+def find_edit(commands: AofReader, prefixes: dict[int, int], summary: bytes, ending: Ending | None) -> str | None:
+    """Return what shows that the files were edited; None if nothing does.
 
     `commands` has read the last file, `prefixes` has its prefix_checksums(), and `summary` stands for the other files.
     """
@@ -111,4 +117,29 @@ def find_edit(commands: AofReader, prefixes: dict[int, int], summary: bytes, end
     has_additions = commands.bytes_since_point != 0 and is_final_annotation(commands.point)
     if ending is not None and (has_additions or prefixes.get(ending.size_bytes) != ending.checksum):
         return "it does not end as it did at the shutdown"
-    return "its commands do not match their replication offsets" if commands.has_wrong_offsets() else ""
+    return "its commands do not match their replication offsets" if commands.has_wrong_offsets() else None
+
+
+def find_hole(disk: Disk, path: Path) -> Generator[None, None, int | None]:
+    """Return the offset of the write from which all checksums are wrong, if it has a sector of zeros; else None.
+
+    The file must have only valid commands. Yields between steps.
+    """
+    hole: int | None = None
+    offset = checksum = 0
+    is_intact = has_more = True
+    with disk.open(path, "rb") as parsed, disk.open(path, "rb") as file:
+        commands = AofReader(parsed.read)
+        while has_more:
+            has_more = commands.next() is not None
+            if commands.checked_bytes == offset:
+                continue
+            written = file.read(commands.checked_bytes - offset)
+            checksum = zlib.crc32(written, checksum)
+            was_intact, is_intact = is_intact, commands.checksum == b"%08x" % checksum
+            if was_intact != is_intact:
+                hole = offset if was_intact and _EMPTY_SECTOR in written else None
+            if offset // _PIECE_BYTES != commands.checked_bytes // _PIECE_BYTES:
+                yield None
+            offset = commands.checked_bytes
+    return None if CHECKSUM_MARK + commands.checksum == EDITED_LINE else hole

@@ -22,7 +22,14 @@ from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.server.persistence.aof_loading import AofError, AofLoader, bad_format
 from trivet_node.server.slot_migration import imports
 from trivet_node.server.state import Server
-from trivet_node.shell.aof_checksums import Checksums, file_checksum, find_edit, prefix_checksums
+from trivet_node.shell.aof_checksums import (
+    EDITED_LINE,
+    Checksums,
+    file_checksum,
+    find_edit,
+    find_hole,
+    prefix_checksums,
+)
 from trivet_wire.host.disk import Disk
 from trivet_wire.host.host import Host
 
@@ -52,8 +59,8 @@ class FileLoading:
         self.manifest = manifest
         # The point of the replication history at which the files end, or None.
         self.point: HistoryPoint | None = None
-        # What shows that files with such a point were edited; empty if nothing does.
-        self.edit = ""
+        # What shows that files with such a point were edited; None if nothing does.
+        self.edit: str | None = None
         self.checksums = Checksums()
         # The directory with the files as they were before a repair.
         self.originals: Path | None = None
@@ -77,13 +84,15 @@ class FileLoading:
                 damage = yield from self._load(loader, count, sum(sizes[:index]), is_last=not any(sizes[index + 1 :]))
             has_omissions = loader.has_omissions()
             if damage is not None:
-                yield from self._cut_at_damage(loader, damage, paths[index + 1 :])
+                yield from self._cut_at_damage(path, loader.intact_bytes(), damage, paths[index + 1 :])
             is_end = damage is not None or path == paths[-1]
             is_cut_off = damage is None and loader.is_cut_off()
             if is_end:
                 # The checksums need the annotations that _cut_off() removes.
                 size = loader.valid_bytes if is_cut_off else self._disk.size(path)
                 yield from self._find_point(loader, paths[:index], size)
+                if (yield from self._cut_at_hole(loader, path)):
+                    return
             if is_cut_off:
                 _cut_off(self._disk, server, path, loader)
             server.log.notice(f"DB loaded from {path.name}: {host.monotonic_s() - started_s:.3f} seconds")
@@ -106,16 +115,37 @@ class FileLoading:
                 raise
             if self._repair is not Repair.NONE:
                 return error
-            raise AofError(
-                f"{error}. The file was not changed. `trivet aof --repair {shlex.quote(str(self._directory))}` "
-                "keeps a copy, and cuts off everything from that point on."
-            ) from None
+            raise self._with_advice(error) from None
         if loader.skipped:
             server.log.warning(
                 f"Skipped {loader.skipped} failing commands of {loader.name}, first '{loader.first_skipped}': a script "
                 "has kept earlier writes out of the file with redis.set_repl()."
             )
         return None
+
+    def _with_advice(self, damage: AofError) -> AofError:
+        return AofError(
+            f"{damage}. The file was not changed. `trivet aof --repair {shlex.quote(str(self._directory))}` "
+            "keeps a copy, and cuts off everything from that point on."
+        )
+
+    def _cut_at_hole(self, loader: AofLoader, path: Path) -> Generator[None, None, bool]:
+        """Refuse or cut off a hole that has looked like an edit. Return whether the file is cut.
+
+        The keyspace then still has the later writes, so only a tool cuts. A replica replaces its data after any edit.
+        """
+        commands = loader.commands()
+        if self.edit is None or self._repair is Repair.ALL or commands is None or not commands.checksum:
+            return False
+        hole = yield from find_hole(self._disk, path)
+        if hole is None:
+            return False
+        reason = f"the write at offset {hole} has a wrong checksum and a sector of zeros"
+        damage = bad_format(path.name, f"{reason} (to accept that, append the line {EDITED_LINE.decode()})")
+        if self._repair is Repair.NONE:
+            raise self._with_advice(damage)
+        yield from self._cut_at_damage(path, hole, damage, [])
+        return True
 
     def _find_point(self, loader: AofLoader, earlier: list[Path], size: int) -> Iterator[None]:
         """Set the results. `loader` has read the last file, of which `size` bytes stay."""
@@ -138,14 +168,13 @@ class FileLoading:
             self.edit = find_edit(commands, prefixes, summary, ending)
         self.point = None if self.edit else point
 
-    def _cut_at_damage(self, loader: AofLoader, damage: AofError, later: list[Path]) -> Iterator[None]:
+    def _cut_at_damage(self, path: Path, size: int, damage: AofError, later: list[Path]) -> Iterator[None]:
         """Keep the originals, and cut the files. If a crash interrupts this, the next attempt finds the same damage."""
-        disk, server, path = self._disk, self._server, self._directory / loader.name
+        disk, server = self._disk, self._server
         try:
             self.originals = yield from self._copy_files()
         except OSError as error:
             raise AofError(f"{damage}. The file was not changed, because no copy can be kept: {error}") from None
-        size = loader.intact_bytes()
         if self._repair is Repair.ALL and self.manifest.base is not None and self.manifest.base.name == path.name:
             # Some of the keys must not pass for a copy of the shard.
             size = 0

@@ -4,7 +4,9 @@ import errno
 import re
 
 import pytest
+from click.testing import CliRunner
 
+from trivet_deploy.cli.group import trivet
 from trivet_deploy.selftest.system import Deployment
 from trivet_wire.connection import encode_request
 
@@ -169,6 +171,31 @@ def test_files_without_checksums_are_judged_by_their_offsets(simulate, is_edited
     start(system)
     check_copies(system, b"1" if is_edited else None, b"2")
     assert full_syncs(system) == is_edited
+
+
+@pytest.mark.parametrize("remedy", ["repair", "accept"])
+def test_a_hole_in_a_value_of_the_primary_does_not_pass_for_an_edit(simulate, tmp_path, remedy):
+    system = simulate(PLAIN)
+    primary, value = system.nodes[0], b"v" * 9000
+    write(system, "SET {b}first 1", f"SET {{b}}old {value.decode()}", "SET {b}new 2")
+    stop(system, "kill")
+    change(primary, lambda data: data.replace(value[:4096], ZEROS, 1))
+    primary.start()
+    system.expect(lambda: not primary.is_up, "the exit")
+    assert "a sector of zeros" in primary.log()[-1]
+    if remedy == "accept":
+        change(primary, lambda data: data + b"#crc:edited\n")
+    else:
+        (tmp_path / "appendonlydir").mkdir()
+        paths = [path for path in primary.storage.files() if path.startswith("appendonlydir/")]
+        for path in paths:
+            (tmp_path / path).write_bytes(primary.storage.files()[path])
+        result = CliRunner().invoke(trivet, ["aof", "--repair", str(tmp_path / "appendonlydir")])
+        assert result.exit_code == 0 and "{b}first" in result.output and "{b}old" not in result.output
+        for path in paths:
+            primary.storage.put(path, (tmp_path / path).read_bytes())
+    start(system)
+    check_copies(system, value if remedy == "repair" else ZEROS + value[4096:], b"2")
 
 
 DAMAGE = {
