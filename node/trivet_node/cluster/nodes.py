@@ -76,7 +76,9 @@ class ClusterNode:
         self.earlier_ids: dict[str, int] = {}
         # The lineage of an idle primary's last write, or empty: see server/replication/witnesses.py.
         self.idle_at: str = ""
-        # The same in the latest failure report of each primary, by the reporter's ID.
+        # The greatest offset that it has sent with its current `history_id`.
+        self.greatest_offset: int = 0
+        # `idle_at` in the latest failure report of each primary, by the reporter's ID.
         self.idle_reports: dict[str, str] = {}
         # True while a replica loads the snapshot of a full synchronization.
         self.is_loading: bool = False

@@ -157,9 +157,11 @@ def _update_from_header(state: ClusterState, sender: ClusterNode, message: Messa
         if not state.is_large():
             state.unannounced_nodes[sender.id] = sender
             state.todo |= ANNOUNCE_SOON
+    if message.sender.offset > sender.greatest_offset or message.sender.history_id != sender.history_id:
+        sender.greatest_offset = message.sender.offset
     if message.kind in messages.HEARTBEATS:
         # Two links lead to each node, so a heartbeat from before a write can arrive after the one that reports it.
-        sender.idle_at = message.sender.idle_at if message.sender.offset >= sender.offset else ""
+        sender.idle_at = message.sender.idle_at if message.sender.offset == sender.greatest_offset else ""
     sender.offset = message.sender.offset
     sender.is_synced = message.sender.is_synced
     sender.history_id = message.sender.history_id

@@ -16,6 +16,7 @@ from trivet_wire.lineage import Position
 NO_ID: Final = b"0" * 40
 _NOWHERE: Final = -1
 _OLDER_MAX: Final = 64
+_IDLE_SPANS_MAX: Final = 1024
 
 
 @final
@@ -27,6 +28,8 @@ class History:
         self.offset: int = 0
         # The stream has no write after this offset: see writes.py.
         self.last_write: int = 0
+        # Where this process has seen the stream grow without writes: an offset, and the bytes after it.
+        self._idle_spans: list[tuple[int, int]] = []
         self.previous_id: bytes = NO_ID
         self.previous_end: int = _NOWHERE
         # The IDs before `previous_id` with their ends, the latest last.
@@ -89,6 +92,7 @@ class History:
         """Set ID and offset to those of a snapshot. `earlier` is its list of earlier_ids()."""
         self.start_new(replication_id)
         self.offset = self.last_write = offset
+        self._idle_spans = []
         self._older = earlier[-_OLDER_MAX:]
 
     def reported_previous(self) -> tuple[bytes, int]:
@@ -111,6 +115,26 @@ class History:
     def earlier_ids(self) -> list[tuple[bytes, int]]:
         """Return the IDs before the present one, the latest last. Each is valid for offsets below the number."""
         return self._older if self.previous_id == NO_ID else [*self._older, (self.previous_id, self.previous_end)]
+
+    def note_idle(self, count: int) -> None:
+        """Record that the last `count` bytes before the offset have no write."""
+        spans, begin = self._idle_spans, self.offset - count
+        if spans and spans[-1][0] + spans[-1][1] == begin:
+            spans[-1] = (spans[-1][0], spans[-1][1] + count)
+            return
+        if len(spans) == _IDLE_SPANS_MAX:
+            # The older half is joined in pairs. That moves idle bytes back, so write_bytes_after() can only rise.
+            half = _IDLE_SPANS_MAX // 2
+            joined = [(spans[index][0], spans[index][1] + spans[index + 1][1]) for index in range(0, half, 2)]
+            self._idle_spans = joined + spans[half:]
+        self._idle_spans.append((begin, count))
+
+    def write_bytes_after(self, offset: int) -> int:
+        """Return at least the bytes of writes after `offset`. Those from before the node's start all count."""
+        total = max(0, self.last_write - offset)
+        for begin, count in self._idle_spans:
+            total -= max(0, min(begin + count, self.last_write) - max(begin, offset))
+        return total
 
     def lineage(self, offset: int) -> list[Position]:
         """Return the lineage that the data had at `offset`."""

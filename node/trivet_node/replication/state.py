@@ -64,6 +64,8 @@ class Replication:
         self.stated_write: int = -1
         self.idle_offset: int = -1
         self.idle_since_ms: int = 0
+        # The sentinels with an unsent report of a write. The shell sends it before any reply.
+        self.witnesses: list[Client] = []
         # The offset at the last REPLCONF GETACK to all replicas.
         self.getack_offset: int = -1
         # False if no client waits for acknowledgements.
@@ -90,6 +92,8 @@ class Replication:
             history.offset += len(data)
             if has_write:
                 history.last_write = history.offset
+            else:
+                history.note_idle(len(data))
             self.backlog.append(data)
 
     def create_backlog(self, size: int) -> Backlog:

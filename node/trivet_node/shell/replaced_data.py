@@ -1,13 +1,7 @@
 """Writes, lists and limits the files `replaced-PORT-TIME*.rdb`. server/replication/replaced_data.py says when.
 
-Beyond `replica-replaced-files`, the file that is worth least goes, even if it is the new one. From least to most:
-
-1. The data of a former shard, which that shard still has.
-2. The outdated files that a primary has loaded.
-3. A backup that an operator has put in place of the snapshot.
-4. Writes that may be nowhere else. The more bytes of them a file has, the more it is worth.
-
-Of two equal files, the older one goes.
+Beyond `replica-replaced-files`, the file with the least at stake goes, even if it is the new one. Of two equal files,
+the older one goes. If the node cannot tell which is less, it keeps one file more.
 """
 
 import contextlib
@@ -16,6 +10,7 @@ import re
 import sys
 from collections.abc import Generator
 from datetime import UTC, datetime
+from enum import IntEnum, auto
 from pathlib import Path
 from typing import Final
 
@@ -39,7 +34,6 @@ _RETRY_MAX_S: Final = 60.0
 _LOST_FIELD: Final = b"lost-writes"
 _LOST_PATTERN: Final = re.compile(_LOST_FIELD + rb".(\d+) B", re.DOTALL)
 _HEAD_BYTES: Final = 64
-_MOVED, _OUTDATED, _BACKUP, _ONLY_COPY = range(4)
 
 _EVENTS: Final = {
     Replaced.MOVED: "This replica has moved to another shard",
@@ -47,6 +41,20 @@ _EVENTS: Final = {
     Replaced.SLOTS: "The keys of another shard take the place of this node's keys in some slots",
     Replaced.WRITES: "This replica may have newer data than its primary, which it must follow now",
 }
+
+
+class _Stake(IntEnum):
+    """What a file has, from least to most. The last two cannot be compared with each other."""
+
+    # The data of a former shard, which that shard still has.
+    MOVED = auto()
+    # The outdated files that a primary has loaded.
+    OUTDATED = auto()
+    BACKUP = auto()
+    # Writes that may be nowhere else. Such files rank by the bytes of these writes.
+    WRITES = auto()
+    # The same, but their amount is unknown, as for slots or in files of earlier releases. These rank by their size.
+    UNMEASURED = auto()
 
 
 class ReplacedFiles(ReplacedDataControl):
@@ -212,26 +220,31 @@ class ReplacedFiles(ReplacedDataControl):
         others = sorted(each for each in self._find(f"{self._prefix()}*.rdb") if each.name != new.name)
         if not 0 < limit <= len(others):
             return []
-        ranked = sorted([*others, new], key=self._worth)
-        # An operator has just brought a backup here, and must find it. It may exceed the limit by one file.
-        end = ranked.index(new) + (0 if self._worth(new)[0] == _BACKUP else 1)
-        return ranked[: min(end, len(ranked) - limit)]
+        worth = {each: self._worth(each) for each in (*others, new)}
+        stake = worth[new][0]
+        comparable = [each for each in others if {worth[each][0], stake} != {_Stake.WRITES, _Stake.UNMEASURED}]
+        lesser = sorted((each for each in comparable if worth[each] <= worth[new]), key=worth.__getitem__)
+        if lesser:
+            return lesser[: len(others) + 1 - limit]
+        # An operator has just brought a backup here, and must find it.
+        may_exceed = stake is _Stake.BACKUP or not comparable or len(comparable) < len(others) == limit
+        return [] if may_exceed else [new]
 
-    def _worth(self, path: Path) -> tuple[int, int]:
-        """Return the rank of a file in the list above, and its lost bytes. If it does not tell them, all are lost."""
+    def _worth(self, path: Path) -> tuple[_Stake, int]:
+        """Return what a file has, and the bytes by which it ranks among such files."""
         kind = kind_of(path.name)
         if kind is Replaced.MOVED:
-            return _MOVED, 0
+            return _Stake.MOVED, 0
         try:
             with self._disk.open(path, "rb") as file:
                 found = _LOST_PATTERN.search(file.read(_HEAD_BYTES))
             lost_bytes = int(found[1]) if found else self._disk.size(path)
         except OSError:
             # A file that cannot be judged now may be the best one.
-            lost_bytes = sys.maxsize
+            return _Stake.UNMEASURED, sys.maxsize
         if kind is Replaced.LOADED:
-            return _BACKUP if lost_bytes else _OUTDATED, 0
-        return _ONLY_COPY, lost_bytes
+            return _Stake.BACKUP if lost_bytes else _Stake.OUTDATED, 0
+        return _Stake.WRITES if found else _Stake.UNMEASURED, lost_bytes
 
     def _list(self) -> None:
         """The files of shell/foreign_keys.py need an operator's attention in the same way."""

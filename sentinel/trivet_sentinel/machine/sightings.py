@@ -112,10 +112,11 @@ def receive_write(sentinel: Sentinel, report: str) -> None:
 def _add(sentinel: Sentinel, group: Group, sighting: Sighting) -> None:
     lineage, sightings = sighting.lineage, group.sightings
     if sightings and sightings[-1].lineage[0].offset > lineage[0].offset:
-        if sightings[-1].lineage[0].history_id == lineage[0].history_id:
+        are_from_info = sightings[-1].counters and sighting.counters
+        if sightings[-1].lineage[0].history_id == lineage[0].history_id and not are_from_info:
             # INFO and reports arrive on two connections, so one can overtake the other.
             return
-        # The primary has returned with older data, or has replaced one with more.
+        # The primary has returned with older data, has replaced one with more, or has begun to tell its last write.
         sightings.clear()
     sightings.append(sighting)
     while len(sightings) > 1 and sightings[1].time_ms <= _lag_limit_ms(group):

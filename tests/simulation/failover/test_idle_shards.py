@@ -85,6 +85,24 @@ def test_a_witness_that_has_missed_the_last_write_does_not_prevail(simulate, sha
     assert promoted_at(replica) == []
 
 
+def test_sentinels_learn_the_last_write_when_synchronous_replication_ends(simulate):
+    system = simulate(attrs.evolve(ALONE, mode="sync"))
+    primary, replica = system.nodes
+    fill(system, primary)
+    system.world.run(3000)
+    demand(system, primary, "SAVE")
+    system.world.run(2000)
+    system.change_mode("async")
+    for node in system.nodes:
+        node.settings["replication-mode"] = "async"
+        demand(system, node, "CONFIG", "SET", "replication-mode", "async")
+    system.wait_until_whole()
+    replica.kill()
+    system.world.run(4000)
+    primary.kill()
+    expect_failover(system, primary, replica)
+
+
 @pytest.mark.release
 def test_voters_tell_sentinels_that_have_never_seen_the_primary(simulate):
     system, primary, replica = leave_alone(simulate, WATCHED, "is cut off", 14_000)

@@ -255,6 +255,9 @@ def test_a_file_with_many_lost_writes_outlasts_later_ones_with_few(simulate):
     system = simulate(UNWATCHED)
     for count in (5, 1, 2, 1):
         _, replica = split(system, count)
+        if count == 1:
+            assert system.call(replica, "PUBLISH", "news", "x" * 20_000) == 0
+            fill(system, replica, "own", 1, size=1)
         rejoin(system)
     assert kept(system, replica) == [5, 12]
 

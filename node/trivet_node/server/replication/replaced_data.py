@@ -25,7 +25,7 @@ from trivet_wire.slots import key_slot
 
 
 class Loss(NamedTuple):
-    """Data that need a file. `write_bytes` is the length of the stream that the new history lacks; -1 if unknown."""
+    """Data that need a file. `write_bytes` is the size of the writes that the new history lacks; -1 if unknown."""
 
     kind: Replaced
     write_bytes: int = -1
@@ -113,7 +113,7 @@ def _has_all_writes(new: History, server: Server) -> bool:
 
 
 def _lacking_bytes(new: History, server: Server) -> int:
-    """Return the length of this node's stream from where `new` leaves it to its last write; -1 if that is unknown."""
+    """Return the size of this node's writes since `new` has left its stream; -1 if that is unknown."""
     own, reached = server.replication.history, dict(new.lineage(new.offset))
     shared = [min(end, reached[name]) for name, end in own.lineage(own.last_write) if name in reached]
-    return own.last_write - max(shared) if shared and server.replication.can_resume else -1
+    return own.write_bytes_after(max(shared)) if shared and server.replication.can_resume else -1

@@ -6,7 +6,7 @@ A replica that was cut off or down cannot know whether it has missed a write. Wi
     voters      read the position in the heartbeats of a primary that has been idle for a node timeout. They repeat it
                 in their failure reports, which reach the replica
 
-The next write withdraws both statements, in the burst that acknowledges it. Otherwise a replica that has been away for
+The next write withdraws both statements, before a client gets its reply. Otherwise a replica that has been away for
 an hour would take over without the writes since the last INFO or heartbeat. A busy primary thus sends one message for
 each INFO, and none on the cluster bus.
 
@@ -44,6 +44,8 @@ def report_write(server: Server) -> None:
     if server.role.is_primary and HELLO_CHANNEL.encode() in server.pubsub.channels.subscribers:
         report = f"{server.run_id} {_last_write(replication.history)}"
         deliver(server, HELLO_CHANNEL.encode(), WRITE_PREFIX + report.encode())
+        subscribers = server.pubsub.channels.subscribers.get(HELLO_CHANNEL.encode(), {})
+        replication.witnesses = [client for client in subscribers.values() if client.is_sentinel()]
     if server.cluster is not None and server.cluster.state.myself.idle_at:
         server.cluster.state.myself.idle_at = ""
         cluster.send_heartbeats(server)

@@ -93,3 +93,18 @@ def test_the_old_primary_passes_the_claim_on_before_its_new_role() -> None:
     message = messages.decode_message(parse(first.data), {})
     assert message.kind == messages.UPDATE
     assert [(each.id, each.config_epoch, each.slots) for each in message.records] == [(NEW, EPOCH, SLOTS)]
+
+
+def test_late_heartbeats_do_not_make_a_primary_idle_again():
+    primary, voter = Node(OLD), Node(THIRD)
+    myself, seen = primary.state.myself, voter.state.nodes[OLD]
+    myself.offset, myself.idle_at = 100, "first:100"
+    late = primary.heartbeat()
+    myself.offset, myself.idle_at = 130, ""
+    for data in (primary.heartbeat(), late, late):
+        voter.hear(1, data)
+    assert seen.idle_at == ""
+    # After a restart with older data, a lower offset is the truth.
+    myself.history_id, myself.offset, myself.idle_at = "second", 50, "second:50"
+    voter.hear(1, primary.heartbeat())
+    assert seen.idle_at == "second:50"

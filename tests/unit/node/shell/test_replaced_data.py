@@ -8,6 +8,7 @@ import trio
 
 from tests.support.node import TestNode
 from trivet_node.config.settings import Config
+from trivet_node.replication.history import History
 from trivet_node.shell.replaced_data import ReplacedFiles
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.process.host import SystemHost
@@ -51,7 +52,10 @@ FILES = {
     ("written", "left"),
     [
         ("many few few", [0, 2]),
-        ("many unrelated few", [0, 1]),
+        ("many many few", [0, 1]),
+        ("many unrelated few", [0, 1, 2]),
+        ("unrelated unrelated many few", [0, 1, 2]),
+        ("unrelated unrelated few few", [0, 1, 3]),
         ("few few moved outdated", [0, 1]),
         ("backup outdated outdated", [0, 2]),
         ("few few backup backup moved", [0, 1, 3]),
@@ -80,3 +84,13 @@ def test_the_cluster_bus_is_not_served_while_slots_change_their_owner(tmp_path, 
     assert (len(files.names()), reports) == (1, [])
     PROGRESS.report()
     assert reports == ["progress"]
+
+
+def test_old_writes_are_never_undercounted_and_recent_ones_are_exact():
+    history = History(b"id")
+    for _ in range(5000):
+        history.offset += 90
+        history.note_idle(90)
+        history.last_write = history.offset = history.offset + 10
+    assert [history.write_bytes_after(history.offset - 100 * count) for count in (1, 500, 5000)] == [10, 5000, 50_000]
+    assert all(history.write_bytes_after(history.offset - 100 * count) >= 10 * count for count in range(0, 5000, 250))
