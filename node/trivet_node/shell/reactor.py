@@ -334,6 +334,11 @@ class Reactor(SocketControl):
             if replica.client.flags & PENDING != 0:
                 server.pending.remove(replica.client)
                 self._flush_client(replica.client)
+        while server.replication.witnesses:
+            witness = server.replication.witnesses.pop()
+            if witness.flags & PENDING != 0 and witness in server.pending:
+                server.pending.remove(witness)
+                self._flush_client(witness)
 
     def _end_busy_period(self, period: BusyPeriod) -> None:
         """Long work can also run outside a burst, for example when a pause ends, and can answer blocked clients."""

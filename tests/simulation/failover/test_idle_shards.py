@@ -9,6 +9,8 @@ from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each,
 from tests.simulation.operating import KEY, demand, promoted_at
 from trivet_deploy.selftest.seeds.idle_shard import ABSENCES, check_idle_shard
 from trivet_deploy.simulation.machine import BrokenRule
+from trivet_deploy.simulation.network import Pipe
+from trivet_wire.pushes import WRITE_PREFIX
 
 pytestmark = pytest.mark.long
 
@@ -148,3 +150,12 @@ def test_seeds_notice_if_hellos_count_as_writes(simulate, monkeypatch):
     monkeypatch.setattr("trivet_sentinel.machine.sightings._COUNTERS", ())
     with pytest.raises(BrokenRule, match=r"^needless wait: a2"):
         check_idle_shard(simulate(ALONE), "is cut off", Random(1))
+
+
+def test_sentinels_get_the_report_of_a_write_before_the_client_gets_its_reply(simulate, monkeypatch):
+    system, primary, _ = leave_alone(simulate, ALONE, "is killed", 2000)
+    sent, send = [], Pipe.send
+    monkeypatch.setattr(Pipe, "send", lambda pipe, piece: (sent.append(piece), send(pipe, piece)))
+    assert system.call(primary, "INCRBY", "count", 777) == 777
+    earlier = [piece for piece in sent[: sent.index(b":777\r\n")] if isinstance(piece, bytes)]
+    assert sum(WRITE_PREFIX in piece for piece in earlier) == len(system.sentinels)
