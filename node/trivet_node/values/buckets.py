@@ -26,6 +26,7 @@ In contrast to one large dict:
 (Litwin, "Linear hashing"; Redis: dict.c dictScan.)
 """
 
+from collections.abc import Iterable
 from random import Random
 from typing import Final, cast, final
 
@@ -207,6 +208,29 @@ class Buckets:
         if self._weight() > _SPLIT_WEIGHT * len(self._lengths):
             self._split_bucket()
         return old
+
+    def fill(self, items: Iterable[tuple[bytes, object]], count: i64, packed_bytes: i64) -> None:
+        """Store `count` distinct keys in an empty table, with neither searches nor moves between buckets.
+
+        `packed_bytes` is the length of the short keys with their values and heads.
+        """
+        while packed_bytes + _KEY_WEIGHT * count > _SPLIT_WEIGHT * len(self._lengths):
+            self._split_bucket()
+        packs, lengths = [b""] * len(self._lengths), [0] * len(self._lengths)
+        for key, value in items:
+            PROGRESS.step()
+            hashed = stable_hash(key)
+            index = self._index(hashed)
+            lengths[index] += 1
+            if isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES and lengths[index] <= ENTRIES_MAX:
+                packs[index] = bucket_packs.added(packs[index], hashed, key, value)
+            else:
+                self._put_spilled(index, key, value)
+        for place, pack in enumerate(packs):
+            PROGRESS.step()
+            self._store(place, pack)
+            self._set_length(place, lengths[place])
+        self.size = count
 
     def reserve(self, more: i64) -> None:
         """Make room for `more` keys like the present ones, if those are few. That is faster than splitting buckets.

@@ -6,6 +6,7 @@ ranks the pairs. A large set remains large, as in Redis. All ranges are converte
 """
 
 import math
+from collections.abc import Iterator
 from typing import Final, cast, final
 
 from librt.strings import BytesWriter, read_f64_le, write_f64_le
@@ -14,6 +15,7 @@ from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack, zset_packs
 from trivet_node.values.allocation import bytes_object_size, instance_bytes
+from trivet_node.values.bucket_packs import HEAD_BYTES
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.digests import ZSET_TYPE, hash_of_digest, mix_pair, mix_type
 from trivet_node.values.doubles import score_at
@@ -28,6 +30,7 @@ from trivet_wire.replies import format_double
 UNCHANGED: Final = 0
 ADDED: Final = 1
 UPDATED: Final = 2
+_SCORE_BYTES: Final = 8
 
 
 @final
@@ -249,10 +252,11 @@ class SortedSet(Value):
     def _store_large(self, pairs: list[tuple[float, bytes]]) -> None:
         """Replace the contents by a large set of ordered pairs."""
         scores = Buckets()
-        scores.reserve(len(pairs))
-        for score, member in pairs:
-            PROGRESS.step()
-            scores.put(member, _stored(member, score))
+        packed_bytes: i64 = 0
+        for _, member in with_progress(pairs):
+            if len(member) <= COPIED_MAX_BYTES:
+                packed_bytes += HEAD_BYTES + len(member) + _SCORE_BYTES
+        scores.fill(_stored_items(pairs), len(pairs), packed_bytes)
         order = Ranked()
         order.extend(pairs)
         self.scores = scores
@@ -266,6 +270,11 @@ def _stored(member: bytes, score: float) -> object:
     out = BytesWriter()
     write_f64_le(out, score)
     return out.getvalue()
+
+
+def _stored_items(pairs: list[tuple[float, bytes]]) -> Iterator[tuple[bytes, object]]:
+    for score, member in pairs:
+        yield member, _stored(member, score)
 
 
 def _score_of(stored: object) -> float:
