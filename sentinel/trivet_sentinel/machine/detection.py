@@ -58,9 +58,10 @@ def is_silent(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
 def _abandoned_its_role(sentinel: Sentinel, group: Group, primary: Node) -> bool:
     """Return whether the primary has reported the role of a replica for too long.
 
-    This does not concern shards of a cluster: clusters.py follows their changes of role.
+    This does not concern shards of a cluster: clusters.py follows their changes of role. A busy node refuses INFO, so
+    its known role can be that from before its promotion.
     """
-    if group.cluster or primary.role != "slave":
+    if group.cluster or primary.role != "slave" or primary.is_busy:
         return False
     if _has_returned_as_empty_replica(sentinel, group, primary):
         return True
