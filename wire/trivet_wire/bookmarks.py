@@ -15,6 +15,8 @@ MESSAGES: Final = b"messages"
 IDS: Final = b"ids"
 # It has no text, and says that the node holds replies because a member of synchronous replication is late.
 DELAY: Final = b"delay"
+# It has no text, and says that the requests of this connection have kept the node busy for seconds.
+BUSY: Final = b"busy"
 # How each encoded bookmark begins.
 PREFIX: Final = b">3\r\n$8\r\nbookmark\r\n"
 

@@ -14,6 +14,9 @@ class BusyPeriod:
         self.began_ms: int = began_ms
         self.duration_ms: int = 0
         self.is_logged: bool = False
+        # The client whose requests run, and the `duration_ms` at which its proxy gets the next notice of that.
+        self.client_id: int = 0
+        self.notice_due_ms: int = 0
         # `busy-failover-timeout` has passed: the node answers neither sentinels nor other nodes.
         self.is_silent: bool = False
 

@@ -40,10 +40,11 @@ from trivet_node.server.connections.lifecycle import add_client, remove_client
 from trivet_node.server.connections.limits import connection_refusal, exceeds_output_limit, exceeds_query_limit
 from trivet_node.server.drivers import SocketControl
 from trivet_node.server.execution.tracking import send_broadcasts
-from trivet_node.server.failover.patience import continue_period, end_period
+from trivet_node.server.failover.patience import client_to_notify, continue_period, end_period
 from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.addresses import host_and_port
+from trivet_wire.bookmarks import BUSY, encode_bookmark
 from trivet_wire.host.acceptor import Acceptor
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE
@@ -209,6 +210,12 @@ class Reactor(SocketControl):
 
     def note_busy(self) -> None:
         continue_period(self.engine.server)
+        client = client_to_notify(self.engine.server)
+        if client is not None:
+            for entry in [each for each in self._sockets.values() if each.client is client]:
+                # The unfinished reply is still in `client.reply`, so the push overtakes it as a whole.
+                entry.add_unsent(encode_bookmark(BUSY, b""))
+                self._send_unsent(entry)
 
     def answer_sentinels(self) -> None:
         server = self.engine.server

@@ -10,13 +10,14 @@ from typing import Final, final
 from trivet_proxy.machine.commands import OWN_BOOKMARKS, OWN_MESSAGES_SINCE
 from trivet_proxy.machine.replies import ERROR, ReplyScanner, text_of
 from trivet_proxy.machine.requests import Batch, batch_of
-from trivet_wire.bookmarks import DELAY, IDS, MESSAGES, PREFIX, WATCH
+from trivet_wire.bookmarks import BUSY, DELAY, IDS, MESSAGES, PREFIX, WATCH
 
 # How the frames of each kind begin.
 OF_MESSAGES: Final = b"%b$%d\r\n%b\r\n" % (PREFIX, len(MESSAGES), MESSAGES)
 OF_WATCH: Final = b"%b$%d\r\n%b\r\n" % (PREFIX, len(WATCH), WATCH)
 OF_IDS: Final = b"%b$%d\r\n%b\r\n" % (PREFIX, len(IDS), IDS)
 OF_DELAY: Final = b"%b$%d\r\n%b\r\n" % (PREFIX, len(DELAY), DELAY)
+OF_BUSY: Final = b"%b$%d\r\n%b\r\n" % (PREFIX, len(BUSY), BUSY)
 
 
 @final

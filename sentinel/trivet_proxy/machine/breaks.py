@@ -124,6 +124,10 @@ def _repeat(tunnel: TunnelState, has_receipts: bool) -> None:
     tunnel.proxy.repeated_requests += sum([batch.count for batch in in_doubt])
     tunnel.unsent.extendleft(reversed(in_doubt))
     in_doubt.clear()
-    if is_hopeless:
+    if tunnel.busy_at_ms > tunnel.replied_at_ms:
+        # Otherwise one endless transaction would take down each node of the shard in turn.
+        tunnel.warn("its request has kept the primary busy until the link broke, and is not sent again")
+        tunnel.fail(answers.TOO_LONG)
+    elif is_hopeless:
         tunnel.warn(f"the primary has closed the connection {BREAKS_MAX} times at the same request")
         tunnel.fail(answers.TOO_MANY_BREAKS)

@@ -3,7 +3,7 @@
 from mypy_extensions import i64
 
 from trivet_proxy.machine import commands, notifications, outdated
-from trivet_proxy.machine.bookmarks import OF_DELAY, OF_IDS, OF_WATCH, text_in
+from trivet_proxy.machine.bookmarks import OF_BUSY, OF_DELAY, OF_IDS, OF_WATCH, text_in
 from trivet_proxy.machine.commands import PLAIN
 from trivet_proxy.machine.link import SET_EVENTS, UP, WAIT_FOR_OTHERS
 from trivet_proxy.machine.replies import ERROR, PUSH
@@ -36,15 +36,8 @@ def deliver(tunnel: TunnelState, frames: bytes, count: i64) -> None:
 def deliver_frame(tunnel: TunnelState, frame: bytes) -> None:
     """Handle any frame that is no reply to a request of the proxy."""
     batch: Batch | None = tunnel.link.in_flight[0] if tunnel.link.in_flight else None
-    if frame.startswith(OF_WATCH):
-        if not tunnel.link.is_watch_behind:
-            tunnel.transaction.bookmark = text_in(frame, OF_WATCH)
-    elif frame.startswith(OF_IDS):
-        if batch is not None and batch.wait is not None:
-            batch.wait.fix_ids(text_in(frame, OF_IDS))
-    elif frame.startswith(OF_DELAY):
-        tunnel.link.delayed_at_ms = tunnel.proxy.now_ms
-        tunnel.watch_lateness()
+    if frame.startswith((OF_WATCH, OF_IDS, OF_DELAY, OF_BUSY)):
+        _take_bookmark(tunnel, batch, frame)
     elif tunnel.state.is_unasked(frame):
         tunnel.to_client.append(frame)
     elif batch is None:
@@ -60,6 +53,20 @@ def deliver_frame(tunnel: TunnelState, frame: bytes) -> None:
         _take_plain(tunnel, batch, frame, 1)
     else:
         _take_special(tunnel, batch, frame)
+
+
+def _take_bookmark(tunnel: TunnelState, batch: Batch | None, frame: bytes) -> None:
+    if frame.startswith(OF_WATCH):
+        if not tunnel.link.is_watch_behind:
+            tunnel.transaction.bookmark = text_in(frame, OF_WATCH)
+    elif frame.startswith(OF_IDS):
+        if batch is not None and batch.wait is not None:
+            batch.wait.fix_ids(text_in(frame, OF_IDS))
+    elif frame.startswith(OF_DELAY):
+        tunnel.link.delayed_at_ms = tunnel.proxy.now_ms
+        tunnel.watch_lateness()
+    else:
+        tunnel.busy_at_ms = tunnel.proxy.now_ms
 
 
 def _take_plain(tunnel: TunnelState, batch: Batch, frames: bytes, count: i64) -> None:

@@ -172,8 +172,8 @@ def _attach_session(tunnel: TunnelState, link: Link) -> bool:
     if may_defer and link.session == DEFERRED:
         return True
     link.session = UNATTACHED
-    if tunnel.bookmarks.are_sent and tunnel.state.is_resp3:
-        # Only a client in RESP3 can be told to wait. This is a request of its own, because 0.6 refuses the option.
+    if tunnel.bookmarks.are_sent:
+        # This is a request of its own, because 0.6 refuses the option.
         tunnel.send_own(batch_of(commands.OWN_DELAYS, [b"RECEIPTS", b"BOOKMARKS", b"DELAYS"]))
     tunnel.send_own(tunnel.session.attachment(may_defer))
     return False

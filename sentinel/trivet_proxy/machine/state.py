@@ -128,6 +128,8 @@ class TunnelState:
         # The time of the client's last reply, and the breaks since.
         self.replied_at_ms: int = 0
         self.breaks: i64 = 0
+        # When a primary has last said that these requests keep it busy.
+        self.busy_at_ms: int = 0
         # Further requests were waiting at the client's last reply.
         self.is_inside_pipeline: bool = False
         # Unless this is empty, no further request is sent, and the unsent ones get this error.

@@ -9,7 +9,7 @@ import redis
 from tests.support.certificates import Certificates
 from tests.support.processes import HOST, free_port, wait_until
 from tests.support.servers import STARTERS
-from trivet_deploy import LocalCluster
+from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_wire.connection import encode_request
 
 
@@ -53,3 +53,23 @@ def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
             assert "'exec' (50000 commands, most often 'keys')" in line
             assert 'name="report"' in line
         cluster.kill(old)
+
+
+@pytest.mark.long
+@pytest.mark.variants
+@pytest.mark.parametrize("sync", [False, True])
+def test_the_proxy_does_not_send_an_endless_transaction_to_the_next_primary(sync):
+    with (
+        LocalSentinels(proxy=True, sync=sync, down_after_ms=3000, settings={"busy-failover-timeout": 4000}) as servers,
+        redis.Redis.from_url(servers.proxy_url, socket_timeout=60) as client,
+        socket.create_connection((HOST, client.get_connection_kwargs()["port"]), 60) as worker,
+        worker.makefile("rb") as replies,
+    ):
+        old = servers.primary
+        client.mset({f"cart{number}": number for number in range(20_000)})
+        assert client.wait(1, 20_000) >= 1
+        worker.sendall(b"MULTI\r\n" + encode_request(["KEYS", "*[x]*"]) * 20_000 + b"EXEC\r\n")
+        wait_until(lambda: "exceeds busy-failover-timeout" in servers.log(old), 60, "the end of the patience")
+        assert b"this request kept it busy" in next(line for line in replies if not line.startswith(b"+"))
+        servers.kill(old)
+        assert client.dbsize() == 20_000

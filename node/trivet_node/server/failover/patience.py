@@ -12,11 +12,14 @@ from collections import Counter
 from typing import Final
 
 from trivet_node.clients.busy import BusyPeriod
+from trivet_node.clients.client import Client
 from trivet_node.server import cluster
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.quoting import quoted
 
 _LOGGED_AFTER_MS: Final = 2000
+# An operator's order replaces a busy primary after 3.75 s at the earliest.
+_NOTICE_AFTER_MS: Final = 2500
 # The log names the most frequent command of a transaction by a sample of about this size.
 _SAMPLED_COMMANDS: Final = 1000
 
@@ -46,6 +49,19 @@ def continue_period(server: Server) -> None:
     cluster.hand_over_while_busy(server)
 
 
+def client_to_notify(server: Server) -> Client | None:
+    """Return the connection of a proxy that must now learn that its requests keep this node busy (rule B8)."""
+    period = server.busy
+    if period is None or not period.is_long() or period.duration_ms < period.notice_due_ms:
+        return None
+    client = _running_client(server)
+    if client is None:
+        return None
+    is_same = client.id == period.client_id
+    period.client_id, period.notice_due_ms = client.id, period.duration_ms + _NOTICE_AFTER_MS
+    return client if is_same and client.delay_notice_at_ms is not None else None
+
+
 def end_period(server: Server, period: BusyPeriod) -> None:
     server.busy = None
     if period.is_logged:
@@ -60,15 +76,22 @@ def _may_be_replaced(server: Server) -> bool:
     return state.myself.is_voter() and any(not each.is_failing() for each in state.replicas_of(state.myself))
 
 
-def _describe_work(server: Server) -> str:
-    """Name the running command and its client. Arguments are left out, because they may be secret."""
+def _running_client(server: Server) -> Client | None:
     for client in server.clients.values():
         if client.has_turn and client.last_command is not None:
-            work = f"'{client.last_command.name}'"
-            if client.queued:
-                sample = client.queued[:: 1 + len(client.queued) // _SAMPLED_COMMANDS]
-                name = Counter([each.command.name for each in sample]).most_common(1)[0][0]
-                work += f" ({len(client.queued)} commands, most often '{name}')"
-            names = f"name={quoted(client.name).decode()} user={quoted(client.user_name()).decode()}"
-            return f"{work} of the client id={client.id} addr={client.address} {names}"
-    return "many commands or its own upkeep" if server.role.is_primary else "the stream of its primary"
+            return client
+    return None
+
+
+def _describe_work(server: Server) -> str:
+    """Name the running command and its client. Arguments are left out, because they may be secret."""
+    client = _running_client(server)
+    if client is None or client.last_command is None:
+        return "many commands or its own upkeep" if server.role.is_primary else "the stream of its primary"
+    work = f"'{client.last_command.name}'"
+    if client.queued:
+        sample = client.queued[:: 1 + len(client.queued) // _SAMPLED_COMMANDS]
+        name = Counter([each.command.name for each in sample]).most_common(1)[0][0]
+        work += f" ({len(client.queued)} commands, most often '{name}')"
+    names = f"name={quoted(client.name).decode()} user={quoted(client.user_name()).decode()}"
+    return f"{work} of the client id={client.id} addr={client.address} {names}"

@@ -40,6 +40,7 @@ def _advise_on_missing_primary(sample: FleetSample) -> str:
         return "Follow the advice of the rule waits-for-data."
     return (
         "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, or REPLICAOF NO ONE. "
+        "If its log says `Busy for`, wait, or send SENTINEL FAILOVER or CLUSTER FAILOVER. "
         "If a synchronous shard has lost all members: FAILOVER ACCEPT-LOSS. "
         "If no node of the shard is left: `trivet cluster give-up-shard`."
     )
