@@ -23,12 +23,13 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_answering, wait_until_ready
 from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
+from trivet_deploy.admin.queries.sync_view import SYNC
 from trivet_deploy.local.backends.backend import ServerSpec
 from trivet_deploy.local.backends.trivet import TrivetBackend
 from trivet_deploy.local.launcher import settings
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.certificates import NoCertificates, make_certificates
-from trivet_deploy.local.launcher.folders import config_path, save_mode, write_configuration
+from trivet_deploy.local.launcher.folders import config_path, save_mode, saved_mode, write_configuration
 from trivet_deploy.local.launcher.known import remember
 from trivet_deploy.local.launcher.plan import (
     CERTIFICATE_FOLDER,
@@ -133,20 +134,55 @@ def launch(
             _make_certificates(folder, state.plan)
         # Save first, so that `trivet down` finds the cluster even if this launch is interrupted.
         state_file.save(folder, attrs.evolve(state, processes=running))
-    started: list[ProcessId] = []
+    processes = _start(folder, attrs.evolve(state, processes=running), missing, die_with_parent)
+    return Cluster(folder, state.plan, processes, state.formed, mode)
+
+
+def _start(folder: Path, state: ClusterState, servers: list[ServerPlan], die_with_parent: bool) -> dict[str, ProcessId]:
+    """Start servers, and return all processes of the cluster. Raises LaunchError.
+
+    Sentinels replace a synchronous primary that loads for longer than its replica. If an operator has edited its files,
+    that would undo the edit. So they start when the nodes have loaded.
+    """
+    groups = [servers]
+    has_sentinels = any(isinstance(server, SentinelPlan) for server in servers)
+    if has_sentinels and state.formed and saved_mode(folder, state.plan) == SYNC:
+        nodes = [server for server in servers if server in state.plan.own_nodes]
+        groups = [nodes, [server for server in servers if server not in nodes]]
+    started: dict[str, ProcessId] = {}
     try:
-        # Nobody could find a process that is missing from the state file.
-        with interrupt_delayed():
-            started = start_all(_programs(folder, state.plan, missing), die_with_parent)
-            processes = running | {server.name: process for server, process in zip(missing, started, strict=True)}
-            with _write_errors(folder):
-                state_file.save(folder, attrs.evolve(state, processes=processes))
+        for group in filter(None, groups):
+            if started:
+                with unwrap_group(KeyboardInterrupt):
+                    trio.run(_wait_for_loads, state.plan, started)
+            # Nobody could find a process that is missing from the state file.
+            with interrupt_delayed():
+                processes = start_all(_programs(folder, state.plan, group), die_with_parent)
+                started |= {server.name: process for server, process in zip(group, processes, strict=True)}
+                with _write_errors(folder):
+                    state_file.save(folder, attrs.evolve(state, processes=state.processes | started))
     except BaseException as error:
-        kill_all(started)
+        kill_all(started.values())
         if isinstance(error, OSError):
             raise LaunchError(f"cannot start the servers: {error}") from error
         raise
-    return Cluster(folder, state.plan, processes, state.formed, mode)
+    return state.processes | started
+
+
+async def _wait_for_loads(plan: ClusterPlan, nodes: dict[str, ProcessId]) -> None:
+    """Return when each node has loaded its files, has ended, or makes no progress. make_ready() reports failures."""
+    layout = attrs.evolve(_layout_of(plan), sentinels=())
+
+    async def cancel_at_end(process: ProcessId, scope: trio.CancelScope) -> None:
+        await process.ended(len(nodes))
+        scope.cancel()
+
+    for member in (each for each in layout.members if each.name in nodes):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cancel_at_end, nodes[member.name], nursery.cancel_scope)
+            with contextlib.suppress(NotReady):
+                await wait_until_answering(attrs.evolve(layout, members=(member,)), _READY_TIMEOUT_S)
+            nursery.cancel_scope.cancel()
 
 
 def _other_ports(folder: Path, state: ClusterState) -> str:

@@ -39,8 +39,8 @@ class Launcher:
     def __init__(self, folder):
         self.folder, self.port = folder, free_ports(2)
 
-    def up(self, *options, replicas=0, status=0):
-        shape = ("--no-cluster", "--replicas", replicas, "--sentinels", 0, "--port", self.port)
+    def up(self, *options, replicas=0, sentinels=0, status=0):
+        shape = ("--no-cluster", "--replicas", replicas, "--sentinels", sentinels, "--port", self.port)
         options += ("--set", "enable-debug-command=yes", "--dir", self.folder)
         return checked(run_forked("up", "--detach", *map(str, shape + options), timeout_s=600), status)
 
@@ -180,6 +180,22 @@ def test_an_edit_reaches_the_replica_and_redis_reads_the_files(launcher):
     path.write_bytes(path.read_bytes().replace(encode_request(["FLUSHALL"]), b""))
     launcher.up(replicas=1)
     assert [call(launcher.port + number, "DBSIZE") for number in (0, 1)] == [2, 2]
+
+
+def test_an_edit_holds_if_a_synchronous_primary_loads_for_longer_than_its_replica(launcher):
+    launcher.up("--sync", "--sentinel-port", 0, "--down-after-ms", 2000, replicas=1, sentinels=3)
+    assert call(launcher.port, "MSET", *range(20)) == b"OK"
+    call(launcher.port, "BGREWRITEAOF")
+    done = (b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0")
+    wait_until(lambda: all(map(call(launcher.port, "INFO").__contains__, done)), 30, "the rewrite ends")
+    assert call(launcher.port, "FLUSHALL") == b"OK"
+    launcher.down()
+    path = launcher.commands_file(0)
+    path.write_bytes(path.read_bytes().replace(encode_request(["FLUSHALL"]), b""))
+    with (launcher.home() / "redis.conf").open("a") as file:
+        file.write("key-load-delay 400000\n")
+    launcher.up(replicas=1, sentinels=3)
+    assert [call(launcher.port + number, "DBSIZE") for number in (0, 1)] == [10, 10]
 
 
 def test_the_others_keep_running_until_a_damaged_primary_is_repaired(launcher):
