@@ -147,7 +147,7 @@ def _start(folder: Path, state: ClusterState, servers: list[ServerPlan], die_wit
     groups = [servers]
     has_sentinels = any(isinstance(server, SentinelPlan) for server in servers)
     if has_sentinels and state.formed and saved_mode(folder, state.plan) == SYNC:
-        nodes = [server for server in servers if server in state.plan.own_nodes]
+        nodes: list[ServerPlan] = [server for server in servers if server in state.plan.own_nodes]
         groups = [nodes, [server for server in servers if server not in nodes]]
     started: dict[str, ProcessId] = {}
     try:
