@@ -37,6 +37,8 @@ class SentinelHarness:
         # Hosts that do not reply, and hosts that load their data.
         self.dead: set[str] = set()
         self.loading: set[str] = set()
+        # Hosts that refuse INFO, because they run a long command.
+        self.busy: set[str] = set()
         # Hosts whose ACL permits no CLUSTER command.
         self.refusing: set[str] = set()
         # The fields of INFO by host, and the replies of sentinels about the primary.
@@ -96,6 +98,8 @@ class SentinelHarness:
         text = "".join(f"{name}:{value}\r\n" for name, value in self.info.get(host, {}).items())
         pong = ErrorReply("LOADING Redis is loading the dataset in memory") if host in self.loading else b"PONG"
         replies = {"PING": pong, "INFO": text.encode(), "SENTINEL": self.verdicts.get(host, [0, b"*", 0])}
+        if host in self.busy:
+            replies["INFO"] = ErrorReply("BUSY a command has been running for long")
         replies["EXEC"] = self.exec_reply
         for effect in sent[len(sent) - len(link.pending) :]:
             name = effect.arguments[0]

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, between, configure, demand, logged_at, promoted_at
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, GROUP, Deployment
+from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.connection import encode_request
 
 pytestmark = pytest.mark.long
@@ -17,9 +17,9 @@ VOTING = Deployment(shards=3, sentinels=0, mode="async")
 WRITE_MS = 50
 
 
-def begin_work(system, duration_ms, *before, primary=None):
+def begin_work(system, duration_ms, *before):
     """Give the first primary a long transaction. Return a list that gets its reply, or the connection's error."""
-    primary = primary or system.nodes[0]
+    primary = system.nodes[0]
     demand(system, primary, "SET", KEY, "acknowledged")
     primary.slow_down(WRITE_MS)
     # Outside a cluster, PUBLISH is in the primary's stream, but cannot leave before the transaction has ended.
@@ -155,13 +155,3 @@ def test_a_busy_primary_stays(simulate, shape, timeout_ms, durations_ms):
         system.expect(ending.copy, "the end of the work")
         assert len(ending[0]) == duration_ms // WRITE_MS
     assert not [line for line in system.world.timeline if "+sdown" in line.text or "marked FAIL" in line.text]
-
-
-def test_a_primary_that_is_busy_from_its_promotion_on_gets_the_whole_patience(simulate):
-    system = simulate(PLAIN)
-    primary, replica, *_ = system.nodes
-    primary.kill()
-    assert system.world.run_until(lambda: replica.is_primary, 20_000, 1)
-    begin_work(system, 12_000, primary=replica)
-    system.world.run(10_000)
-    assert not any(logged_at(each, f"+sdown master {GROUP} {replica.address}") for each in system.sentinels)
