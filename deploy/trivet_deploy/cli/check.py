@@ -62,6 +62,8 @@ def check(*, ignored: tuple[str, ...], data: bool, pause_ms: int | None, as_json
         if as_json:
             click.echo(json.dumps({"status": _UNKNOWN, "findings": [], "error": describe(error)}, indent=2))
         echo(f"Error: nothing was checked: {describe(error)}", err=True)
+        if "certificate has expired" in describe(error):
+            echo("Renew the certificate of the server or its authority. Trivet loads new files by itself.", err=True)
         raise SystemExit(_EXIT_STATUS[_UNKNOWN]) from error
     findings = rules.check(sample, ignored)
     if as_json:
