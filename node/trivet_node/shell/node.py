@@ -32,7 +32,7 @@ from trivet_wire.acl.selector import RuleError
 from trivet_wire.failures import unwrap_group
 from trivet_wire.host.file_lock import FileInUse
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tasks import Nursery
+from trivet_wire.host.tasks import CancelScope, Nursery
 from trivet_wire.host.tls import TlsError
 from trivet_wire.units import US_PER_S
 
@@ -127,8 +127,12 @@ class Node:
         serves_while_loading = cluster.may_serve_while_loading(server)
         if self._cluster_bus is not None and serves_while_loading:
             nursery.start_soon(self._cluster_bus.run)
-        if not await load_dataset(self._host, server, self._snapshots.path(), self._aof):
-            return False
+        with self._host.cancel_scope() as loading:
+            nursery.start_soon(self._cancel_at_end, loading)
+            if not await load_dataset(self._host, server, self._snapshots.path(), self._aof):
+                return False
+        if loading.cancelled_caught:
+            return True
         self.process.data_loaded()
         for driver in (self._cron, self._snapshots, self._aof, self._primary_link, self._slot_migration):
             nursery.start_soon(driver.run)
@@ -139,6 +143,10 @@ class Node:
         self.process.notify_supervisor("STATUS=Ready to accept connections\nREADY=1")
         await self.process.wait_for_end()
         return True
+
+    async def _cancel_at_end(self, scope: CancelScope) -> None:
+        await self.process.wait_for_end()
+        scope.cancel()
 
     async def _serve_clients(self) -> None:
         self.reactor.other_tasks = self.process.other_tasks(self.reactor.poller)

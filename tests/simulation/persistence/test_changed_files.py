@@ -264,3 +264,22 @@ def test_a_node_that_must_not_repair_changes_nothing(simulate, obstacle):
     system.expect(lambda: not node.is_up, "the exit")
     assert node.storage.files() == files
     assert "The file was not changed" in node.log()[-1]
+
+
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_a_shutdown_ends_the_loading_and_changes_no_file(simulate, appendonly):
+    system = simulate(Deployment(mode="async", sentinels=0, settings={"appendonly": appendonly, "save": "3600 1"}))
+    node = system.nodes[0]
+    write(system, "SET {b}old 1", *[f"SET key{number} 1" for number in range(50)])
+    stop(system)
+    files = node.storage.files()
+    node.settings["key-load-delay"] = 200_000
+    node.start()
+    system.world.run(1000)
+    assert not node.is_ready
+    node.terminate()
+    system.expect(lambda: not node.is_up, "the exit", 3000)
+    assert node.storage.files() == files
+    del node.settings["key-load-delay"]
+    start(system)
+    check_copies(system, b"1", None)
