@@ -6,11 +6,14 @@ pytest loads this module in every project, so it follows the rules in the docstr
 from __future__ import annotations
 
 import importlib
+import os
 import sys
 from typing import Any, Protocol
 
 import pytest
 
+# The environment before any conftest.py or test has changed it. replay.py needs it, but is imported too late for that.
+FIRST_ENVIRONMENT = dict(os.environ)
 _CLOCK_MOCKS = "trivet_deploy.testing.embedded.clock_mocks"
 _ANYIO = """\
 anyio runs each of its tests on trio too if trio is installed, and Trivet has installed it.

@@ -12,9 +12,8 @@ from typing import Any, Final
 
 import pytest
 
-# The environment before any conftest.py or test has changed it, because the package imports this module at once. A
-# replay is tried with it.
-FIRST_ENVIRONMENT: Final = dict(os.environ)
+from trivet_deploy.pytest_plugin.hints import FIRST_ENVIRONMENT
+
 NOT_TRIED: Final = "This replay has not been tried in a new process."
 # In the new process, it names the file for the result.
 _RESULT_VARIABLE: Final = "TRIVET_REPLAY_RESULT"
