@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from trivet_deploy.pytest_plugin.hints import FIRST_ENVIRONMENT as FIRST_ENVIRONMENT
 from trivet_deploy.pytest_plugin.hints import Hints as _Hints
-from trivet_deploy.pytest_plugin.replay import FIRST_ENVIRONMENT as FIRST_ENVIRONMENT
 from trivet_deploy.pytest_plugin.servers import FIXTURES, OPTIONS, SIMULATED, fixtures_of, seed_count
 from trivet_deploy.pytest_plugin.servers import Servers as _Servers
 
