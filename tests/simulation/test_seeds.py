@@ -92,6 +92,11 @@ def test_a_rare_case(case):
     check(run_plan(plan_without_sessions(EARLIER_FAILURES[case])))
 
 
+@pytest.mark.long
+def test_a_replaced_primary_does_not_win_with_the_epoch_of_its_last_import():
+    check(run_plan(plan_of(537072673)))
+
+
 def test_the_quick_seeds_have_each_topology_in_each_mode():
     assert set(map(kind_of, SEEDS)) == set(KINDS)
 

@@ -24,6 +24,8 @@ from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, SAVE_SOON, C
 NO_DOUBT: Final = 0
 WITHOUT_VOTES: Final = 1
 UNCONFIRMED: Final = 2
+# It was a primary before it took its epoch. So a node of its shard with the same epoch has replaced it.
+UNCONFIRMED_AND_RAISED: Final = 3
 
 _HANDING_OVER: Final = 1 << 0
 _UNCONFIRMED: Final = 1 << 1
@@ -106,6 +108,8 @@ def take_epoch(state: ClusterState, cause: EpochCause, epoch: int | None = None)
     assert epoch > state.myself.config_epoch or cause is EpochCause.FIRST, "a config epoch only grows"
     state.current_epoch = max(state.current_epoch, epoch)
     state.myself.config_epoch = epoch
+    if cause in (EpochCause.IMPORT, EpochCause.FAILED_EXPORT, EpochCause.COLLISION):
+        state.raised_epoch = epoch
     state.todo |= SAVE | SAVE_DURABLY | ANNOUNCE
     state.log("verbose", f"The config epoch is now {epoch}. Cause: {cause.name.lower().replace('_', ' ')}")
 
@@ -130,5 +134,5 @@ def claim_doubt(state: ClusterState) -> int:
     if not state.myself.is_voter():
         return NO_DOUBT
     if state.unconfirmed_since_ms != NEVER:
-        return UNCONFIRMED
+        return UNCONFIRMED_AND_RAISED if 0 < state.raised_epoch == state.myself.config_epoch else UNCONFIRMED
     return WITHOUT_VOTES if state.myself.config_epoch == state.takeover_epoch else NO_DOUBT

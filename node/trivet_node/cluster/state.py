@@ -199,6 +199,8 @@ class ClusterState:
         self.claim_request_at_ms: int = NEVER
         # The epoch in which CLUSTER FAILOVER TAKEOVER has promoted this node without votes.
         self.takeover_epoch: int = 0
+        # The latest config epoch that this node has taken for a slot move or a collision.
+        self.raised_epoch: int = 0
         # When sentinels have promoted this node, until most voters have heard of that; otherwise NEVER.
         self.unheard_since_ms: int = NEVER
         # The primary that this node has replaced, until that one claims no slots any more (claims/).

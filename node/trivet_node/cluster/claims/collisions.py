@@ -8,9 +8,9 @@ replica can win an election in the same epoch, and clients write to it. (Redis C
 resolution algorithm".)
 """
 
-from trivet_node.cluster.epochs import EpochCause, claim_doubt, may_take_epoch, take_epoch
+from trivet_node.cluster.epochs import UNCONFIRMED, EpochCause, claim_doubt, may_take_epoch, take_epoch
 from trivet_node.cluster.messages import NodeRecord
-from trivet_node.cluster.nodes import ClusterNode
+from trivet_node.cluster.nodes import ClusterNode, same_shard
 from trivet_node.cluster.state import ClusterState
 
 
@@ -23,9 +23,11 @@ def resolve(state: ClusterState, other: ClusterNode, record: NodeRecord) -> None
     if not (myself.is_primary() and other.is_primary()) or other.config_epoch != myself.config_epoch:
         return
     cause = EpochCause.DISPUTE if record.slots & myself.slots else EpochCause.COLLISION
-    doubt = claim_doubt(state)
-    doubt_decides = cause is EpochCause.DISPUTE and doubt != record.doubt
-    must_change = doubt < record.doubt if doubt_decides else myself.id < other.id
+    doubt, other_doubt = claim_doubt(state), record.doubt
+    if not same_shard(myself, other):
+        doubt, other_doubt = min(doubt, UNCONFIRMED), min(other_doubt, UNCONFIRMED)
+    doubt_decides = cause is EpochCause.DISPUTE and doubt != other_doubt
+    must_change = doubt < other_doubt if doubt_decides else myself.id < other.id
     if must_change and may_take_epoch(state, cause):
         take_epoch(state, cause)
         state.log("verbose", f"Node {other.id} has the same config epoch: changed ours to {myself.config_epoch}")
