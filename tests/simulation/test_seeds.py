@@ -97,6 +97,11 @@ def test_a_replaced_primary_does_not_win_with_the_epoch_of_its_last_import():
     check(run_plan(plan_of(537072673)))
 
 
+@pytest.mark.long
+def test_a_replica_that_has_reached_the_returned_primary_vouches_for_no_stale_one():
+    check(run_plan(plan_of(537072787)))
+
+
 def test_the_quick_seeds_have_each_topology_in_each_mode():
     assert set(map(kind_of, SEEDS)) == set(KINDS)
 

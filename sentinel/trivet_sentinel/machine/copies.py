@@ -38,6 +38,11 @@ def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
 def note_final_point(sentinel: Sentinel, group: Group, node: Node) -> None:
     """Remember how far a replica has come, if the primary is silent. Call this after its INFO."""
     since_ms = _silent_since_ms(group)
+    if not node.primary_link_up:
+        node.seen_without_link_ms = sentinel.now_ms
+    elif since_ms is not None and node.seen_without_link_ms >= since_ms and sentinel.follows(node, group.primary):
+        # The replica has reached the returned primary before this sentinel has, so further writes can follow.
+        return
     if since_ms is not None and node.has_had_stream:
         node.final_point = FinalPoint(since_ms, node.lineage, _judge_alone(sentinel, group, node))
 

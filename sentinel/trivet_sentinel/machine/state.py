@@ -159,6 +159,8 @@ class Node(Instance):
     own_copy: Copy | None = None
     # What it had after the primary's last answer: see copies.py.
     final_point: FinalPoint | None = None
+    # The latest INFO in which it had no link to a primary.
+    seen_without_link_ms: int = -NEVER_DUE_MS
     # What the primary had, and this replica should have had by now; empty if it keeps up. See sightings.py.
     missed: Lineage = ()
     # Its INFO says that the voters of its cluster know of no write of the failed primary that it lacks.
