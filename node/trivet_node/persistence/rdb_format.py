@@ -58,11 +58,13 @@ DONE: Final = -1
 class RdbError(Exception):
     """An RDB file cannot be loaded. `offset` is the position of the invalid byte.
 
-    `is_unsupported`: the file is intact, but has data that Trivet cannot store.
+    `is_unsupported`: the file is intact, but has data that Trivet cannot store. `exceeds_settings`: it is intact,
+    and a node with other settings could load it.
     """
 
-    def __init__(self, offset: int, reason: str, is_unsupported: bool = False) -> None:
+    def __init__(self, offset: int, reason: str, is_unsupported: bool = False, exceeds_settings: bool = False) -> None:
         super().__init__(f"{reason}, at byte offset {offset}")
         self.offset = offset
         self.reason = reason
         self.is_unsupported = is_unsupported
+        self.is_damage = not (is_unsupported or exceeds_settings)

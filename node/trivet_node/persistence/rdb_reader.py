@@ -197,7 +197,7 @@ class RdbReader:
             raise RdbError(
                 begin,
                 f"database {index} is out of range: this node has {self._keyspace.database_count()} databases",
-                True,
+                exceeds_settings=True,
             )
         self._database = self._keyspace.database(index)
 

@@ -92,7 +92,7 @@ class AofLoader:
                 self._load_keys(snapshot, count)
             except RdbError as error:
                 message = f"Error reading the RDB data of the append only file {self.name}: {error}"
-                raise AofError(message, error.is_unsupported, not error.is_unsupported) from None
+                raise AofError(message, error.is_unsupported, error.is_damage) from None
             return True
         if self._commands is None:
             self._commands = AofReader(self._read_all)
