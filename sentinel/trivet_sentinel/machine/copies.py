@@ -30,6 +30,9 @@ def judge(sentinel: Sentinel, group: Group, node: Node) -> Copy:
         point = other.final_point
         if point is None or point.silent_since_ms != _silent_since_ms(group):
             continue
+        if point.is_after_return and contains(point.lineage, node.lineage):
+            # The primary serves again, so only a node with more data than it has returned with may replace it.
+            continue
         if contains(node.lineage, point.lineage) and not sightings.lacks_writes(group, other, point.lineage):
             copy = min(copy, point.copy)
     return max(copy, Copy.BEHIND) if node.was_demoted else copy
@@ -40,11 +43,10 @@ def note_final_point(sentinel: Sentinel, group: Group, node: Node) -> None:
     since_ms = _silent_since_ms(group)
     if not node.primary_link_up:
         node.seen_without_link_ms = sentinel.now_ms
-    elif since_ms is not None and node.seen_without_link_ms >= since_ms and sentinel.follows(node, group.primary):
-        # The replica has reached the returned primary before this sentinel has, so further writes can follow.
-        return
     if since_ms is not None and node.has_had_stream:
-        node.final_point = FinalPoint(since_ms, node.lineage, _judge_alone(sentinel, group, node))
+        has_reconnected = node.primary_link_up and node.seen_without_link_ms >= since_ms
+        is_after_return = has_reconnected and sentinel.follows(node, group.primary)
+        node.final_point = FinalPoint(since_ms, node.lineage, _judge_alone(sentinel, group, node), is_after_return)
 
 
 def _silent_since_ms(group: Group) -> int | None:

@@ -122,6 +122,8 @@ class FinalPoint:
     silent_since_ms: int
     lineage: Lineage
     copy: Copy
+    # The replica has reached the returned primary before this sentinel has.
+    is_after_return: bool = False
 
 
 @attrs.frozen
