@@ -9,7 +9,7 @@ import pytest
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.compose import compose_command
 
-IMAGE: Final = "trivet:latest"
+IMAGE: Final = os.environ.get("TRIVET_IMAGE", "trivet:latest")
 
 
 def docker(*arguments: str) -> str:
