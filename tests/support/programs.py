@@ -6,7 +6,9 @@ programs with the marker `needs`, or it or one of its fixtures calls require(). 
 During a test, PATH is a directory of links. Its content changes, so processes that outlive a test follow, too.
 """
 
+import functools
 import re
+import subprocess
 import tempfile
 from collections import Counter
 from collections.abc import Iterable
@@ -24,6 +26,15 @@ _EVERYWHERE: Final = (
     *("sleep", "sort", "tail", "tar", "tee", "test", "touch", "tr", "true", "uname", "uniq", "wc", "xargs", "yes"),
 )
 _COMPANIONS: Final = {"redis-server": tools.REDIS_PROGRAMS, "gcc": ("as", "ld")}
+# Debian installs Go's libraries here. With these variables, Go downloads nothing and needs no C compiler.
+GO_VARIABLES: Final = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"}
+# Libraries of other languages, each with a command that succeeds if the library is installed.
+_LIBRARIES: Final = {
+    "ruby-redis": ("ruby", "-e", "require 'redis'"),
+    "ruby-minitest": ("ruby", "-e", "require 'minitest'"),
+    "php-redis": ("php", "--ri", "redis"),
+    "redigo": ("go", "list", "github.com/gomodule/redigo/redis"),
+}
 _NOT_FOUND: Final = re.compile("not found|not installed|No such file or directory")
 _HINT: Final = 'If the test lacks an outside program, declare it: @pytest.mark.needs("PROGRAM").'
 
@@ -109,11 +120,23 @@ PLUGIN: Final = DeclaredPrograms()
 def require(*names: str) -> None:
     """Declare programs for the running test or fixture. If one is missing, skip the test, or fail in CI.
 
-    "redis-server" means Redis 7.0 with its tools, and "gcc" includes Python's headers.
+    "redis-server" means Redis 7.0 with its tools, and "gcc" includes Python's headers. A library, such as
+    "ruby-redis", includes the program of its language.
     """
     for name in names:
+        if name in _LIBRARIES:
+            require(_LIBRARIES[name][0])
+            if not _has_library(name):
+                tools.give_up(f"needs {name}")
+            continue
         if name == "redis-server" and (problem := tools.redis_problem()):
             tools.give_up(f"needs Redis {tools.COMPARED_REDIS}: {problem}")
         if tools.which(name) is None or (name == "gcc" and not tools.has_c_compiler()):
             tools.give_up(f"needs {name}")
         PLUGIN.declare((name, *_COMPANIONS.get(name, ())))
+
+
+@functools.cache
+def _has_library(name: str) -> bool:
+    environment = tools.machine_environment() | GO_VARIABLES
+    return subprocess.run(_LIBRARIES[name], env=environment, capture_output=True, check=False).returncode == 0
