@@ -5,7 +5,7 @@ converse() sends the lines of one client at once. converse_in_steps() lets sever
 
 import re
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from tests.differential.harness.replies import Reply, ReplyReader, without_sentences
@@ -23,22 +23,29 @@ _MESSAGES: Final = frozenset([b"message", b"pmessage", b"smessage"])
 
 def converse(server: ServerProcess, lines: list[str], resp3: bool = False) -> list[Reply]:
     """Send inline commands over one new connection. Return all replies, without sentences that are Trivet's own."""
+    with socket.create_connection(server.address, TIMEOUT_S) as connection:
+        # A server that drops a client also drops its unsent replies, and timing decides which are unsent.
+        # So the reply to HELLO must have arrived before the lines leave.
+        handshake = _exchange(connection, ["HELLO 3"], lambda _: True) if resp3 else []
+        found = _exchange(connection, [*lines, f"PING {_MARK.decode()}"], _is_mark)
+    return found if _is_mark(found[-1]) else handshake + found
+
+
+def _exchange(connection: socket.socket, lines: list[str], is_last: Callable[[Reply], bool]) -> list[Reply]:
+    """Send lines at once. Return the replies up to the last one, or up to a note that the server has closed."""
     reader = ReplyReader()
     found: list[Reply] = []
-    with socket.create_connection(server.address, TIMEOUT_S) as connection:
-        connection.settimeout(TIMEOUT_S)
-        first = ["HELLO 3"] if resp3 else []
-        connection.sendall("".join(f"{line}\r\n" for line in first + lines).encode() + b"PING " + _MARK + b"\r\n")
-        while not (found and _is_mark(found[-1])):
-            try:
-                data = connection.recv(1 << 20)
-            except ConnectionResetError:
-                data = b""
-            if not data:
-                return [*found, Reply(b"", b"closed")]
-            reader.feed(data)
-            found += map(without_sentences, reader.replies())
-    return found[len(first) :]
+    connection.sendall("".join(f"{line}\r\n" for line in lines).encode())
+    while not (found and is_last(found[-1])):
+        try:
+            data = connection.recv(1 << 20)
+        except ConnectionResetError:
+            data = b""
+        if not data:
+            return [*found, Reply(b"", b"closed")]
+        reader.feed(data)
+        found += map(without_sentences, reader.replies())
+    return found
 
 
 class _Client:
