@@ -9,6 +9,7 @@ import click
 
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import NotReady
+from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.launcher.control import ControlError
 from trivet_deploy.local.launcher.known import NotFound
 from trivet_deploy.local.launcher.lifecycle import LaunchError, StopError
@@ -31,7 +32,7 @@ def errors_shown() -> Iterator[None]:
     """Print the launcher's errors without a traceback. The exit status is 1."""
     try:
         yield
-    except (PlanError, LaunchError, StopError, StateError, NotFound, NotReady, ControlError) as error:
+    except (PlanError, LaunchError, StopError, StateError, NotFound, NotReady, ControlError, LocalServerError) as error:
         raise click.ClickException(str(error)) from error
     except (ErrorReply, ConnectionRejected) as error:
         raise click.ClickException(f"a server has refused a command: {error}") from error

@@ -18,6 +18,7 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
+import attrs
 import click
 import trio
 from rich.console import Console
@@ -25,6 +26,8 @@ from rich.padding import Padding
 
 from trivet_deploy.cli import drill_frameworks
 from trivet_deploy.cli.application_options import application_options, make_application
+from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.drill import DrillOptions, run_drill
 from trivet_deploy.drills.faults import DURATION_S
@@ -35,19 +38,19 @@ from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.terminal import print_findings, print_outcome, print_summary
 from trivet_deploy.drills.scenarios import SCENARIOS, Scenario
-from trivet_deploy.drills.targets.kinds import TARGETS, missing_ability
+from trivet_deploy.drills.targets.kinds import TARGETS, TargetKind, missing_ability
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import Terminal
+from trivet_deploy.testing.layout import DOWN_AFTER_MS
 from trivet_wire.failures import unwrap_group
 
 _ALL = "all"
 # A drill keeps all operations in memory.
 _DURATION_MAX_S = 7200
-_sync_option = click.option(
-    "--sync", is_flag=True, help="Replicate synchronously. Fail if a write is lost or operations are not linearizable."
-)
+# docker-compose.yml decides about the rest.
+_OPTIONS_OF_DOCKER = ("--cluster", "--sync", "--port", "--set")
 
 
 def _show_list(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
@@ -77,12 +80,20 @@ def _show_list(ctx: click.Context, _parameter: click.Parameter, wanted: bool) ->
     type=click.Choice(list(TARGETS)),
     default="processes",
     show_default=True,
-    help="The servers to break: " + "; ".join(f"{name}: {kind.explanation}" for name, kind in TARGETS.items()) + ".",
+    help="The servers to break, unless the next options change them. "
+    + "; ".join(f"{name}: {kind.explanation}" for name, kind in TARGETS.items())
+    + ".",
 )
+@server_options(
+    cluster="--cluster, unless there is --proxy",
+    sentinels="3, or none in a cluster of Redis or Valkey",
+    port=0,
+    down_after_ms=DOWN_AFTER_MS,
+)
+@program_option
 @click.option("--rounds", type=click.IntRange(1), default=1, help="How often each scenario runs.")
 @click.option("--seed", type=int, help="Number that repeats the random choices of an earlier run.")
 @click.option("--wait", is_flag=True, help="Count a write as acknowledged only when a replica has it, by WAIT.")
-@_sync_option
 @click.option(
     "--duration",
     "duration_s",
@@ -106,7 +117,6 @@ def drill(
     rounds: int,
     seed: int | None,
     wait: bool,
-    sync: bool,
     duration_s: int | None,
     report: Path | None,
     junit: Path | None,
@@ -116,34 +126,35 @@ def drill(
     restarts: int,
     frameworks: tuple[str, ...],
     arq_directory: Path | None,
-    **application: Any,
+    **others: Any,
 ) -> None:
     """Break servers on purpose, and see what an application notices.
 
-    All servers are temporary and use free ports. Name one or more scenarios, or `all`, which leaves out `random` and
-    `frameworks`.
+    All servers are temporary. Name one or more scenarios, or `all`, which leaves out `random` and `frameworks`.
+    With --sync, a drill also fails if operations are not linearizable.
     """
     drill_frameworks.check_options(click.get_current_context(), scenarios)
     if drill_frameworks.NAME in scenarios:
         plan = FrameworksPlan(faults, outages, restarts)
         raise SystemExit(0 if drill_frameworks.run(target, frameworks, arq_directory, plan, _first_seed(seed)) else 1)
     named = _named(scenarios)
-    _check_options(named, target, sync, duration_s)
+    kind = _kind_of(target, ServerChoice.take(others))
+    _check_options(named, kind, wait, duration_s)
     shard_key = None if key is None else os.fsencode(key)
-    options = DrillOptions(wait, shard_key, make_application(application), sync, duration_s or DURATION_S)
+    options = DrillOptions(wait, shard_key, make_application(others), kind.layout.sync, duration_s or DURATION_S)
     console = Terminal()
     with _write_errors_shown(report):
         files = None if report is None else Report(report)
     with _write_errors_shown(junit):
-        cases = None if junit is None else JUnitFile(junit, target)
-        chosen = _chosen(named, target, console, cases)
+        cases = None if junit is None else JUnitFile(junit, kind.name)
+        chosen = _chosen(named, kind, console, cases)
     first_seed = _first_seed(seed)
     all_findings = []
     for scenario, number in product(chosen, range(rounds)):
         started_s = time.monotonic()
-        console.rule(f"{scenario.name} on {target}, seed {first_seed + number}")
+        console.rule(f"{scenario.name} on {kind.name}, seed {first_seed + number}")
         console.print(scenario.explanation)
-        result = _try(scenario, target, first_seed + number, options, console)
+        result = _try(scenario, kind, first_seed + number, options, console)
         if cases is not None:
             name = scenario.name if rounds == 1 else f"{scenario.name}, round {number + 1}"
             with _write_errors_shown(junit):
@@ -169,7 +180,9 @@ def drill(
 
 @click.command("demo")
 @click.option("--seed", type=int, help="Number that chooses the primary to kill, to repeat a run.")
-@_sync_option
+@click.option(
+    "--sync", is_flag=True, help="Replicate synchronously. Fail if a write is lost or operations are not linearizable."
+)
 def demo(seed: int | None, sync: bool) -> None:
     """Kill a primary of a cluster under load and watch the failover.
 
@@ -180,7 +193,7 @@ def demo(seed: int | None, sync: bool) -> None:
     console.print("The cluster has three primaries, a replica for each, and three sentinels.")
     console.print(f"Under load, one primary is killed, and restarted at the end (seed {seed}).", highlight=False)
     options = DrillOptions(use_sync=sync, is_patient=sync)
-    findings = _try(SCENARIOS["kill-primary"], "processes", seed, options, console)
+    findings = _try(SCENARIOS["kill-primary"], _kind_of("processes", ServerChoice(sync=sync)), seed, options, console)
     if not isinstance(findings, Findings):
         raise SystemExit(1)
     print_outcome(console, findings)
@@ -206,20 +219,35 @@ def _named(names: Sequence[str]) -> list[Scenario]:
     return [SCENARIOS[name] for name in names]
 
 
-def _check_options(scenarios: Sequence[Scenario], target: str, sync: bool, duration_s: int | None) -> None:
-    if sync and (reason := missing_ability(TARGETS[target], Ability.SYNC)):
-        raise click.UsageError(f"--sync cannot run on {target}: {reason}. --wait comes closest")
+def _kind_of(target: str, choice: ServerChoice) -> TargetKind:
+    """Return the servers of --target, changed by the other options. Raises ClickException if there can be none."""
+    kind = TARGETS[target]
+    if kind.in_docker and (fixed := [flag for flag in choice.flags if flag not in _OPTIONS_OF_DOCKER]):
+        raise click.UsageError(f"--target docker starts the servers of docker-compose.yml, and cannot take {fixed[0]}")
+    with errors_shown():
+        layout = choice.applied_to(kind.layout)
+        if choice.flags:
+            # This starts nothing. It finds a wrong option once, and not again in each scenario.
+            layout.group().close()
+    return attrs.evolve(kind, layout=layout)
+
+
+def _check_options(scenarios: Sequence[Scenario], kind: TargetKind, wait: bool, duration_s: int | None) -> None:
+    if wait and (reason := missing_ability(kind, Ability.REPLICAS)):
+        raise click.UsageError(f"--wait cannot run on {kind.name}: {reason}")
     if duration_s is not None and not any(scenario.has_duration for scenario in scenarios):
         raise click.UsageError("--duration is only for the scenario random; --rounds repeats the others")
 
 
-def _chosen(scenarios: Sequence[Scenario], target: str, console: Console, cases: JUnitFile | None) -> list[Scenario]:
+def _chosen(
+    scenarios: Sequence[Scenario], kind: TargetKind, console: Console, cases: JUnitFile | None
+) -> list[Scenario]:
     """Return the scenarios that the target can run. Raises ClickException if it can run none."""
     chosen = []
     for scenario in scenarios:
-        reason = missing_ability(TARGETS[target], scenario.needs)
+        reason = kind.obstacle(scenario.settings, scenario.needs)
         if reason:
-            console.print(f"{scenario.name} cannot run on {target}: {reason}")
+            console.print(f"{scenario.name} cannot run on {kind.name}: {reason}")
             if cases is not None:
                 cases.add_skipped(scenario.name, reason)
         else:
@@ -229,10 +257,12 @@ def _chosen(scenarios: Sequence[Scenario], target: str, console: Console, cases:
     return chosen
 
 
-def _try(scenario: Scenario, target: str, seed: int, options: DrillOptions, console: Console) -> Findings | Exception:
+def _try(
+    scenario: Scenario, kind: TargetKind, seed: int, options: DrillOptions, console: Console
+) -> Findings | Exception:
     """Run a scenario. Return the error if the drill itself fails, so that the next ones still run."""
     try:
-        return evaluate(_run(scenario, target, seed, options, console))
+        return evaluate(_run(scenario, kind, seed, options, console))
     except LocalServerError as error:
         console.print(f"This drill failed: {error}", style="red")
         return error
@@ -241,23 +271,26 @@ def _try(scenario: Scenario, target: str, seed: int, options: DrillOptions, cons
         return error
 
 
-def _run(scenario: Scenario, target_name: str, seed: int, options: DrillOptions, console: Console) -> Recording:
+def _run(scenario: Scenario, kind: TargetKind, seed: int, options: DrillOptions, console: Console) -> Recording:
     """Run a scenario on a new target, and return its recording. End the command if the user interrupts it.
 
     Raises LocalServerError.
     """
-    settings, needs = scenario.settings, scenario.needs
-    if options.use_sync:
-        settings, needs = {**settings, "appendonly": "yes"}, needs | Ability.SYNC
-    target = TARGETS[target_name].make(settings, needs)
-    recording = Recording(scenario.name, target_name, seed, target.shards)
+    # The relay shows what the application does.
+    relay = kind.abilities & Ability.LINKS if options.application.run else Ability.NONE
+    target = kind.make(scenario.settings, scenario.needs | relay)
+    # Beside an application, the workers measure how long the shard is out. Alone, they stand for the application.
+    target.workers_use_proxy = not options.application.run
+    recording = Recording(scenario.name, kind.name, seed, target.shards)
     # By default, SIGTERM would end this process without target.close(), and containers would stay.
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     try:
         started_s = time.monotonic()
         with console.status("starting the servers"):
             target.start()
-        console.print(f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s")
+        console.print(
+            f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s: {kind.explanation}"
+        )
         show = Progress(console).show
         with unwrap_group(LocalServerError):
             is_complete = trio.run(_run_until_signal, partial(run_drill, scenario, target, recording, show, options))

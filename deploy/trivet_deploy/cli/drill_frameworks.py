@@ -73,7 +73,11 @@ def framework_options(command: Callable[..., None]) -> Callable[..., None]:
 
 def check_options(context: click.Context, scenarios: Sequence[str]) -> None:
     """Raise UsageError for options that are only for this drill, or only for the others."""
-    given = {each.name: each.opts[0] for each in context.command.params if each.name and _is_given(context, each.name)}
+    given = {
+        each.name: "/".join(each.opts + each.secondary_opts)
+        for each in context.command.params
+        if each.name and _is_given(context, each.name)
+    }
     if NAME not in scenarios:
         if wrong := [given[name] for name in _OWN_OPTIONS if name in given]:
             raise click.UsageError(f"{wrong[0]} is only for the drill {NAME}")
@@ -81,6 +85,8 @@ def check_options(context: click.Context, scenarios: Sequence[str]) -> None:
         raise click.UsageError(f"the drill {NAME} runs alone, without other scenarios")
     elif wrong := [flag for name, flag in given.items() if name not in (*_OWN_OPTIONS, *_SHARED_OPTIONS)]:
         raise click.UsageError(f"the drill {NAME} does not take {wrong[0]}")
+    elif context.params["sync"] is False:
+        raise click.UsageError(f"the drill {NAME} does not take --no-sync")
     elif "target" in given and context.params["target"] not in SETUPS:
         raise click.UsageError(f"the drill {NAME} runs on the targets {' and '.join(SETUPS)}")
     elif "sync" in given and context.params["target"] == "redis":

@@ -17,7 +17,7 @@ from trivet_deploy.admin.queries.sync_view import ASYNC, SYNC, promise
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import observe
 from trivet_deploy.cli.directory_options import errors_shown
-from trivet_deploy.cli.setting_option import parse_setting
+from trivet_deploy.cli.server_options import parse_setting, server_options
 from trivet_deploy.local.launcher import members, renames, settings
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.folders import saved_mode
@@ -84,18 +84,11 @@ class _Incomplete(click.ClickException):
 
 
 @click.command("up")
-@click.option("--primaries", type=int, help="Number of primaries.  [default: 3]")
-@click.option("--replicas", default=1, show_default=True, help="Replicas of each primary.")
-@click.option("--sentinels", default=3, show_default=True, help="Number of sentinels.")
-@click.option("--no-cluster", is_flag=True, help="One primary with replicas, for clients without support for clusters.")
-@click.option("--proxy", is_flag=True, help="With --no-cluster: also start a proxy, whose URL outlasts failovers.")
-@click.option(
-    "--sync/--no-sync",
-    default=None,
-    help="Replicate synchronously: no failover loses a write. Also switches an existing cluster.",
-)
-@click.option(
-    "--port", default=FIRST_PORT, show_default=True, help="Port of the first node; the others follow. 0: free ports."
+@server_options(
+    cluster="--cluster",
+    sentinels=Shape().sentinels,
+    port=FIRST_PORT,
+    down_after_ms=f"{Shape().down_after_ms}, or {_DOWN_AFTER_WITH_PROXY_MS} with --proxy",
 )
 @click.option(
     "--sentinel-port", type=int, help="Port of the first sentinel. 0: free ports.  [default: 26379, or free ports]"
@@ -105,22 +98,8 @@ class _Incomplete(click.ClickException):
 )
 @click.option("--bind", default=LOOPBACK, show_default=True, help="Addresses to listen on, or * for all.")
 @click.option("--announce", default="", metavar="HOST", help="Name or address of this machine for clients.")
-@click.option("--password", default="", help="Password of all nodes and sentinels.")
 @click.option(
     "--tls", is_flag=True, help=f"Also listen for TLS, {TLS_PORT_OFFSET} ports higher, with new certificates."
-)
-@click.option(
-    "--set",
-    "settings",
-    multiple=True,
-    metavar="NAME=VALUE",
-    help="Write a setting to the redis.conf of all nodes. Repeatable.",
-)
-@click.option(
-    "--down-after-ms",
-    type=int,
-    help="Milliseconds without an answer after which a node counts as down.  "
-    f"[default: {Shape().down_after_ms}, or {_DOWN_AFTER_WITH_PROXY_MS} with --proxy]",
 )
 @click.option(
     "--dir",
@@ -137,7 +116,8 @@ def up(
     """Start a whole cluster as local processes.
 
     If there is one already, start its processes that do not run, with their data, and let paused ones continue. It
-    keeps all options and settings that you do not give again.
+    keeps all options and settings that you do not give again. --sync and --no-sync switch it while it runs.
+    The sentinels need --password, too.
     With --dir and other ports, a stopped cluster moves there.
     If a server of an unchanged cluster cannot start, the others keep running, and --detach exits with 1.
     You start added nodes yourself. If one has slots and is down, --detach exits with 1.
@@ -214,13 +194,13 @@ def _plan_with_proxy(state: ClusterState, options: dict[str, Any]) -> ClusterPla
 
 
 def _new_shape(options: dict[str, Any]) -> Shape:
-    is_cluster = not options["no_cluster"]
+    is_cluster = options["cluster"] is not False
     default_primaries = Shape().primaries if is_cluster else 1
     default_down_after_ms = _DOWN_AFTER_WITH_PROXY_MS if options["proxy"] else Shape().down_after_ms
     return Shape(
         default_primaries if options["primaries"] is None else options["primaries"],
-        options["replicas"],
-        options["sentinels"],
+        Shape().replicas if options["replicas"] is None else options["replicas"],
+        Shape().sentinels if options["sentinels"] is None else options["sentinels"],
         default_down_after_ms if options["down_after_ms"] is None else options["down_after_ms"],
         is_cluster=is_cluster,
     )
@@ -237,6 +217,8 @@ def _same_plan(folder: Path, state: ClusterState, options: dict[str, Any], given
     """Return the plan of an existing cluster with the options that were given again. Raises PlanError."""
     plan = state.plan
     fixed = {**attrs.asdict(plan.shape), "no_cluster": not plan.shape.is_cluster}
+    if "cluster" in given:
+        options, given = {**options, "no_cluster": not options["cluster"]}, given | {"no_cluster"}
     for name in sorted(given & fixed.keys()):
         if options[name] != fixed[name]:
             raise PlanError(

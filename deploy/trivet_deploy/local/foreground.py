@@ -20,7 +20,8 @@ _SIGNALED: Final = 128
 def run_in_foreground(command: Sequence[str], environment: Mapping[str, str]) -> int:
     """Pass signals on to the command until it ends, and return its exit status. Raises OSError if it cannot start.
 
-    The caller must have only one thread. The signals stay blocked afterwards, so none interrupts the caller's clean-up.
+    Other threads must be idle, and block all signals. The signals stay blocked afterwards, so none interrupts the
+    caller's clean-up.
     """
     # Without a handler, some systems discard SIGCHLD although it is blocked.
     signal.signal(signal.SIGCHLD, lambda *_: None)

@@ -23,6 +23,7 @@ from trivet_deploy.local.launcher.plan import (
     PLANNED_SETTINGS,
     ClusterPlan,
     NodePlan,
+    Options,
     SentinelPlan,
     ServerPlan,
     Shape,
@@ -71,6 +72,8 @@ class ServerGroup(ABC):
     uses_links = True
     # Whether each server has a clock of its own, for set_clock(). Set it before start().
     uses_clocks = False
+    # Whether clients reach the proxy through the relay, too, so that a drill sees their side. Set it before start().
+    relays_proxy = False
 
     def __init__(
         self,
@@ -194,20 +197,20 @@ class ServerGroup(ABC):
 
     def kill(self, node: Node | int | None = None) -> None:
         """End a node at once with SIGKILL, as in a crash."""
-        self._server(node).process.kill()
+        self._process(node).process.kill()
         if self._links is not None:
             self._links.follow({})
 
     def pause(self, node: Node | int | None = None) -> None:
         """Stop a node with SIGSTOP. Its connections stay open, but it does not answer."""
-        server = self._server(node)
+        server = self._process(node)
         server.require_running()
         server.process.pause()
         server.is_paused = True
 
     def resume(self, node: Node | int | None = None) -> None:
         """Let a paused node continue."""
-        server = self._server(node)
+        server = self._process(node)
         server.process.resume()
         server.is_paused = False
         with failing_as(f"cannot end a fault of {server.name}"):
@@ -219,7 +222,7 @@ class ServerGroup(ABC):
 
         The call waits while the node saves. If the node makes no progress, it kills it and raises LocalServerError.
         """
-        server = self._server(node)
+        server = self._process(node)
         # A node that cannot save refuses to end.
         self.environment.free_disk(server.process)
         server.process.stop()
@@ -268,9 +271,10 @@ class ServerGroup(ABC):
             if server.state == "paused":
                 self.resume(server.address.port)
         self._start_again([server for server in self._servers.values() if server.state == "dead"])
+        if self._front is not None and self._front.state == "paused":
+            self.resume(self._front.address.port)
         if self._front is not None and self._front.state == "dead":
-            with self.environment.uninterrupted():
-                (self._front.process,) = self.backend.start([self._front.spec])
+            self._start_again([self._front])
         self.wait_healthy()
 
     def wait_healthy(self, timeout_s: float | None = None) -> None:
@@ -420,10 +424,14 @@ class ServerGroup(ABC):
         config = self.environment.folder() / proxy.name / "server.conf"
         lines = upstream_lines(plan, self._monitored_name)
         lines += [("sentinel-pass", self._sentinel_password)] if self._sentinel_password else []
+        host = LOOPBACK
+        if self.relays_proxy and self._links is not None:
+            host = self._links.direct_host(proxy.port)
+            lines.append(("bind", host))
         self.environment.write(config, proxy_config(proxy, config.parent) + config_lines(*lines))
         spec = ServerSpec(proxy.name, proxy.port, is_sentinel=False, config_path=config, is_proxy=True)
-        (process,) = self.backend.start([spec])
-        self._front = Server(spec, self.backend, self.environment, process, self._password)
+        (process,) = self._start([spec])
+        self._front = Server(spec, self.backend, self.environment, process, self._password, host)
 
     def _add_servers(self, plan: ClusterPlan, servers: Sequence[ServerPlan]) -> None:
         """Write the configuration files of new servers, and start them."""
@@ -434,6 +442,11 @@ class ServerGroup(ABC):
             self._servers[spec.port] = Server(spec, self.backend, self.environment, process, password, host)
 
     def _start(self, specs: Sequence[ServerSpec]) -> Sequence[Instance]:
+        if any(spec.is_proxy for spec in specs):
+            # The proxy always starts alone. The relay does not learn its process, and so takes it for a client.
+            if self.relays_proxy and self._links is not None:
+                self._links.expect({specs[0].port: False})
+            return self.backend.start(specs)
         specs = [spec if spec.is_sentinel else attrs.evolve(spec, options=self._start_options()) for spec in specs]
         if self._links is None or not specs:
             return self.backend.start(specs)
@@ -525,6 +538,10 @@ class ServerGroup(ABC):
             raise LocalServerError("there is no server before start() and after close()")
         return self.nodes[0]
 
+    def _process(self, node: Node | int | None) -> Server:
+        """Return what _server() returns, or the proxy if `node` is its port."""
+        return self._front if self._front is not None and node == self._front.address.port else self._server(node)
+
     def _server(self, node: Node | int | None) -> Server:
         port = self._only_node().port if node is None else getattr(node, "port", node)
         if not isinstance(port, int):
@@ -533,6 +550,23 @@ class ServerGroup(ABC):
             known = ", ".join(map(str, self._servers)) or "none before start() and after close()"
             raise LocalServerError(f"there is no server on port {port}. The ports are: {known}")
         return self._servers[port]
+
+
+def processes_of(group: ServerGroup) -> list[Server]:
+    """Return the nodes and sentinels of a group, and then its proxy if it has one."""
+    return group._processes()
+
+
+def plan_of(group: ServerGroup) -> ClusterPlan:
+    """Return the current servers of a group, in the form in which `trivet up` describes its own."""
+    servers = processes_of(group)
+    return ClusterPlan(
+        group._shape,
+        tuple(NodePlan(each.name, each.address.port) for each in group.servers if not each.is_sentinel),
+        tuple(SentinelPlan(each.name, each.address.port) for each in servers if each.is_sentinel),
+        Options(password=group._password),
+        proxies=tuple(proxy_on(each.address.port) for each in servers if each.spec.is_proxy),
+    )
 
 
 def _flush(server: Server) -> None:

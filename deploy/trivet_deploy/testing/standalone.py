@@ -3,7 +3,7 @@
 import contextlib
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from trivet_deploy.admin.queries.proxy_view import primary_of
 from trivet_deploy.admin.queries.sentinel_view import pairs
@@ -13,7 +13,6 @@ from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind
 from trivet_deploy.testing.servers import Node, Server, failing_as
-from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
@@ -111,8 +110,7 @@ class LocalSentinels(BreakableGroup):
         """End the proxy with SIGTERM, start it again, and return when it knows the primary."""
         front = self._started_front()
         front.process.stop()
-        with self.environment.uninterrupted():
-            (front.process,) = self.backend.start([front.spec])
+        self._start_again([front])
         self._wait_until(lambda: self._front_problem(self._primary_port()), [front])
 
     @property
@@ -215,11 +213,6 @@ class LocalSentinels(BreakableGroup):
         if not named:
             raise LocalServerError("no sentinel answers; restore() starts them again")
         return named.most_common(1)[0][0]
-
-
-def sentinel_variables(sentinels: Iterable[Address]) -> dict[str, str]:
-    """Return the environment variables by which an application finds sentinels with the default service name."""
-    return {"REDIS_SENTINELS": ",".join(map(str, sentinels)), "REDIS_SENTINEL_SERVICE": PRIMARY_NAME}
 
 
 def _pursue_failover(sentinel: Server, service_name: str, old: Node) -> str:

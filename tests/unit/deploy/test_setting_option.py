@@ -8,7 +8,11 @@ from trivet_deploy.cli.run import run
 
 @pytest.mark.parametrize(
     ("name", "advice"),
-    [("port", "use --port"), ("cluster-enabled", "use --cluster"), ("tls-port", "only `trivet up` has --tls")],
+    [
+        ("port", "use --port"),
+        ("cluster-enabled", "use --no-cluster or --cluster"),
+        ("tls-port", "only `trivet up` has --tls"),
+    ],
 )
 def test_the_advice_of_trivet_run(name, advice):
     result = CliRunner().invoke(run, ["--set", f"{name}=1", "true"])

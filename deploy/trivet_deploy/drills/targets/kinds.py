@@ -1,78 +1,97 @@
-"""The kinds of targets, for `trivet drill --target`."""
+"""The kinds of targets: the servers that `trivet drill` can start, and what scenarios can do to them."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from pathlib import Path
 
 import attrs
 
 from trivet_deploy.drills.targets.target import Ability, Target
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.testing.cluster import LocalCluster
+from trivet_deploy.local.backends.backend import Backend
 from trivet_deploy.testing.faults import clock, disk, links
-from trivet_deploy.testing.standalone import LocalSentinels
+from trivet_deploy.testing.layout import CLUSTER, WITH_SENTINELS, Layout
+
+# Of fewer voters, no majority is left when one has failed.
+_VOTERS_MIN = 3
 
 
 @attrs.frozen
 class TargetKind:
-    """A kind of target.
+    """The servers that each drill of one command starts anew."""
 
-    make        returns a target that has not started, for further settings of the nodes and what the scenario needs
-    abilities   what a scenario can ask of it
-    """
+    layout: Layout
+    in_docker: bool = False
 
-    explanation: str
-    make: Callable[[Mapping[str, str], Ability], Target]
-    abilities: Ability
+    @property
+    def name(self) -> str:
+        """A word for reports and the names of their files. For the kinds in TARGETS, it is the value of --target."""
+        layout = self.layout
+        if self.in_docker:
+            return "docker"
+        if layout.is_trivet:
+            name = "processes" if layout.shape.is_cluster else "no-cluster"
+        else:
+            name = Path(layout.server).name.removesuffix("-server") + "-cluster" * layout.shape.is_cluster
+        return name + "-with-proxy" * layout.proxy
+
+    @property
+    def explanation(self) -> str:
+        return f"{self.layout}, in the containers of docker-compose.yml" if self.in_docker else str(self.layout)
+
+    @property
+    def abilities(self) -> Ability:
+        """What a scenario can ask of these servers."""
+        shape, is_local = self.layout.shape, not self.in_docker
+        conditions = {
+            Ability.CLUSTER: shape.primaries > 1,
+            Ability.SENTINELS: shape.sentinels > 0,
+            Ability.ISOLATION: self.in_docker or links.is_available(),
+            Ability.LINKS: is_local and links.is_available(),
+            Ability.DISK: is_local and disk.is_available(),
+            Ability.CLOCK: is_local and clock.is_available(),
+            Ability.SYNC: self.layout.is_trivet,
+            Ability.REPLICAS: shape.replicas > 0,
+            Ability.FAILOVER: shape.replicas > 0 and (shape.sentinels > 0 or shape.primaries >= _VOTERS_MIN),
+            Ability.MAJORITY: shape.sentinels >= _VOTERS_MIN,
+            Ability.PEERS: shape.node_count + shape.sentinels > 1,
+        }
+        return Ability(sum(ability.value for ability, holds in conditions.items() if holds))
+
+    def make(self, settings: Mapping[str, str], needs: Ability) -> Target:
+        """Return a target that has not started, with the settings of a scenario. Raises LocalServerError."""
+        layout = attrs.evolve(self.layout, settings={**self.layout.settings, **self._adapted(settings)})
+        return Target(layout.group(_docker(layout) if self.in_docker else None), layout.shape.primaries, needs)
+
+    def obstacle(self, settings: Mapping[str, str], needs: Ability) -> str:
+        """Return why a scenario with these settings and needs cannot run, or an empty text."""
+        chosen = {name.strip().lower(): value.lower() for name, value in self.layout.settings.items()}
+        for name, value in self._adapted(settings).items():
+            if chosen.get(name, value) != value:
+                return f"the scenario needs {name} {value}, and --set changes that"
+        return missing_ability(self, needs)
+
+    def _adapted(self, settings: Mapping[str, str]) -> Mapping[str, str]:
+        return {**settings, "appendonly": "yes"} if self.layout.sync else settings
 
 
-def _processes(settings: Mapping[str, str], needs: Ability) -> Target:
-    return Target(LocalCluster(sentinels=3, settings=settings, sync=Ability.SYNC in needs), 3, needs)
-
-
-def _no_cluster(settings: Mapping[str, str], needs: Ability) -> Target:
-    return Target(LocalSentinels(settings=settings, sync=Ability.SYNC in needs), 1, needs)
-
-
-def _redis(settings: Mapping[str, str], needs: Ability) -> Target:
-    return Target(LocalSentinels(settings=settings, server="redis-server"), 1, needs)
-
-
-def _redis_cluster(settings: Mapping[str, str], needs: Ability) -> Target:
-    return Target(LocalCluster(settings=settings, server="redis-server"), 3, needs)
-
-
-def _docker(settings: Mapping[str, str], needs: Ability) -> Target:
+def _docker(layout: Layout) -> Backend:
     try:
         from trivet_deploy.local.backends.docker import DockerBackend  # noqa: PLC0415 (the Docker SDK is optional)
     except ImportError as error:
         raise LocalServerError("the Docker SDK is missing: pip install 'trivet[docker]'") from error
-    sync = Ability.SYNC in needs
-    backend = DockerBackend({**settings, "replication-mode": "sync"} if sync else settings)
-    return Target(LocalCluster(sentinels=3, server=backend, sync=sync), 3, needs)
+    return DockerBackend({**layout.settings, "replication-mode": "sync"} if layout.sync else layout.settings)
 
 
-_LOCAL = (
-    (Ability.ISOLATION | Ability.LINKS if links.is_available() else Ability.NONE)
-    | (Ability.DISK if disk.is_available() else Ability.NONE)
-    | (Ability.CLOCK if clock.is_available() else Ability.NONE)
-)
+_WATCHED_CLUSTER = Layout(attrs.evolve(CLUSTER, sentinels=3))
 TARGETS = {
-    "processes": TargetKind(
-        "Trivet on this machine: three primaries, three replicas, three sentinels",
-        _processes,
-        _LOCAL | Ability.CLUSTER | Ability.SENTINELS | Ability.SYNC,
-    ),
-    "docker": TargetKind(
-        "the same, each in a container of docker-compose.yml",
-        _docker,
-        Ability.ISOLATION | Ability.CLUSTER | Ability.SENTINELS | Ability.SYNC,
-    ),
-    "no-cluster": TargetKind(
-        "Trivet with one primary, a replica and three sentinels", _no_cluster, _LOCAL | Ability.SENTINELS | Ability.SYNC
-    ),
-    "redis": TargetKind("redis-server with a replica and three redis-sentinels", _redis, _LOCAL | Ability.SENTINELS),
-    "redis-cluster": TargetKind(
-        "Redis Cluster with three primaries and three replicas", _redis_cluster, _LOCAL | Ability.CLUSTER
-    ),
+    kind.name: kind
+    for kind in (
+        TargetKind(_WATCHED_CLUSTER),
+        TargetKind(_WATCHED_CLUSTER, in_docker=True),
+        TargetKind(Layout(WITH_SENTINELS)),
+        TargetKind(Layout(WITH_SENTINELS, "redis-server")),
+        TargetKind(Layout(CLUSTER, "redis-server")),
+    )
 }
 # What a target lacks if it cannot run a scenario.
 MISSING = {
@@ -83,6 +102,10 @@ MISSING = {
     Ability.DISK: "its processes share a disk. A full one needs local processes on Linux",
     Ability.CLOCK: "its processes share a clock. On this machine, libfaketime changes that (Debian's package faketime)",
     Ability.SYNC: "only Trivet replicates synchronously",
+    Ability.REPLICAS: "it has no replicas",
+    Ability.FAILOVER: "no node can replace a primary. That needs a replica, and sentinels or three primaries to vote",
+    Ability.MAJORITY: "it has fewer than three sentinels, so the others are no majority if one fails",
+    Ability.PEERS: "it has only one server",
 }
 
 

@@ -1,19 +1,23 @@
 """A group of local servers as a drill sees it. The methods block, so a drill calls them in threads."""
 
 from collections.abc import Sequence
+from contextlib import ExitStack
 from enum import Flag, auto
-from urllib.parse import urlsplit
 
 import attrs
 
-from trivet_client import BaseClient, Client, ClusterClient, OptionArguments, SentinelClient
+from trivet_client import BaseClient, Client, ClusterClient, OptionArguments, Options, SentinelClient
 from trivet_deploy.admin.cluster.placement import slot_ranges
+from trivet_deploy.drills.recording import shard_of
 from trivet_deploy.local.launcher.plan import PRIMARY_NAME
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.testing.breakable import BreakableGroup
+from trivet_deploy.testing.faults import links
 from trivet_deploy.testing.faults.rules import CLIENTS
-from trivet_deploy.testing.group import ServerGroup
-from trivet_deploy.testing.standalone import LocalSentinels, sentinel_variables
+from trivet_deploy.testing.group import plan_of
+from trivet_deploy.testing.lending import Lender
 from trivet_wire.addresses import Address
+from trivet_wire.units import MS_PER_S
 
 
 class Ability(Flag):
@@ -26,6 +30,10 @@ class Ability(Flag):
     DISK        a disk that can be full for one process
     CLOCK       a clock for each process
     SYNC        synchronous replication
+    REPLICAS    a replica for each primary
+    FAILOVER    replicas, and enough sentinels or other primaries to vote for one
+    MAJORITY    so many sentinels that a majority remains without one of them
+    PEERS       more than one server
     """
 
     NONE = 0
@@ -36,6 +44,10 @@ class Ability(Flag):
     DISK = auto()
     CLOCK = auto()
     SYNC = auto()
+    REPLICAS = auto()
+    FAILOVER = auto()
+    MAJORITY = auto()
+    PEERS = auto()
 
 
 @attrs.frozen
@@ -70,18 +82,35 @@ class Target:
     group       the servers, with all their faults
     shards      the first and last slot of each primary at the start
     processes   the servers as scenarios name them; none before start()
+    failover_timeout_s  after this time without an answer, a node counts as failed
+    has_relay           whether clients reach the servers through the relay
+    primary_name        the name by which sentinels know the primary, without a cluster
+    key_prefix          the beginning of all keys that the drill writes
+    workers_use_proxy   whether client() goes through the proxy, if there is one
     """
 
-    def __init__(self, group: ServerGroup, primaries: int, needs: Ability) -> None:
+    key_prefix = "trivet-drill:"
+    primary_name = PRIMARY_NAME
+    workers_use_proxy = False
+
+    def __init__(self, group: BreakableGroup, primaries: int, needs: Ability) -> None:
         group.uses_links = bool(needs & (Ability.LINKS | Ability.ISOLATION))
         group.uses_clocks = bool(needs & Ability.CLOCK)
+        group.relays_proxy = True
         self.group = group
+        self.is_cluster = plan_of(group).shape.is_cluster
+        self.has_relay = group.uses_links and not group.backend.has_own_network and links.is_available()
         self.shards = slot_ranges(primaries)
         self.processes: Sequence[Process] = ()
+        self.failover_timeout_s = plan_of(group).shape.down_after_ms / MS_PER_S
+        self._password = plan_of(group).options.password or None
+        self._lender = Lender(group, "trivet drill")
+        self._lending = ExitStack()
 
     def start(self) -> None:
         """Start all servers, and return when they are healthy."""
         self.group.start()
+        self._lending.enter_context(self._lender)
         primaries = len(self.shards)
         self.processes = [
             Process(
@@ -94,32 +123,53 @@ class Target:
         ]
 
     def close(self) -> None:
+        self._lending.close()
         self.group.close()
 
     def restore(self) -> None:
         self.group.restore()
 
+    def kill(self, process: Process) -> None:
+        self.group.kill(port_of(process))
+
+    def pause(self, process: Process) -> None:
+        self.group.pause(port_of(process))
+
+    def resume(self, process: Process) -> None:
+        self.group.resume(port_of(process))
+
+    def restart(self, process: Process) -> None:
+        self.group.restart(port_of(process))
+
+    def shard_of(self, slot: int) -> int:
+        """Return the index of the shard that had a slot at the start."""
+        return shard_of(slot, self.shards)
+
+    def options_of(self, process: Process) -> Options:
+        """Return the options of a direct connection to a server. Sentinels have no password."""
+        return Options(password=None if process.is_sentinel else self._password, protocol=2)
+
     def client(self, options: OptionArguments) -> BaseClient[bytes]:
         """Return a client that finds the primaries as applications do."""
-        if isinstance(self.group, LocalSentinels):
-            sentinels = [self.address_for_clients(each) for each in self.processes if each.is_sentinel]
-            return SentinelClient(sentinels).client(PRIMARY_NAME, **options)
+        plan, options = plan_of(self.group), {**options, "password": self._password}
+        if plan.proxies and self.workers_use_proxy:
+            return Client(LOOPBACK, plan.proxies[0].port, **options)
         nodes = [self.address_for_clients(each) for each in self.processes if not each.is_sentinel]
-        return ClusterClient(nodes, **options)
+        if self.is_cluster:
+            return ClusterClient(nodes, **options)
+        if sentinels := [self.address_for_clients(each) for each in self.processes if each.is_sentinel]:
+            return SentinelClient(sentinels, client_name=options.get("client_name")).client(
+                self.primary_name, **options
+            )
+        return Client(nodes[0].host, nodes[0].port, **options)
 
     def environment(self) -> dict[str, str]:
-        """Return the variables by which an application finds the servers now."""
-        port = urlsplit(self.group.url).port
-        node = next(process for process in self.processes if process.address.port == port)
-        variables = {"REDIS_URL": f"redis://{self.address_for_clients(node)}"}
-        if isinstance(self.group, LocalSentinels):
-            variables |= sentinel_variables(
-                self.address_for_clients(each) for each in self.processes if each.is_sentinel
-            )
-        return variables
+        """Return the variables by which an application finds the servers now, as under `trivet run`."""
+        return self._lender.variables()
 
     def client_of(self, process: Process, options: OptionArguments) -> BaseClient[bytes]:
         """Return a client that reaches only this node, over a link that no fault changes."""
+        options = {**options, "password": self._password}
         return Client(process.address.host, process.address.port, **options)
 
     def address_for_clients(self, process: Process) -> Address:

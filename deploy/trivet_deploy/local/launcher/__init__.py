@@ -2,6 +2,7 @@
 
 control             kills, pauses, resumes and restarts single servers
 known               finds the clusters on this machine
+temporary           reaches the servers of the `trivet run` or drill around this process
 lifecycle           the steps of `trivet up` and `trivet down`
 members             finds the nodes that were added or removed
 reconfiguration     changes the files of a stopped cluster for other ports and options

@@ -52,11 +52,11 @@ def test_a_drill_that_fails_does_not_stop_the_others(
 ) -> None:
     started = []
 
-    def make(settings: Mapping[str, str], _needs: Ability) -> Target:
+    def make(_kind: TargetKind, settings: Mapping[str, str], _needs: Ability) -> Target:
         started.append(settings)
         raise error
 
-    monkeypatch.setitem(TARGETS, "processes", TargetKind("none", make, TARGETS["processes"].abilities))
+    monkeypatch.setattr(TargetKind, "make", make)
     result = CliRunner().invoke(drill, ["kill-primary", "pause-primary", "--report", str(tmp_path)])
     assert result.exit_code == 1
     assert len(started) == 2
@@ -65,7 +65,7 @@ def test_a_drill_that_fails_does_not_stop_the_others(
 
 
 def test_a_report_that_cannot_be_written_is_an_error_before_the_first_drill(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(TARGETS, "processes", None)
+    monkeypatch.delattr(TargetKind, "make")
     result = CliRunner().invoke(drill, ["kill-primary", "--report", "/proc/drills"])
     assert result.exit_code == 1
     assert result.output == "Error: cannot write to /proc/drills: No such file or directory\n"
