@@ -1,4 +1,5 @@
-# The image for nodes, sentinels, proxies, whole clusters (`up`) and `form`. Build it from the project's folder:
+# The image for nodes, sentinels, proxies, whole clusters (`up`), servers for tests (`faults`) and `form`.
+# Build it from the project's folder:
 #
 #     docker build -f deploy/image/Dockerfile -t trivet .
 #

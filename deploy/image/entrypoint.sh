@@ -3,6 +3,12 @@
 # The tools read that variable themselves.
 set -eu
 password=${TRIVET_PASSWORD:-}
+# Some CI systems can give a service variables, but no command. `up` is the image's default.
+if [ -n "${TRIVET_COMMAND:-}" ] && [ "${*:-up}" = up ]; then
+    set -f
+    # shellcheck disable=SC2086
+    set -- $TRIVET_COMMAND
+fi
 command=${1:-up}
 [ $# = 0 ] || shift
 
@@ -24,6 +30,18 @@ up)
     ?*) echo "TRIVET_REPLICATION_MODE is sync or async" >&2 && exit 2 ;;
     esac
     set -- --dir /data/cluster --bind '*' --password "$password" "$@"
+    ;;
+faults)
+    [ -n "${TRIVET_FAULTS_TOKEN:-}" ] || { echo "faults needs a token: set TRIVET_FAULTS_TOKEN to a random word" >&2 && exit 2; }
+    case ${TRIVET_REPLICATION_MODE:-async} in
+    sync) set -- --sync "$@" ;;
+    async) ;;
+    *) echo "TRIVET_REPLICATION_MODE is sync or async" >&2 && exit 2 ;;
+    esac
+    # The servers last as long as this script. Tools wait for its line, which is that of Redis.
+    idle='trap "exit 0" TERM INT; echo "Ready to accept connections"; sleep infinity & wait'
+    command=run
+    set -- --faults --faults-bind 0.0.0.0 --faults-port 6999 --port 7000 --password "$password" "$@" -- sh -c "$idle"
     ;;
 node)
     # Without a cluster, a node saves its role in its configuration file. So its first start copies the file to the volume.

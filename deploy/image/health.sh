@@ -39,6 +39,8 @@ if [ $# != 0 ]; then
     exit
 fi
 case " $(tr '\0' ' ' </proc/1/cmdline)" in
+# Servers that a test has broken on purpose must not get the container restarted.
+*" --faults "*) trivet fault list >/dev/null ;;
 *" sentinel "* | *" trivet-sentinel "*) replies 26379 '^master[0-9]*:.*status=ok' info sentinel ;;
 *" up "*) cluster_serves ;;
 *" proxy "* | *" trivet-proxy "*) replies 6379 '^primary_address:.*:[0-9]' proxy info ;;

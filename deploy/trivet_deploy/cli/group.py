@@ -17,6 +17,7 @@ _COMMANDS = {
     "up": ("trivet_deploy.cli.up:up", "Start a whole cluster, or its processes that have died."),
     "down": ("trivet_deploy.cli.status:down", "Stop a cluster that `trivet up` started."),
     "run": ("trivet_deploy.cli.run:run", "Run a command with servers that last only as long as it does."),
+    "fault": ("trivet_deploy.cli.fault:fault", "Cause and heal faults inside `trivet run --faults`."),
     "status": ("trivet_deploy.cli.status:status", "Show the roles and states of a cluster's servers."),
     "list": ("trivet_deploy.cli.status:list_command", "Show the clusters on this machine."),
     "cli": ("trivet_deploy.cli.prompt:prompt", "Open a prompt that follows redirections."),

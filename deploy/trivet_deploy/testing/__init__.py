@@ -17,4 +17,5 @@ in_process/     what these two share
 blocks          faults that last for a `with` block
 ending          the result or exception of a function, for a caller that waits elsewhere
 faults/         how faults are caused
+remote/         the same faults over HTTP, for tests in other languages
 """
