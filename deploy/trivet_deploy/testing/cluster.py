@@ -291,7 +291,18 @@ class _View:
 
 def _read_view(server: Server) -> _View:
     shards = parse_shards(server.call("CLUSTER", "SHARDS"), server.address)
+    if not server.backend.is_trivet and not all(shard.slots for shard in shards):
+        # After a failover, Redis 7.2.4 lists a shard with the slots of its former primary, which has none.
+        views = parse_nodes(server.call("CLUSTER", "NODES"), server.address)
+        shards = [shard if shard.slots else _with_slots(shard, views) for shard in shards]
     return _View(shards, _roles(shards))
+
+
+def _with_slots(shard: Shard, views: Sequence[NodeView]) -> Shard:
+    """Return the shard with the slots that its nodes have in a reply to CLUSTER NODES."""
+    ids = {node.id for node in shard.nodes}
+    ranges = [text.split("-") for view in views if view.id in ids for text in view.slots if not text.startswith("[")]
+    return attrs.evolve(shard, slots=tuple((int(bounds[0]), int(bounds[-1])) for bounds in ranges))
 
 
 def _own_problem(server: Server) -> str:

@@ -19,6 +19,7 @@ from redis.sentinel import Sentinel
 
 from tests.support.forms import always_on_processes
 from tests.support.processes import require_redis_server, wait_until
+from tests.support.tools import conda_program
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError
 from trivet_deploy.local.supervisor.owner import supervisor
 from trivet_deploy.local.supervisor.processes import identify
@@ -281,3 +282,13 @@ def test_the_faults_of_several_servers_need_a_node(form) -> None:
         with pytest.raises(LocalServerError, match="there are several servers: name one"), cluster.killed():
             pass
         assert {node.state for node in cluster.nodes} == {"running"}
+
+
+@pytest.mark.release
+def test_the_primary_is_found_although_redis_lists_its_shard_without_slots():
+    with LocalCluster(server=conda_program("redis-server", "7.2.4")) as cluster:
+        # Redis takes the slots from one fixed node of a shard, so each of the two has to fail.
+        for _ in range(2):
+            (replica,) = cluster.replicas_of("a")
+            with cluster.primary_killed("a"):
+                wait_until(lambda port=replica.port: cluster.primary_of("a").port == port, 60, "the replica takes over")
