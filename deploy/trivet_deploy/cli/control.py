@@ -8,7 +8,7 @@ import trio
 
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
 from trivet_deploy.local.launcher import control
-from trivet_deploy.local.launcher.known import KnownCluster, find
+from trivet_deploy.local.launcher.known import KnownCluster, TemporaryCluster, find
 from trivet_deploy.local.launcher.plan import ServerPlan
 from trivet_deploy.tables import echo
 
@@ -27,7 +27,10 @@ def _command(act: Callable[[KnownCluster, ServerPlan], str], explanation: str) -
             cluster = find(port, folder, node)
             plan = cluster.state.plan
             server = control.find_server(plan, node) if node else trio.run(control.find_primary, plan, key or "")
-            echo(act(cluster, server))
+            if isinstance(cluster, TemporaryCluster):
+                echo(control.ask_owner(act.__name__, cluster, server))
+            else:
+                echo(act(cluster, server))
 
     return command
 

@@ -11,20 +11,30 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import NotReady
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.launcher.control import ControlError
-from trivet_deploy.local.launcher.known import NotFound
+from trivet_deploy.local.launcher.known import NotFound, find_temporary
 from trivet_deploy.local.launcher.lifecycle import LaunchError, StopError
 from trivet_deploy.local.launcher.plan import PlanError
 from trivet_deploy.local.launcher.state import StateError
+from trivet_deploy.local.launcher.temporary import NAMING_ADVICE
 from trivet_wire.connection import ErrorReply
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 
 def cluster_options(command: F) -> F:
-    """Let a command choose a cluster that `trivet up` has started. Without these options, it is the only one."""
+    """Let a command choose a cluster. Without these options, find() takes the temporary one, or else the only one."""
     port = click.option("--port", type=click.IntRange(1, 65535), help="Port of any server of the cluster.")
     folder = click.option("--dir", "folder", type=click.Path(path_type=Path), help="Folder of the cluster.")
     return port(folder(command))
+
+
+def refuse_temporary(port: int | None, folder: Path | None, instead: str) -> None:
+    """Raise ClickException if a command that starts or stops a whole cluster would mean temporary servers."""
+    if (cluster := find_temporary(port, folder)) is not None:
+        raise click.ClickException(
+            f"here, the servers are those of `{cluster.servers.owner}`, which starts and ends them itself. {instead}. "
+            f"{NAMING_ADVICE}"
+        )
 
 
 @contextmanager

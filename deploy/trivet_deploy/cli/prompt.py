@@ -30,9 +30,9 @@ def prompt(command: tuple[str, ...], port: int | None, folder: Path | None) -> N
     with errors_shown():
         cluster = find(port, folder)
         plan = cluster.state.plan
-        running = [server.port for server in (*plan.proxies, *plan.nodes) if server.name in cluster.running]
+        running = [server.port for server in (*plan.proxies, *plan.nodes) if server.name in cluster.running_names]
         if not running:
-            raise click.ClickException("no node runs: `trivet up` starts them")
+            raise click.ClickException(f"no node runs: {cluster.start_advice}")
     port = port if port in running else running[0]
     program = _program(cluster, port)
     if program is None:

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from contextlib import suppress
 from pathlib import Path
 
 import attrs
@@ -12,9 +13,9 @@ from rich.table import Table
 
 from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.waits import distinct
-from trivet_deploy.cli.directory_options import cluster_options, errors_shown
+from trivet_deploy.cli.directory_options import cluster_options, errors_shown, refuse_temporary
 from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.known import find, read_clusters
+from trivet_deploy.local.launcher.known import NotFound, find, find_temporary, read_clusters
 from trivet_deploy.local.launcher.lifecycle import stop, wipe
 from trivet_deploy.local.launcher.status import OK, gather, status_table
 from trivet_deploy.tables import Terminal, echo
@@ -30,6 +31,7 @@ def down(port: int | None, folder: Path | None, delete: bool) -> None:
     or if it was killed because it made no progress.
     """
     with errors_shown():
+        refuse_temporary(port, folder, "`trivet kill NODE` ends one of them")
         cluster = find(port, folder)
         with state_file.locked(cluster.folder):
             running = cluster.running
@@ -70,6 +72,9 @@ def status(port: int | None, folder: Path | None, as_json: bool) -> None:
 @click.command("list")
 def list_command() -> None:
     """Show all clusters of this user on this machine that `trivet up` started."""
+    with suppress(NotFound):
+        if (around := find_temporary(None, None)) is not None:
+            echo(f"here, commands mean the temporary servers of `{around.servers.owner}` on port {around.port}")
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     for heading in ("port", "nodes", "sentinels", "running", "folder"):
         table.add_column(heading, overflow="fold")

@@ -16,7 +16,7 @@ from trivet_deploy.admin.cluster.formation import NotReady
 from trivet_deploy.admin.queries.sync_view import ASYNC, SYNC, promise
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import observe
-from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.cli.directory_options import errors_shown, refuse_temporary
 from trivet_deploy.cli.server_options import parse_setting, server_options
 from trivet_deploy.local.launcher import members, renames, settings
 from trivet_deploy.local.launcher import state as state_file
@@ -124,6 +124,7 @@ def up(
     """
     given = {name for name in options if context.get_parameter_source(name) is not ParameterSource.DEFAULT}
     with errors_shown():
+        refuse_temporary(options["port"], folder, "`trivet restart NODE` starts one that has died")
         is_default = folder is None and "port" not in given
         if is_default:
             # --fresh deletes only the cluster that the options name.

@@ -28,9 +28,11 @@ def watch(server: str | None, port: int | None, folder: Path | None, **connectio
     """
     if server is None:
         cluster = find_cluster(port, folder, connection["tls"])
-        if not cluster.running:
-            raise click.ClickException(f"the cluster in {cluster.folder} is not running: `trivet up` starts it")
+        if not cluster.running_names:
+            raise click.ClickException(f"the cluster in {cluster.folder} is not running: {cluster.start_advice}")
         watched = watched_of(cluster.state.plan)
+        if not watched.sentinels and not cluster.state.plan.shape.is_cluster:
+            raise click.ClickException("there are no failovers to watch without a cluster or sentinels")
     else:
         target = choose_target(server=server, port=port, folder=folder, **connection)
         options = target.options

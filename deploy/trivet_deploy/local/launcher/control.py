@@ -10,9 +10,9 @@ import trio
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
-from trivet_deploy.local.launcher import members
+from trivet_deploy.local.launcher import members, temporary
 from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.known import KnownCluster
+from trivet_deploy.local.launcher.known import KnownCluster, TemporaryCluster
 from trivet_deploy.local.launcher.lifecycle import StopError, launch, stop
 from trivet_deploy.local.launcher.plan import AddedNode, ClusterPlan, ServerPlan
 from trivet_deploy.local.supervisor.port_holders import holder_of
@@ -103,6 +103,24 @@ def restart(cluster: KnownCluster, server: ServerPlan) -> str:
     return f"started {server.name} (process {started.processes[server.name].pid})"
 
 
+def ask_owner(verb: str, cluster: TemporaryCluster, server: ServerPlan) -> str:
+    """Do to a temporary server what the function named `verb` does to others. Also raises LocalServerError."""
+    if verb != "restart" and server.name not in cluster.running_names:
+        raise _not_running(server)
+    temporary.act(verb, server.port)
+    name = f"{server.name} of `{cluster.servers.owner}`"
+    return {
+        "kill": f"killed {name}\n{_way_back(server)}",
+        "pause": f"paused {name}\n`trivet resume {server.name}` lets it continue",
+        "resume": f"{name} continues",
+        "restart": f"started {name}",
+    }[verb]
+
+
+def _not_running(server: ServerPlan) -> ControlError:
+    return ControlError(f"{server.name} does not run: `trivet restart {server.name}` starts it")
+
+
 def _way_back(server: ServerPlan) -> str:
     if isinstance(server, AddedNode):
         return "`trivet up` has not started this node: start it again with the command that you used"
@@ -136,5 +154,5 @@ def _running(cluster: KnownCluster, server: ServerPlan) -> ProcessId:
         return trio.run(_process_of, server, cluster.state.plan)
     process = cluster.running.get(server.name)
     if process is None:
-        raise ControlError(f"{server.name} does not run: `trivet restart {server.name}` starts it")
+        raise _not_running(server)
     return process

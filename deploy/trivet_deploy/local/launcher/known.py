@@ -1,17 +1,20 @@
 """Finds the clusters of this user on this machine.
 
-Each has a folder with a state file. Those outside the default place have a symbolic link there.
+Each has a folder with a state file. Those outside the default place have a symbolic link there. Inside `trivet run`
+or a drill, a command means the temporary servers, and gets a cluster of `trivet up` only by naming its port or folder.
 """
 
 import contextlib
 import itertools
 import shlex
 import zlib
+from collections.abc import Collection
 from pathlib import Path
 
 import attrs
 
-from trivet_deploy.local.launcher import members
+from trivet_deploy.errors import LocalServerError
+from trivet_deploy.local.launcher import members, temporary
 from trivet_deploy.local.launcher import state as state_file
 from trivet_deploy.local.launcher.ports import FIRST_PORT
 from trivet_deploy.local.launcher.state import ClusterState, StateError
@@ -38,9 +41,52 @@ class KnownCluster:
     def running(self) -> dict[str, ProcessId]:
         return self.state.running()
 
+    @property
+    def running_names(self) -> Collection[str]:
+        return self.running.keys()
+
+    @property
+    def start_advice(self) -> str:
+        """Return how to start servers that do not run."""
+        return "`trivet up` starts the servers"
+
     def has_port(self, port: int) -> bool:
         plan = self.state.plan
         return port in plan.listening_ports(plan.own_servers) or any(node.port == port for node in plan.added)
+
+
+@attrs.frozen
+class TemporaryCluster(KnownCluster):
+    """The servers of the `trivet run` or drill around this process. Their folder has no state file."""
+
+    servers: temporary.TemporaryServers
+
+    @property
+    def running_names(self) -> Collection[str]:
+        return self.servers.running
+
+    @property
+    def start_advice(self) -> str:
+        return "`trivet restart NODE` starts a server"
+
+
+def find_temporary(port: int | None, folder: Path | None) -> TemporaryCluster | None:
+    """Return the temporary servers around this process, unless there are none or the arguments name others.
+
+    Raises NotFound if they are meant, but have ended. A command that outlives them must not hit another cluster.
+    """
+    if not temporary.is_inside():
+        return None
+    try:
+        servers = temporary.describe()
+    except LocalServerError as error:
+        if port is None and folder is None:
+            raise NotFound(str(error)) from error
+        return None
+    cluster = TemporaryCluster(servers.folder, servers.state, servers)
+    if folder is not None:
+        return cluster if folder.resolve() == cluster.folder.resolve() else None
+    return cluster if port is None or cluster.has_port(port) else None
 
 
 def remember(folder: Path) -> None:
@@ -119,8 +165,10 @@ def usual_folder() -> Path:
 def find(port: int | None, folder: Path | None, server: str | None = None) -> KnownCluster:
     """Return the cluster in a folder, the one with a port, the one with a server of this name, or the only one.
 
-    Raises NotFound, and StateError if the folder contains something else.
+    Temporary servers come first. Raises NotFound, and StateError if the folder contains something else.
     """
+    if (around := find_temporary(port, folder)) is not None:
+        return around
     if folder is not None:
         state = members.load(folder)
         if state is None:

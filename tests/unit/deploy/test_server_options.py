@@ -1,0 +1,96 @@
+"""The options for servers that `trivet up`, `run` and `drill` share, and the servers that they stand for."""
+
+import attrs
+import pytest
+from click.testing import CliRunner
+
+from trivet_deploy.cli.drill import drill
+from trivet_deploy.cli.run import run
+from trivet_deploy.cli.server_options import ServerChoice
+from trivet_deploy.cli.up import up
+from trivet_deploy.drills.targets.kinds import TARGETS, TargetKind
+from trivet_deploy.testing.layout import Layout
+
+
+def layout_of(line):
+    name, *words = line.split()
+    values = {"run": run, "drill": drill}[name].make_context(name, [*words, "all"]).params
+    return ServerChoice.take(values).applied_to(TARGETS[values["target"]].layout if name == "drill" else Layout())
+
+
+def test_all_three_commands_read_the_same_line_alike():
+    line = "--no-cluster --primaries 1 --replicas 2 --sentinels 5 --proxy --sync --port 7 --password p --set hz=5"
+    expected = ServerChoice(False, 1, 2, 5, True, True, 7, "p", ("hz=5",), 300)
+    for command, rest in ((up, []), (run, ["true"]), (drill, ["all"])):
+        values = command.make_context("", [*line.split(), "--down-after-ms", "300", *rest]).params
+        assert ServerChoice.take({"server": None, **values}) == expected
+    layout = expected.applied_to(Layout())
+    assert attrs.astuple(layout, recurse=False)[1:] == ("trivet", True, True, "p", 7, {"hz": "5"})
+    assert layout.shape.down_after_ms == 300
+
+
+@pytest.mark.parametrize(
+    ("line", "servers"),
+    [
+        ("run", "Trivet with 1 primary"),
+        ("run --replicas 0", "Trivet with 1 primary"),
+        ("run --sentinels 0", "Trivet with 1 primary"),
+        ("run --replicas 2", "Trivet with 1 primary, 2 replicas, 3 sentinels"),
+        ("run --no-cluster", "Trivet with 1 primary, 1 replica, 3 sentinels"),
+        ("run --proxy --replicas 0", "Trivet with 1 primary, 3 sentinels, 1 proxy"),
+        ("run --primaries 1", "Trivet as a cluster with 1 primary, 1 replica"),
+        ("run --cluster --sync", "Trivet as a cluster with 3 primaries, 3 replicas, 3 sentinels"),
+        ("run --server valkey --set only-valkey-has=it", "valkey-server with 1 primary"),
+        ("drill", "Trivet as a cluster with 3 primaries, 3 replicas, 3 sentinels"),
+        ("drill --replicas 2 --sentinels 0", "Trivet as a cluster with 3 primaries, 6 replicas"),
+        ("drill --proxy", "Trivet with 1 primary, 1 replica, 3 sentinels, 1 proxy"),
+        ("drill --no-cluster --replicas 0", "Trivet with 1 primary"),
+        ("drill --server redis", "redis-server as a cluster with 3 primaries, 3 replicas"),
+        ("drill --target redis --server valkey", "valkey-server with 1 primary, 1 replica, 3 sentinels"),
+    ],
+)
+def test_the_servers_of_a_command_line(line, servers):
+    assert str(layout_of(line)) == servers
+
+
+@pytest.mark.parametrize("target", ["processes", "no-cluster", "redis", "redis-cluster"])
+def test_a_target_without_further_options_keeps_its_servers(target):
+    assert TargetKind(layout_of(f"drill --target {target}")) == TARGETS[target]
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("all --cluster --proxy", "cannot serve a cluster"),
+        ("all --no-cluster --primaries 2", "exactly one primary"),
+        ("all --proxy --sentinels 0", "needs at least one sentinel"),
+        ("all --sync --replicas 0", "needs a replica"),
+        ("all --sync --set appendonly=no", "needs appendonly yes"),
+        ("all --wait --replicas 0", "it has no replicas"),
+        ("all --port 65000", "port is a number from 1 to"),
+        ("all --down-after-ms 0", "at least 1"),
+        ("all --server simulated", "expected trivet, redis"),
+        ("all --server /no/such/server", "is not installed"),
+        ("all --target docker --replicas 0", "cannot take --replicas"),
+        ("frameworks --no-cluster", "does not take --cluster/--no-cluster"),
+        ("restart-primary --set AppendOnly=yes", "needs appendonly no"),
+    ],
+)
+def test_a_drill_says_why_it_cannot_run(line, reason, monkeypatch):
+    monkeypatch.delattr(TargetKind, "make")
+    result = CliRunner().invoke(drill, line)
+    assert result.exit_code in (1, 2)
+    assert reason in " ".join(result.output.split())
+
+
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [
+        ("port", "use --port"),
+        ("cluster-enabled", "use --no-cluster or --cluster"),
+        ("tls-port", "only `trivet up` has --tls"),
+    ],
+)
+def test_a_refused_setting_recommends_only_options_that_the_command_has(name, advice):
+    result = CliRunner().invoke(run, ["--set", f"{name}=1", "true"])
+    assert (result.exit_code, result.output) == (1, f"Error: --set cannot change {name}: {advice}\n")
