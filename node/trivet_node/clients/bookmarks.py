@@ -1,32 +1,11 @@
 """The clients that get bookmarks regularly. server/replication/bookmarks.py has the theory."""
 
 from collections import OrderedDict
-from typing import Final, final
+from typing import final
 
 from mypy_extensions import i64
 
 from trivet_node.clients.client import Client
-
-EVENTS_MARK: Final = b"trivet-events"
-
-
-@final
-class SharedEvents:
-    """The two parts of notify-keyspace-events: see server/connections/shared_events.py."""
-
-    def __init__(self) -> None:
-        # None until a proxy has set a value.
-        self.shared: bytes | None = None
-        self.is_unsent: bool = False
-        # None while the setting is still that of the node's start.
-        self.own: str | None = None
-
-    def changes(self) -> list[bytes]:
-        """Return the arguments of the PINGs that give another node the shared value."""
-        return [] if self.shared is None else [EVENTS_MARK + self.shared]
-
-    def aux_fields(self) -> list[tuple[bytes, bytes]]:
-        return [] if self.shared is None else [(EVENTS_MARK, self.shared)]
 
 
 @final
@@ -42,7 +21,6 @@ class BookmarkedClients:
         self.incomplete_until: int = -1
         # When this node has stopped being a primary with synchronous replication, or 0.
         self.stepped_down_at_ms: int = 0
-        self.events: SharedEvents = SharedEvents()
 
     def oldest(self) -> Client:
         return self.clients[next(iter(self.clients))]

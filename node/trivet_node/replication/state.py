@@ -12,7 +12,27 @@ from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.recovery import EmptyStart, Recovery
 from trivet_node.replication.replicas import Replicas
 from trivet_node.replication.role import Role
+from trivet_node.replication.writes import EVENTS_MARK
 from trivet_wire.lineage import Position
+
+
+@final
+class SharedEvents:
+    """The two parts of notify-keyspace-events: see server/connections/shared_events.py."""
+
+    def __init__(self) -> None:
+        # None until a proxy has set a value.
+        self.shared: bytes | None = None
+        self.is_unsent: bool = False
+        # None while the setting is still that of the node's start.
+        self.own: str | None = None
+
+    def changes(self) -> list[bytes]:
+        """Return the arguments of the PINGs that give another node the shared value."""
+        return [] if self.shared is None else [EVENTS_MARK + self.shared]
+
+    def aux_fields(self) -> list[tuple[bytes, bytes]]:
+        return [] if self.shared is None else [(EVENTS_MARK, self.shared)]
 
 
 @final
@@ -31,6 +51,7 @@ class Replication:
         self.replicas: Replicas = Replicas(changes)
         # The clients with the flag WITHHELD: see server/output.py.
         self.withheld: list[Client] = []
+        self.shared_events: SharedEvents = SharedEvents()
         self.failover: Failover = Failover()
         self.recovery: Recovery = Recovery()
         # None if this node has loaded data, has been given a primary, or has dropped the history of its start.

@@ -9,11 +9,11 @@ see only the commands. If in doubt they count a write, which at worst makes a sh
 
 from typing import Final
 
-from trivet_node.clients.bookmarks import EVENTS_MARK
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.search.catalog import FORGET, STORE
 from trivet_node.values.expiring_hash import ExpiringHash
 
+EVENTS_MARK: Final = b"trivet-events"
 _DATALESS: Final[frozenset[bytes]] = frozenset(
     [b"PING", b"REPLCONF", b"SELECT", b"PUBLISH", b"SPUBLISH", b"MULTI", b"EXEC", b"ping", b"publish", b"spublish"]
 )

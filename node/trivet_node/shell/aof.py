@@ -319,7 +319,7 @@ class AofFiles(AofControl):
             return self._saver.new_writer(is_aof_base=True, in_frames=in_frames)
         annotation = time_annotation(int(server.keyspace.now_ms)) if server.config.aof_timestamp_enabled else b""
         pings = [record.encoded for record in server.sessions.records()] + server.scripts.shared.changes()
-        pings += server.search.catalog.changes() + server.bookmarks.events.changes()
+        pings += server.search.catalog.changes() + server.replication.shared_events.changes()
         return AofWriter(server.keyspace, server.scripts.libraries.codes(), annotation, pings)
 
     async def _separate(self, base: Path, snapshot: Path) -> None:

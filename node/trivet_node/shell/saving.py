@@ -80,7 +80,7 @@ class KeyspaceSaver:
             aux_fields.append((MARK, server.sessions.encode()))
         if scripts := server.scripts.shared.encode():
             aux_fields.append((SCRIPTS_MARK, scripts))
-        aux_fields += server.search.aux_fields() + server.bookmarks.events.aux_fields()
+        aux_fields += server.search.aux_fields() + server.replication.shared_events.aux_fields()
         config = server.config
         keeps_usage = config.maxmemory_policy.endswith(("-lru", "-lfu"))
         options = WriterOptions(config.rdbchecksum, config.rdbcompression, keeps_usage, in_frames)

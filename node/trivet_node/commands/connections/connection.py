@@ -6,7 +6,6 @@ it logs in, and the parser limits the size of its requests.
 
 from typing import Final
 
-from trivet_node.clients.bookmarks import EVENTS_MARK
 from trivet_node.clients.client import (
     CLOSE_AFTER_REPLY,
     CLUSTER_ASKING,
@@ -24,6 +23,7 @@ from trivet_node.clients.client import (
 )
 from trivet_node.command import ALLOW_BUSY, FAST, LOADING, NO_AUTH, NOSCRIPT, STALE, Command, CommandError
 from trivet_node.receipts.records import MARK
+from trivet_node.replication.writes import EVENTS_MARK
 from trivet_node.scripting.shared import SCRIPTS_MARK
 from trivet_node.search.catalog import SEARCH_MARK
 from trivet_node.server.connections import shared_events

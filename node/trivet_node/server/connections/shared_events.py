@@ -8,10 +8,10 @@ A node adds the shared classes to its own. For example, with `Kg` in its configu
 it uses `gxKE`. So no record in an old file can switch off the events that the operator has configured.
 """
 
-from trivet_node.clients.bookmarks import EVENTS_MARK
 from trivet_node.clients.client import Client
 from trivet_node.config.kinds import SettingError
 from trivet_node.config.settings import SETTINGS
+from trivet_node.replication.writes import EVENTS_MARK
 from trivet_node.server.connections.notifications import update_event_classes
 from trivet_node.server.propagation import propagate
 from trivet_node.server.state import Server
@@ -21,7 +21,7 @@ from trivet_wire.replies import encode_command
 
 def note_config_set(server: Server, client: Client) -> None:
     """Note that a client has set notify-keyspace-events. While a value is shared, any client can replace it."""
-    events, value = server.bookmarks.events, server.config.notify_keyspace_events
+    events, value = server.replication.shared_events, server.config.notify_keyspace_events
     is_proxy = client.wants_bookmarks and not client.takes_refusals
     if server.role.is_primary and server.cluster is None and (is_proxy or events.shared):
         events.own, events.shared, events.is_unsent = "", value.encode(), True
@@ -31,7 +31,7 @@ def note_config_set(server: Server, client: Client) -> None:
 
 def tick(server: Server) -> None:
     """Propagate a new value. CONFIG SET cannot, because it also runs while the stream must not grow."""
-    events = server.bookmarks.events
+    events = server.replication.shared_events
     if events.is_unsent and server.propagation.enabled:
         server.propagation.add_keyless(encode_command([b"PING", *events.changes()]))
         server.propagation.has_write = True
@@ -43,7 +43,7 @@ def apply(server: Server, value: bytes) -> None:
     """Apply a value from the primary or from a file. A node of a cluster has no proxy, and ignores it."""
     if server.cluster is not None:
         return
-    events, config = server.bookmarks.events, server.config
+    events, config = server.replication.shared_events, server.config
     own = config.notify_keyspace_events if events.own is None else events.own
     try:
         config.notify_keyspace_events = SETTINGS["notify-keyspace-events"].parse([own + to_text(value)], own)
