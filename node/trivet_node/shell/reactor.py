@@ -211,11 +211,11 @@ class Reactor(SocketControl):
     def note_busy(self) -> None:
         continue_period(self.engine.server)
         client = client_to_notify(self.engine.server)
-        if client is not None:
-            for entry in [each for each in self._sockets.values() if each.client is client]:
-                # The unfinished reply is still in `client.reply`, so the push overtakes it as a whole.
-                entry.add_unsent(encode_bookmark(BUSY, b""))
-                self._send_unsent(entry)
+        entry = None if client is None else self._sockets.get(client.fd)
+        if entry is not None:
+            # The unfinished reply is still in `client.reply`, so the push overtakes it as a whole.
+            entry.add_unsent(encode_bookmark(BUSY, b""))
+            self._send_unsent(entry)
 
     def answer_sentinels(self) -> None:
         server = self.engine.server
@@ -338,14 +338,16 @@ class Reactor(SocketControl):
         output.prepare(server)
         server.flushed_offset = server.replication.history.offset
         for replica in server.replication.replicas.connected:
-            if replica.client.flags & PENDING != 0:
-                server.pending.remove(replica.client)
-                self._flush_client(replica.client)
+            self._flush_ahead(replica.client)
         while server.replication.witnesses:
-            witness = server.replication.witnesses.pop()
-            if witness.flags & PENDING != 0 and witness in server.pending:
-                server.pending.remove(witness)
-                self._flush_client(witness)
+            self._flush_ahead(server.replication.witnesses.pop())
+
+    def _flush_ahead(self, client: Client) -> None:
+        """Flush a client before the others in Server.pending, if it is among them."""
+        pending = self.engine.server.pending
+        if client.flags & PENDING != 0 and client in pending:
+            pending.remove(client)
+            self._flush_client(client)
 
     def _end_busy_period(self, period: BusyPeriod) -> None:
         """Long work can also run outside a burst, for example when a pause ends, and can answer blocked clients."""
