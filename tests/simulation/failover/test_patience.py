@@ -132,6 +132,13 @@ def test_work_that_begins_outside_a_burst_has_the_same_limit(simulate):
     check_replaced(system, ending)
 
 
+def test_a_replica_whose_link_has_just_broken_replaces_a_busy_primary(simulate):
+    system = simulate(attrs.evolve(PLAIN, settings={"busy-failover-timeout": 1000}))
+    ending = begin_work(system, 15_000, ("CLIENT", "KILL", "TYPE", "replica"), ("BLPOP", "{b}list", "0.001"))
+    system.expect(lambda: system.nodes[1].is_primary, "a failover", 10_000)
+    check_replaced(system, ending)
+
+
 def test_a_silent_primary_still_lets_its_script_be_killed(simulate):
     system = simulate(attrs.evolve(VOTING, settings={"busy-failover-timeout": 1000, "busy-reply-threshold": 2000}))
     primary, replica, *_ = system.nodes
@@ -144,8 +151,13 @@ def test_a_silent_primary_still_lets_its_script_be_killed(simulate):
 
 @pytest.mark.parametrize(
     ("shape", "timeout_ms", "durations_ms"),
-    [(PLAIN, 0, [24_000]), (PLAIN, 3000, [2500] * 3), (attrs.evolve(VOTING, replicas=0), 1000, [5000])],
-    ids=["no limit", "each command has its own time", "no replica"],
+    [
+        (PLAIN, 0, [24_000]),
+        (PLAIN, 3000, [2500] * 3),
+        (attrs.evolve(VOTING, replicas=0), 1000, [5000]),
+        (attrs.evolve(PLAIN, replicas=0), 1000, [5000]),
+    ],
+    ids=["no limit", "each command has its own time", "no replica", "no replica and no cluster"],
 )
 def test_a_busy_primary_stays(simulate, shape, timeout_ms, durations_ms):
     system = simulate(shape)

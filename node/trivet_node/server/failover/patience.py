@@ -3,7 +3,7 @@
 A failover would not help against a command of a few seconds: its client would repeat it on the successor. So a busy
 node answers sentinels and the cluster bus. But it serves no client meanwhile, so this patience has two ends:
 
-- After `busy-failover-timeout`, a primary falls silent, and is replaced like one that hangs.
+- After `busy-failover-timeout`, a primary with a replica falls silent, and is replaced like one that hangs.
 - An operator's order does not wait for the work. PONG tells the sentinels that the node is busy, so SENTINEL FAILOVER
   promotes a replica without it. For CLUSTER FAILOVER, see cluster/manual_failover.py.
 """
@@ -16,6 +16,7 @@ from trivet_node.clients.client import Client
 from trivet_node.server import cluster
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.quoting import quoted
+from trivet_wire.units import MS_PER_S
 
 _LOGGED_AFTER_MS: Final = 2000
 # An operator's order replaces a busy primary after 3.75 s at the earliest.
@@ -69,9 +70,13 @@ def end_period(server: Server, period: BusyPeriod) -> None:
 
 
 def _may_be_replaced(server: Server) -> bool:
-    """In a cluster, the silence of a primary without a replica could only take the other shards down, too."""
+    """Without a replica, silence only does harm: sentinels turn clients away, and other shards go down, too."""
     if server.cluster is None:
-        return server.role.is_primary
+        replication = server.replication
+        # After a broken link or a promotion, a replica may be about to connect. It cannot while this node is busy.
+        alone_ms = int(server.keyspace.now_ms) - replication.no_replicas_since_ms
+        has_replica = len(replication.replicas.connected) != 0 or alone_ms <= server.config.repl_timeout * MS_PER_S
+        return server.role.is_primary and has_replica
     state = server.cluster.state
     return state.myself.is_voter() and any(not each.is_failing() for each in state.replicas_of(state.myself))
 
