@@ -3,6 +3,7 @@
     documents.py                  the value of a key: text if it is small, else a tree
     trees.py sizes.py             trees of plain Python objects; their memory
     text.py text_errors.py        between text and tree; what is wrong with a text
+    pieces.py                     parses a long text in steps
     paths.py                      what callers need to parse a path, and to find its matches
     path_parser.py steps.py       the grammar of paths; what each step and each filter selects
     regex.py budget.py            regular expressions in linear time; the limit on the work of a path

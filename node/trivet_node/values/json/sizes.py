@@ -82,6 +82,7 @@ def _object_bytes(members: dict[str, Any]) -> i64:
     is_record = len(members) <= RECORD_MEMBERS
     for name in members:
         if not (is_record and _is_shared(name)):
+            PROGRESS.step()
             size += _string_bytes(name)
     return size
 

@@ -14,9 +14,10 @@ from typing import Final, final
 from mypy_extensions import i64
 
 from trivet_node.values.json.errors import JsonError, decoded
+from trivet_node.values.json.pieces import parse_in_pieces
 from trivet_node.values.json.text_errors import describe_error
 from trivet_node.values.json.trees import MAX_DEPTH, nests_deeper
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 
 # The limit on a reply that can be much larger than its document: by indentation, or by matches inside other matches.
 MAX_REPLY_BYTES: Final = 128 * 1024 * 1024
@@ -29,6 +30,7 @@ _NEGATIVE_ZERO: Final = re.compile(rb"-0(?![^\s,\]}])")
 _INTEGER_MIN: Final = -(2**63)
 _UNSIGNED_MAX: Final = 2**64 - 1
 _LONG_TEXT_BYTES: Final = 64 * 1024
+_AT_ONCE_MAX_BYTES: Final = 1024 * 1024
 
 
 @final
@@ -59,16 +61,20 @@ _CODEC: Final = _Codec()
 
 def parse_json(text: bytes, max_depth: int = MAX_DEPTH) -> object:
     """Return the tree of a text from outside. Raises JsonError."""
-    shape = text.translate(_SHAPE)
     try:
-        tree = parse_canonical(text)
-        if _has_long_integer(shape) or _NEGATIVE_ZERO.search(text) is not None:
-            tree = json.loads(text, parse_int=_integer_or_float)
+        tree = parse_in_pieces(text, _parse_at_once) if len(text) > _AT_ONCE_MAX_BYTES else _parse_at_once(text)
     except (ValueError, OverflowError, RecursionError):
         decoded(text)
         raise JsonError(describe_error(text, max_depth)) from None
-    if len(text) > 2 * max_depth and shape.count(b"[") > max_depth and nests_deeper(tree, max_depth):
+    if len(text) > 2 * max_depth and text.count(b"[") + text.count(b"{") > max_depth and nests_deeper(tree, max_depth):
         raise JsonError(describe_error(text, max_depth))
+    return tree
+
+
+def _parse_at_once(text: bytes) -> object:
+    tree = parse_canonical(text)
+    if _has_long_integer(text.translate(_SHAPE)) or _NEGATIVE_ZERO.search(text) is not None:
+        tree = json.loads(text, parse_int=_integer_or_float)
     return tree
 
 
@@ -101,7 +107,20 @@ def require_reply_room(values: list[object]) -> None:
 
 def copy_tree(tree: object) -> object:
     """Return a tree that shares no container with `tree`."""
-    return parse_canonical(json_text(tree)) if isinstance(tree, (dict, list)) else tree
+    PROGRESS.step()
+    # Comprehensions would double the depth of the stack.
+    if isinstance(tree, list):
+        elements: list[object] = []
+        for value in with_progress(tree):
+            elements.append(copy_tree(value) if isinstance(value, (dict, list)) else value)
+        return elements
+    if isinstance(tree, dict):
+        members: dict[str, object] = tree.copy()
+        for name, value in with_progress(tree.items()):
+            if isinstance(value, (dict, list)):
+                members[name] = copy_tree(value)
+        return members
+    return tree
 
 
 def utf8_length(string: str) -> int:

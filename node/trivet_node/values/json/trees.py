@@ -5,7 +5,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 
 # A command may nest this many arrays and objects: with the value in the innermost, that makes 128 levels.
 MAX_DEPTH: Final = 127
@@ -46,7 +46,7 @@ def nests_deeper(tree: object, allowed: i64) -> bool:
     if allowed <= 0:
         return True
     PROGRESS.step()
-    for child in children(tree):  # noqa: SIM110 (a generator would double the depth of the stack)
+    for child in with_progress(children(tree)):
         if isinstance(child, (dict, list)) and nests_deeper(child, allowed - 1):
             return True
     return False
@@ -56,7 +56,7 @@ def count_values(tree: object) -> i64:
     """Return the number of values in a tree, with the tree itself."""
     PROGRESS.step()
     count: i64 = 1
-    for child in children(tree):
+    for child in with_progress(children(tree)):
         count += count_values(child) if isinstance(child, (dict, list)) else 1
     return count
 

@@ -2,6 +2,7 @@
 
 import gc
 import json
+import random
 import tracemalloc
 
 import pytest
@@ -9,7 +10,8 @@ import pytest
 from tests.support.work import lines_run
 from trivet_node.values.json.documents import JsonDocument, parse_document
 from trivet_node.values.json.errors import JsonError
-from trivet_node.values.json.text import json_text, parse_json
+from trivet_node.values.json.pieces import parse_in_pieces
+from trivet_node.values.json.text import copy_tree, json_text, parse_json
 
 
 @pytest.mark.parametrize(
@@ -130,3 +132,45 @@ def test_the_figure_of_a_tree_is_near_its_real_memory(text: bytes) -> None:
         tracemalloc.stop()
     # The traced sizes lack the allocator's rounding.
     assert 0.9 * real < document.memory_bytes() < 1.35 * real
+
+
+def random_text(source, depth):
+    strings = ['""', '"a"', '"],{"', r'"\\"', r'"\",\\\"["', '"é,"']
+    if depth == 0 or source.random() < 0.2:
+        return source.choice([*strings, "1", "-0", " 2.5e3 ", "null"])
+    values = [random_text(source, depth - 1) for _ in range(source.randrange(5))]
+    if source.random() < 0.5:
+        return "[" + ", ".join(values) + "]"
+    return "{" + ",".join(f"{source.choice(strings)}:{value}" for value in values) + "}"
+
+
+def outcome(parse, *arguments):
+    try:
+        return json_text(parse(*arguments))
+    except (ValueError, JsonError):
+        return None
+
+
+def test_pieces_give_the_same_tree_and_refuse_the_same_texts() -> None:
+    source = random.Random(1)
+    for _ in range(400):
+        whole = random_text(source, 4).encode()
+        at = source.randrange(len(whole))
+        damaged = whole[:at] + bytes([source.choice(b'[]{},:"\\ ')]) + whole[at + source.randrange(2) :]
+        assert outcome(parse_json, whole)
+        for text in (whole, damaged, whole[: at + 1], whole + b",1"):
+            assert outcome(parse_in_pieces, text, parse_json, source.choice([1, 9, 60])) == outcome(parse_json, text)
+
+
+def test_a_long_text_has_the_same_limit_of_depth() -> None:
+    text = b'["%b",' % (b"x" * 10_000) * 127 + b"-0" + b"]" * 127
+    assert json_text(parse_json(text)) == text.replace(b"-0", b"-0.0")
+    with pytest.raises(JsonError, match="recursion limit exceeded at line 1"):
+        parse_json(b"[%b]" % text)
+
+
+def test_a_copy_shares_no_container() -> None:
+    tree = {"a": [1, {"b": []}]}
+    copy = copy_tree(tree)
+    copy["a"][1]["b"].append(2)
+    assert (tree, copy) == ({"a": [1, {"b": []}]}, {"a": [1, {"b": [2]}]})
