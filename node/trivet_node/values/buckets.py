@@ -26,7 +26,6 @@ In contrast to one large dict:
 (Litwin, "Linear hashing"; Redis: dict.c dictScan.)
 """
 
-from collections.abc import Iterable
 from random import Random
 from typing import Final, cast, final
 
@@ -35,10 +34,10 @@ from mypy_extensions import i32, i64, mypyc_attr
 
 from trivet_node.values import bucket_packs
 from trivet_node.values.allocation import NUMBER_BYTES, REFERENCE_BYTES, bytes_object_size
-from trivet_node.values.bucket_packs import ENTRIES_MAX, ENTRY_MAX_BYTES
+from trivet_node.values.bucket_packs import ENTRIES_MAX, ENTRY_MAX_BYTES, HEAD_BYTES
 from trivet_node.values.draws import draw_texts
-from trivet_node.values.hashing import stable_hash
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.hashing import hash_of_part, stable_hash
+from trivet_node.values.progress import PROGRESS, release, with_progress
 
 # The weight of a table is the length of its packs, plus this much for each key.
 _KEY_WEIGHT: Final = 48
@@ -179,7 +178,7 @@ class Buckets:
         index = self._index(hashed)
         pack = self._pack(index)
         at, start = bucket_packs.find(pack, hashed, key)
-        is_short = isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES
+        is_short = isinstance(value, bytes) and _is_short(key, value)
         old: object = value
         if at < 0:
             old = self._spilled(index, key)
@@ -209,28 +208,41 @@ class Buckets:
             self._split_bucket()
         return old
 
-    def fill(self, items: Iterable[tuple[bytes, object]], count: i64, packed_bytes: i64) -> None:
-        """Store `count` distinct keys in an empty table, with neither searches nor moves between buckets.
+    def fill(self, keys: list[bytes], values: list[object]) -> None:
+        """Store keys with their values in an empty table. A repeated key gets one of its values.
 
-        `packed_bytes` is the length of the short keys with their values and heads.
+        This is faster than put(), because each pack is stored and counted only once.
         """
-        while packed_bytes + _KEY_WEIGHT * count > _SPLIT_WEIGHT * len(self._lengths):
-            self._split_bucket()
+        weight: i64 = _KEY_WEIGHT * len(keys)
+        for key, value in zip(with_progress(keys), values, strict=True):
+            if isinstance(value, bytes) and _is_short(key, value):
+                weight += HEAD_BYTES + len(key) + len(value)
+        self._reset_buckets(weight // _SPLIT_WEIGHT + 1)
+        others = self._fill_packs(keys, values)
+        for key, value in with_progress(others):
+            self.put(key, value)
+        release(others)
+        self.trim()
+
+    def _fill_packs(self, keys: list[bytes], values: list[object]) -> list[tuple[bytes, object]]:
+        """Store the keys that fit into the packs of an empty table, and are surely not repeated. Return the others."""
         packs, lengths = [b""] * len(self._lengths), [0] * len(self._lengths)
-        for key, value in items:
-            PROGRESS.step()
-            hashed = stable_hash(key)
-            index = self._index(hashed)
-            lengths[index] += 1
-            if isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES and lengths[index] <= ENTRIES_MAX:
-                packs[index] = bucket_packs.added(packs[index], hashed, key, value)
-            else:
-                self._put_spilled(index, key, value)
-        for place, pack in enumerate(packs):
-            PROGRESS.step()
+        others: list[tuple[bytes, object]] = []
+        for key, value in zip(with_progress(keys), values, strict=True):
+            if isinstance(value, bytes) and _is_short(key, value):
+                hashed = hash_of_part(key, 0, len(key))
+                index = self._index(hashed)
+                pack = packs[index]
+                if lengths[index] < ENTRIES_MAX and pack.find(key) < 0:
+                    packs[index] = bucket_packs.added(pack, hashed, key, value)
+                    lengths[index] += 1
+                    continue
+            others.append((key, value))
+        for place, pack in enumerate(with_progress(packs)):
             self._store(place, pack)
             self._set_length(place, lengths[place])
-        self.size = count
+        self.size = len(keys) - len(others)
+        return others
 
     def reserve(self, more: i64) -> None:
         """Make room for `more` keys like the present ones, if those are few. That is faster than splitting buckets.
@@ -241,6 +253,16 @@ class Buckets:
             return
         count = more * (self._weight() + _KEY_WEIGHT) // (self.size + 1) // _SPLIT_WEIGHT
         pages = self._pages
+        self._reset_buckets(count)
+        for page in pages:
+            for pack in page.packs:
+                PROGRESS.step()
+                self._insert_packed(pack)
+            for spill in page.spills:
+                self._insert_spilled(spill)
+
+    def _reset_buckets(self, count: i64) -> None:
+        """Replace all buckets by `count` empty ones."""
         self._pages = []
         left: i64 = count
         while left > 0:
@@ -253,12 +275,6 @@ class Buckets:
         self._round = 1
         while 2 * self._round <= count:
             self._round *= 2
-        for page in pages:
-            for pack in page.packs:
-                PROGRESS.step()
-                self._insert_packed(pack)
-            for spill in page.spills:
-                self._insert_spilled(spill)
 
     def trim(self) -> None:
         """Remove unused buckets after reserve()."""
@@ -405,7 +421,7 @@ class Buckets:
         """Add a key to its bucket, which lacks it. Return the new length of the bucket."""
         index = self._index(hashed)
         length = i64(self._lengths[index]) + 1
-        if isinstance(value, bytes) and len(key) + len(value) <= ENTRY_MAX_BYTES and length <= ENTRIES_MAX:
+        if isinstance(value, bytes) and _is_short(key, value) and length <= ENTRIES_MAX:
             self._store(index, bucket_packs.added(self._pack(index), hashed, key, value))
         else:
             self._put_spilled(index, key, value)
@@ -553,6 +569,10 @@ class Buckets:
             self._examined_largest = 0
         self._examined_largest = max(self._examined_largest, i64(self._lengths[self._examined]))
         self._examined += 1
+
+
+def _is_short(key: bytes, value: bytes) -> bool:
+    return len(key) + len(value) <= ENTRY_MAX_BYTES
 
 
 def _dict_bytes(spill: dict[bytes, object]) -> i64:

@@ -20,13 +20,13 @@ def hash_of_part(text: bytes, start: i64, stop: i64) -> i64:
     """Return stable_hash(text[start:stop]) without a copy."""
     length = stop - start
     mixed: i64 = 0
-    position = start + 8
-    while position < stop:
-        mixed = _mix(mixed ^ _word(text, position - 8))
-        position += 8
     if length >= 8:
-        # The last eight bytes. Some of them may have been mixed before.
-        mixed = _mix(mixed ^ _word(text, stop - 8))
+        # The last eight bytes may overlap those before them.
+        last = stop - 8
+        while start < stop:
+            word = read_i64_le(text, start if start < last else last)
+            mixed = _mix(mixed ^ (word & _BITS_62) ^ ((word >> 62) & 3))
+            start += 8
     elif length >= 4:
         # The first and the last four bytes.
         mixed = _mix(i64(read_i32_le(text, start)) & _BITS_32) ^ (i64(read_i32_le(text, stop - 4)) & _BITS_32)
@@ -36,12 +36,6 @@ def hash_of_part(text: bytes, start: i64, stop: i64) -> i64:
             mixed = (mixed << 8) | byte
             start += 1
     return _mix(mixed ^ (length << 32))
-
-
-def _word(key: bytes, position: i64) -> i64:
-    """Return eight bytes of `key` as a number of 62 bits."""
-    word = read_i64_le(key, position)
-    return (word & _BITS_62) ^ ((word >> 62) & 3)
 
 
 def _mix(value: i64) -> i64:

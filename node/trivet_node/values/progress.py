@@ -14,6 +14,7 @@ There is one object in a process. If several nodes share the process, each attac
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import chain, islice
 from typing import Any, Final, TypeVar, final
 
 from mypy_extensions import i64
@@ -78,13 +79,16 @@ def report_progress() -> None:
 
 def with_progress(items: Collection[T]) -> Iterable[T]:
     """Return the items for one loop, which then reports its progress if they are many."""
-    return items if len(items) < _UNREPORTED_ITEMS else _stepping(items)
+    return items if len(items) < _UNREPORTED_ITEMS else chain.from_iterable(_reported_parts(items))
 
 
-def _stepping(items: Iterable[T]) -> Iterator[T]:
-    for item in items:
-        PROGRESS.step()
-        yield item
+def _reported_parts(items: Collection[T]) -> Iterator[Iterable[T]]:
+    """Yield the items in parts, so that no Python code runs for a single item."""
+    rest = iter(items)
+    for _ in range(len(items) // _STEPS):
+        yield islice(rest, _STEPS)
+        PROGRESS.report()
+    yield rest
 
 
 def release(items: list[T]) -> None:

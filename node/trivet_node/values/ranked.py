@@ -206,8 +206,8 @@ class Ranked:
         if len(block.members) > BLOCK_MAX:
             self._split_block(index)
 
-    def extend(self, pairs: list[tuple[float, bytes]]) -> None:
-        """Add ordered pairs to an empty structure."""
+    def extend(self, pairs: list[tuple[bytes, float]]) -> None:
+        """Add members with their scores, in order, to an empty structure."""
         length: i64 = len(pairs)
         start: i64 = 0
         while start < length:
@@ -217,10 +217,10 @@ class Ranked:
                 self.blocks.clear()
                 self._first_scores = vec[float]()
                 self._lengths = vec[i64]()
-            scores = vec[float]([score for score, _ in part])
-            self.blocks.append(Block(scores, [member for _, member in part], self._owner))
+            scores = vec[float]([score for _, score in part])
+            self.blocks.append(Block(scores, [member for member, _ in part], self._owner))
             self._member_bytes += _members_bytes(self.blocks[-1].members)
-            self._first_scores = append(self._first_scores, part[0][0])
+            self._first_scores = append(self._first_scores, part[0][1])
             self._lengths = append(self._lengths, len(part))
             start += _FILL_SIZE
         self.size = length

@@ -188,8 +188,8 @@ class Set(Value):
 
     def _convert_to_table(self, members: list[bytes]) -> None:
         buckets = Buckets()
-        for member in members:
-            buckets.put(member, b"")
+        empty: list[object] = [b""]
+        buckets.fill(members, empty * len(members))
         self.buckets = buckets
         self.pack = listpack.EMPTY
 
@@ -210,7 +210,8 @@ def from_members(members: list[bytes], max_intset_entries: i64) -> Set:
     if count > min(max_intset_entries, _LARGEST_INTSET) or (count > 0 and parse_integer(members[0]) is None):
         created.leave_intset()
         if count > _PACKED_MEMBERS:
-            created._convert_to_table([])
+            created._convert_to_table(members)
+            return created
     created.add_all(members, 0, max_intset_entries)
     return created
 

@@ -6,7 +6,7 @@ ranks the pairs. A large set remains large, as in Redis. All ranges are converte
 """
 
 import math
-from collections.abc import Iterator
+from operator import itemgetter
 from typing import Final, cast, final
 
 from librt.strings import BytesWriter, read_f64_le, write_f64_le
@@ -15,7 +15,6 @@ from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack, zset_packs
 from trivet_node.values.allocation import bytes_object_size, instance_bytes
-from trivet_node.values.bucket_packs import HEAD_BYTES
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.digests import ZSET_TYPE, hash_of_digest, mix_pair, mix_type
 from trivet_node.values.doubles import score_at
@@ -30,7 +29,10 @@ from trivet_wire.replies import format_double
 UNCHANGED: Final = 0
 ADDED: Final = 1
 UPDATED: Final = 2
-_SCORE_BYTES: Final = 8
+_MEMBER: Final = itemgetter(0)
+_SCORE: Final = itemgetter(1)
+# Sorting this many members needs no report of progress.
+_FEW_TIES: Final = 1000
 
 
 @final
@@ -246,19 +248,20 @@ class SortedSet(Value):
     def unpack(self) -> None:
         """Convert to a large set."""
         if self.order is None:
-            self._store_large([(score, member) for member, score in self.items()])
+            items = self.items()
+            self._store_large(items, items)
             self.pack = b""
 
-    def _store_large(self, pairs: list[tuple[float, bytes]]) -> None:
-        """Replace the contents by a large set of ordered pairs."""
+    def _store_large(self, items: list[tuple[bytes, float]], ordered: list[tuple[bytes, float]]) -> None:
+        """Replace the contents by a large set. `ordered` has the same items, but is slower to read from memory."""
+        members = [member for member, _ in with_progress(items)]
+        values = [_stored(member, score) for member, score in with_progress(items)]
         scores = Buckets()
-        packed_bytes: i64 = 0
-        for _, member in with_progress(pairs):
-            if len(member) <= COPIED_MAX_BYTES:
-                packed_bytes += HEAD_BYTES + len(member) + _SCORE_BYTES
-        scores.fill(_stored_items(pairs), len(pairs), packed_bytes)
+        scores.fill(members, values)
+        release(members)
+        release(values)
         order = Ranked()
-        order.extend(pairs)
+        order.extend(ordered)
         self.scores = scores
         self.order = order
 
@@ -270,11 +273,6 @@ def _stored(member: bytes, score: float) -> object:
     out = BytesWriter()
     write_f64_le(out, score)
     return out.getvalue()
-
-
-def _stored_items(pairs: list[tuple[float, bytes]]) -> Iterator[tuple[bytes, object]]:
-    for score, member in pairs:
-        yield member, _stored(member, score)
 
 
 def _score_of(stored: object) -> float:
@@ -299,13 +297,38 @@ def from_listpack(pack: bytes) -> SortedSet:
 def from_items(items: list[tuple[bytes, float]], limits: EncodingLimits) -> SortedSet:
     """Return a set for distinct members with scores, in any order."""
     PROGRESS.report()
-    pairs = sort_in_runs([(score, member) for member, score in with_progress(items)])
+    ordered = in_order(items)
     if all_fit(items, limits):
-        return SortedSet(zset_packs.build(pairs))
+        return SortedSet(zset_packs.build([(score, member) for member, score in ordered]))
     large = SortedSet(b"")
-    large._store_large(pairs)
-    release(pairs)
+    large._store_large(items, ordered)
+    release(ordered)
     return large
+
+
+def in_order(items: list[tuple[bytes, float]]) -> list[tuple[bytes, float]]:
+    """Return members with scores, sorted by score and then by member. Python compares tuples much more slowly."""
+    ordered = sort_in_runs(items, _SCORE)
+    start = stop = 0
+    previous = 0.0
+    for _, score in with_progress(ordered):
+        if score != previous:
+            _sort_ties(ordered, start, stop)
+            start, previous = stop, score
+        stop += 1
+    _sort_ties(ordered, start, stop)
+    return ordered
+
+
+def _sort_ties(items: list[tuple[bytes, float]], start: int, stop: int) -> None:
+    if stop - start > _FEW_TIES:
+        ties = items[start:stop]
+        ordered = sort_in_runs(ties, _MEMBER)
+        release(ties)
+        items[start:stop] = ordered
+        release(ordered)
+    elif stop - start > 1:
+        items[start:stop] = sorted(items[start:stop])
 
 
 _SORTED_SET_BYTES: Final = instance_bytes(SortedSet(b""))

@@ -136,6 +136,9 @@ def _union(server: Server, database: Database, keys: list[bytes]) -> Set:
         if members is not None and members.is_intset and result.is_intset:
             result = from_intset(intset.union(result.pack, members.pack), limit)
         elif members is not None:
+            if members.buckets is not None and len(members) > max(limit, len(result)):
+                # The result cannot be an intset, and the copy of a table costs nearly nothing.
+                result, members = members.copy(), result
             for member in members.members():
                 PROGRESS.step()
                 result.add(member, limit)

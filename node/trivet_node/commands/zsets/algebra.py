@@ -14,9 +14,9 @@ from trivet_node.commands.arguments import INTEGER_MAX, double, integer, integer
 from trivet_node.commands.zsets.lookup import reply_pairs, store_zset
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.state import Server
-from trivet_node.values.progress import PROGRESS, release, sort_in_runs, with_progress
+from trivet_node.values.progress import PROGRESS, release, with_progress
 from trivet_node.values.sets import Set
-from trivet_node.values.zsets import SortedSet, from_items
+from trivet_node.values.zsets import SortedSet, from_items, in_order
 from trivet_wire import errors
 from trivet_wire.replies import format_double
 
@@ -140,28 +140,35 @@ class Operation:
         return found
 
     def _union(self) -> list[tuple[bytes, float]]:
+        if len(self.operands) == 1:
+            return self._weighted_items(self.operands[0])
         scores: dict[bytes, float] = {}
         for operand in self.operands:
-            items = operand.items()
-            for member, score in items:
-                PROGRESS.step()
-                weighted = _zero_if_nan(self._weighted(operand, score))
+            PROGRESS.step_items(operand.size())
+            items = self._weighted_items(operand)
+            for member, score in with_progress(items):
                 known = scores.get(member)
-                scores[member] = weighted if known is None else self._combine(known, weighted)
+                scores[member] = score if known is None else self._combine(known, score)
             release(items)
         return _take_items(scores)
 
     def _intersection(self) -> list[tuple[bytes, float]]:
-        first = self.operands[0]
         found: list[tuple[bytes, float]] = []
-        items = first.items()
+        items = self._weighted_items(self.operands[0])
         for member, score in items:
             PROGRESS.step()
-            total = self._total(member, _zero_if_nan(self._weighted(first, score)))
+            total = self._total(member, score)
             if total is not None:
                 found.append((member, total))
         release(items)
         return found
+
+    def _weighted_items(self, operand: Operand) -> list[tuple[bytes, float]]:
+        items = operand.items()
+        if operand.weight != 1.0 or self.aggregate == _COUNT:
+            for index, (member, score) in enumerate(with_progress(items)):
+                items[index] = (member, _zero_if_nan(self._weighted(operand, score)))
+        return items
 
     def _total(self, member: bytes, total: float) -> float | None:
         """Return the aggregated score of a member, or None if an operand does not have it.
@@ -205,10 +212,7 @@ def _take_items(scores: dict[bytes, float]) -> list[tuple[bytes, float]]:
     """Return the items of a dict that nobody needs any more. A large one is emptied step by step."""
     if len(scores) <= _ITEMS_AT_ONCE:
         return list(scores.items())
-    items: list[tuple[bytes, float]] = []
-    while scores:
-        PROGRESS.step()
-        items.append(scores.popitem())
+    items = [scores.popitem() for _ in with_progress(range(len(scores)))]
     items.reverse()
     return items
 
@@ -242,10 +246,10 @@ def _reply_result(client: Client, arguments: list[bytes], kind: i64, name: bytes
     operation = Operation(client.database, arguments, 1, kind, name)
     operation.parse_options(arguments, 2 + len(operation.operands), False)
     items = operation.result()
-    pairs = sort_in_runs([(score, member) for member, score in with_progress(items)])
-    members = [member for _, member in with_progress(pairs)]
+    pairs = in_order(items)
+    members = [member for member, _ in with_progress(pairs)]
     if operation.with_scores:
-        reply_pairs(client.reply, members, [score for score, _ in with_progress(pairs)])
+        reply_pairs(client.reply, members, [score for _, score in with_progress(pairs)])
     else:
         client.reply.bulk_array(members)
     release(members)

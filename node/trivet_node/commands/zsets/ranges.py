@@ -28,7 +28,7 @@ from trivet_node.server.state import Server
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.progress import release, with_progress
-from trivet_node.values.zsets import SortedSet, all_fit, from_items
+from trivet_node.values.zsets import SortedSet, all_fit, fits, from_items
 
 
 @final
@@ -154,7 +154,11 @@ def _to_zset(selection: Selection, limits: EncodingLimits) -> SortedSet:
     else:
         zset = SortedSet(listpack.EMPTY)
         for member, score in with_progress(items):
+            if not fits(len(zset) + 1, len(member), limits):
+                break
             zset.add(member, score, limits)
+        items[: len(zset)] = zset.items()
+        zset = from_items(items, limits)
     release(items)
     return zset
 

@@ -169,6 +169,8 @@ def test_packs_without_entries_are_none() -> None:
         # An integer stored as a string could not be found.
         (16, [string(b"\x0d\0\0\0\2\0\x811\x02\x81x\x02\xff")], "listpack"),
         (5, [b"\x02", *[string(b"a"), struct.pack("<d", 2.5)] * 2], "a member twice"),
+        (5, [b"\x02", *[string(b"a" * 65), bytes(8)] * 2], "a member twice"),
+        (5, [b"\x03", *[string(b"a"), bytes(8)] * 2, string(b"b" * 65), bytes(8)], "a member twice"),
         (5, [b"\x01", string(b"a"), struct.pack("<d", math.nan)], "not a number"),
         (3, [b"\x01", string(b"a"), b"\xfd"], "not a number"),
         (3, [b"\x01", string(b"a"), b"\x03abc"], "not a number"),

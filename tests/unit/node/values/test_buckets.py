@@ -212,6 +212,17 @@ def test_reserved_buckets_are_used_or_removed(stored: int) -> None:
     assert copy.size == 10
 
 
+def test_a_table_is_filled_with_keys_of_all_kinds() -> None:
+    model = {**dict.fromkeys(colliding_keys(), b"7"), b"": b"", b"long" * 70: b"x", b"number": 1.5, b"short": b"y"}
+    buckets = Buckets()
+    buckets.fill([*model] * 2, [*model.values()] * 2)
+    assert sorted(buckets.keys()) == sorted(model)
+    assert {key: buckets.get(key) for key in model} == model
+    assert buckets.size == sum(buckets.bucket_lengths()) == len(model)
+    assert buckets.memory_bytes() == buckets.recount_bytes()
+    assert all(buckets.pop(key) for key in model)
+
+
 def test_a_copy_is_its_own() -> None:
     buckets = table(1000)
     copy = buckets.copy()

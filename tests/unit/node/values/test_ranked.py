@@ -67,7 +67,7 @@ def test_as_a_sorted_list(seed: int) -> None:
 def test_a_structure_filled_at_once_is_the_same() -> None:
     model = [(score / 4, b"%d" % score) for score in range(5000)]
     ranked = Ranked()
-    ranked.extend(model)
+    ranked.extend([(member, score) for score, member in model])
     check_blocks(ranked)
     assert pairs_of(ranked) == model
     assert ranked.rank(300.25, b"") == 1201
@@ -79,7 +79,7 @@ def test_a_structure_filled_at_once_is_the_same() -> None:
 
 def test_a_copy_is_a_structure_of_its_own() -> None:
     ranked = Ranked()
-    ranked.extend([(float(score), b"m") for score in range(2000)])
+    ranked.extend([(b"m", float(score)) for score in range(2000)])
     other = ranked.copy()
     other.remove_ranks(0, 1999)
     assert (ranked.size, other.size) == (2000, 1)

@@ -119,3 +119,9 @@ def test_ranges_by_member(entries: int) -> None:
     everything.low_is_open = everything.high_is_open = True
     assert zset.lex_ranks(everything, False) == (0, 4)
     assert SortedSet(listpack.EMPTY).lex_ranks(everything, False) == (0, 0)
+
+
+def test_a_new_set_orders_equal_scores_by_member() -> None:
+    scores = [*[0.0, -0.0] * 600, *[-1.0] * 5, 2.0, 3.0, 3.0]
+    items = [(b"%d" % (number * 7919 % 10_000), score) for number, score in enumerate(scores)]
+    assert repr(from_items(items, limits_of(2)).items()) == repr(sorted(items, key=lambda item: item[::-1]))
