@@ -34,6 +34,12 @@ _NO_KEY: Final = (
 _BUSY: Final = b"BUSYGROUP Consumer Group name already exists"
 _BAD_ENTRIES_READ: Final = b"ERR value for ENTRIESREAD must be positive or -1"
 _MOST_CREATE_ARGUMENTS: Final = 8
+# Redis propagates an XCLAIM for each entry. A million of them have 190 MB, and a node is silent while it copies those.
+# So after this many commands, entries with the same consumer, time and count share one.
+_SINGLE_CLAIMS_MAX: Final = 1000
+_IDS_PER_CLAIM: Final = 64
+# The number of arguments behind the IDs of a propagated XCLAIM.
+_CLAIM_OPTIONS: Final = 8
 
 
 @final
@@ -47,6 +53,9 @@ class GroupEffects:
         self._key: bytes = key
         self._name: bytes = name
         self._group: Group = group
+        # The number of further IDs that the last XCLAIM may get, and its consumer, time and count.
+        self._spare_ids: int = 0
+        self._last_claim: tuple[bytes, int, int] = (b"", 0, 0)
 
     def claim(self, entry_id: int, pending: Pending, text: bytes = b"") -> None:
         """Add an XCLAIM that makes an entry pending on replicas as it is here.
@@ -56,6 +65,11 @@ class GroupEffects:
         self.changes += 1
         if not self._is_propagated:
             return
+        if len(self.commands) >= _SINGLE_CLAIMS_MAX and self._joins_last_claim(pending):
+            command = self.commands[-1]
+            command.insert(-_CLAIM_OPTIONS, text or id_text(entry_id))
+            command[-1] = id_text(self._group.last_id)
+            return
         time, count = b"%d" % pending.delivered_ms, b"%d" % signed(pending.deliveries)
         self.commands.append(
             [
@@ -63,6 +77,15 @@ class GroupEffects:
                 *(b"RETRYCOUNT", count, b"FORCE", b"JUSTID", b"LASTID", id_text(self._group.last_id)),
             ]
         )
+
+    def _joins_last_claim(self, pending: Pending) -> bool:
+        """Count an entry for the last XCLAIM if it fits there, and else for a new one."""
+        claim = (pending.consumer, pending.delivered_ms, pending.deliveries)
+        if self._spare_ids > 0 and claim == self._last_claim and self.commands[-1][0] == b"XCLAIM":
+            self._spare_ids -= 1
+            return True
+        self._spare_ids, self._last_claim = _IDS_PER_CLAIM - 1, claim
+        return False
 
     def set_last_id(self) -> None:
         """Add an XGROUP SETID with the last ID that the group has read. (streamPropagateGroupID)"""

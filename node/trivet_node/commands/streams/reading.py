@@ -21,6 +21,7 @@ from trivet_node.commands.streams.lookup import read_stream, read_to_change
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.state import Server
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.stream_idle import has_idle
 from trivet_node.values.stream_ids import LARGEST_ID, SMALLEST_ID, id_text
 from trivet_node.values.streams import EntryCursor, Stream
@@ -155,6 +156,7 @@ class _StreamsReply:
             self._body.array(2)
         self._body.bulk(key)
         entries.append_to(self._body)
+        PROGRESS.step_items(entries.number)
 
     def finish(self) -> None:
         if self._reply.protocol == RESP2:
@@ -242,6 +244,7 @@ def _entries_after(client: Client, stream: Stream, last_read: int, count: int) -
     elif last_read < stream.last_id():
         walk = _walk_after(stream, last_read)
         while (count == 0 or entries.number < count) and walk.next():
+            PROGRESS.step()
             entries.add(walk.node)
     return entries
 

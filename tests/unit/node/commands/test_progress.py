@@ -1,12 +1,15 @@
 """Long commands report their progress, so that the node can answer others meanwhile."""
 
 import random
+import sys
 from collections import Counter
 from collections.abc import Iterator
+from itertools import pairwise
 
 import pytest
 
 from tests.support.node import TestNode
+from trivet_node.values.json.text import copy_tree, json_text, parse_json
 from trivet_node.values.progress import PROGRESS, encode_with_progress, release, sort_in_runs
 from trivet_wire.replies import encode_command
 
@@ -148,3 +151,47 @@ def test_sorting_in_runs_is_sorting(different: int) -> None:
         assert sort_in_runs(items, lambda item: item[0], reverse) == sorted(
             items, key=lambda item: item[0], reverse=reverse
         )
+
+
+@pytest.mark.usefixtures("reports")
+def test_a_large_document_is_parsed_and_copied_in_steps() -> None:
+    """The objects that are created between two reports show how much is done at once."""
+    tree = {"rows": [[f"{number:0200}"] for number in range(10_000)]}
+    text, blocks = json_text(tree), []
+    PROGRESS.listener = lambda: blocks.append(sys.getallocatedblocks())
+    for build, source in ((parse_json, text), (copy_tree, tree)):
+        PROGRESS.report()
+        built = build(source)
+        PROGRESS.report()
+        assert built == tree
+        del built
+    assert max(after - before for before, after in pairwise(blocks)) < 8000
+
+
+def test_many_deliveries_share_their_propagated_commands() -> None:
+    primary, replica = TestNode(), TestNode()
+    for each in (primary, replica):
+        for entry_id in IDS[:1300]:
+            each.call("XADD", "stream", entry_id, "field", "x")
+        each.run("XGROUP CREATE stream group 0")
+    primary.record_stream()
+    for line in (
+        "XREADGROUP GROUP group first STREAMS stream >",
+        "XCLAIM stream group first 0 1-1100 RETRYCOUNT 7",
+        "XDEL stream 1-1200 1-1201",
+        "XAUTOCLAIM stream group second 0 0 COUNT 1250",
+    ):
+        primary.run(line)
+        commands = primary.take_stream()
+        assert len(commands) < 1020
+        for command in commands:
+            replica.call(*command)
+        for question in ("XPENDING stream group - + 2000", "XINFO GROUPS stream"):
+            assert replica.run(question) == primary.run(question)
+
+
+def test_a_union_does_not_change_the_set_that_it_begins_with(node: TestNode) -> None:
+    node.run("SADD one 1")
+    assert node.run("SUNIONSTORE both one other") == 3001
+    assert node.run("SREM both name:1") == 1
+    assert node.run("SMISMEMBER other 1 name:1") == [0, 1]
