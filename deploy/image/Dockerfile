@@ -20,6 +20,8 @@ RUN useradd --system --user-group --home-dir /data --create-home trivet \
 COPY --from=installed /opt/trivet /opt/trivet
 COPY deploy/image/node.conf deploy/image/sentinel.conf /etc/trivet/
 ENV PATH=/opt/trivet/bin:$PATH PYTHONUNBUFFERED=1
+# For `trivet fault` in a container that runs `faults`. Nothing listens there otherwise.
+ENV TRIVET_FAULTS_URL=http://127.0.0.1:6999
 USER trivet
 WORKDIR /data
 VOLUME /data

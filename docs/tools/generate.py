@@ -9,6 +9,7 @@ _PARTS: Final = {
     "commands": ("docs.tools.command_facts", "docs.tools.commands_page"),
     "client": ("cluster_client.generate", "docs.tools.api_pages"),
     "settings": ("docs.tools.settings_page",),
+    "faults": ("docs.tools.faults_page",),
     "command-line": ("docs.tools.command_line_page",),
 }
 

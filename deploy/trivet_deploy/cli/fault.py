@@ -36,9 +36,8 @@ class FaultOptions:
     has_clocks: bool = False
 
     def prepare(self, group: "BreakableGroup") -> None:
-        """Call this before the group starts."""
-        if self.address is not None:
-            group.uses_links, group.uses_clocks = True, self.has_clocks
+        """Call this before the group starts. Without faults, clients need not pass the relay."""
+        group.uses_links, group.uses_clocks = self.address is not None, self.has_clocks
 
     @contextlib.contextmanager
     def served(self, group: "BreakableGroup") -> Iterator[dict[str, str]]:
@@ -85,9 +84,6 @@ def _token() -> str:
 def _url() -> str:
     if url := os.environ.get(URL_VARIABLE):
         return url
-    # `docker exec` and the health check have the variables of the container, but not those of `trivet run`.
-    if os.environ.get(TOKEN_VARIABLE):
-        return f"http://{LOOPBACK}:{table.CONTAINER_PORT}/{_token()}"
     raise click.ClickException(f"{URL_VARIABLE} is not set. Run this inside `trivet run --faults -- COMMAND`")
 
 
@@ -95,13 +91,15 @@ def _request(method: str, path: str, options: Mapping[str, Any]) -> Any:
     """Return the answer of the interface. Unlike urllib, http.client never hands the token to an HTTP_PROXY."""
     given = {name: value for name, value in options.items() if value not in (None, ()) and value is not False}
     timeout_s = _ANSWER_TIMEOUT_S + given.get(table.TIMEOUT.name, 0)
+    # In the image, the URL has no token: `docker exec` and the health check have only the container's variables.
+    headers = {"Authorization": f"Bearer {_token()}"} if os.environ.get(TOKEN_VARIABLE) else {}
     try:
         url = urlsplit(_url())
         if url.scheme != "http" or not url.hostname:
             raise click.ClickException(f"{URL_VARIABLE} must have the form http://HOST:PORT/TOKEN")
         query, body = (f"?{urlencode(given)}", None) if method == "GET" else ("", json.dumps(given))
         with contextlib.closing(http.client.HTTPConnection(url.hostname, url.port, timeout=timeout_s)) as connection:
-            connection.request(method, url.path.rstrip("/") + path + query, body)
+            connection.request(method, url.path.rstrip("/") + path + query, body, headers)
             response = connection.getresponse()
             answer = json.load(response)
     except (OSError, ValueError, http.client.HTTPException) as error:

@@ -5,6 +5,7 @@ from typing import Any, Final
 import click
 
 from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.cli.fault import FaultOptions, fault_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
 from trivet_deploy.local.foreground import run_in_foreground
 from trivet_deploy.testing.layout import DOWN_AFTER_MS, Layout
@@ -20,9 +21,10 @@ _NOT_FOUND: Final = 127
     cluster="one node", sentinels="3, or none in a cluster without --sync", port=0, down_after_ms=DOWN_AFTER_MS
 )
 @program_option
+@fault_options
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
-def run(context: click.Context, /, *, command: tuple[str, ...], **options: Any) -> None:
+def run(context: click.Context, /, *, command: tuple[str, ...], faults: FaultOptions, **options: Any) -> None:
     """Start servers, run COMMAND with their address in REDIS_URL, and remove the servers with their data.
 
     By default there is one node. Without --cluster or --primaries, any of --replicas, --sentinels, --proxy and --sync
@@ -33,10 +35,9 @@ def run(context: click.Context, /, *, command: tuple[str, ...], **options: Any) 
     """
     with errors_shown():
         group = ServerChoice.take(options).applied_to(Layout()).group()
-        # Nobody causes faults of links, so clients need not pass the relay.
-        group.uses_links = False
-        with group, Lender(group, "trivet run") as lender:
-            status = _run_command(command, lender.variables())
+        faults.prepare(group)
+        with group, Lender(group, "trivet run") as lender, faults.served(group) as variables:
+            status = _run_command(command, lender.variables() | variables)
     context.exit(status)
 
 

@@ -174,7 +174,8 @@ class Effects:
         with contextlib.ExitStack() as releases:
             for port in ports:
                 held = self._states.get((state, port)) or _State(partial(cause, port))
-                if not held.holders:
+                # `trivet restart` or `trivet resume` can have ended a state that a fault still holds.
+                if not held.holders or (state in ("dead", "paused") and servers[port].state not in (state, "dead")):
                     held.undo.enter_context(held.cause())
                     self._states[state, port] = held
                 held.holders += 1

@@ -14,8 +14,6 @@ from trivet_deploy.testing.faults.refusals import ERRORS
 
 URL_VARIABLE: Final = "TRIVET_FAULTS_URL"
 TOKEN_VARIABLE: Final = "TRIVET_FAULTS_TOKEN"
-# deploy/image/entrypoint.sh passes the same number.
-CONTAINER_PORT: Final = 6999
 _DAY_S: Final = 86_400
 _CENTURY_S: Final = 36_525 * _DAY_S
 

@@ -1,0 +1,89 @@
+"""The table has each fault of the kit, and the gateway replaces addresses but never data."""
+
+import inspect
+
+import pytest
+
+from docs.tools import faults_page
+from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
+from trivet_deploy.testing.remote.effects import Effects
+from trivet_deploy.testing.remote.gateway import Published, Translator
+from trivet_deploy.testing.remote.table import FAULTS
+
+NO_FAULTS = {
+    *("start", "close", "replace_by", "log", "new_logs", "proxy_info"),
+    # It runs a Python function in a simulation.
+    "worker",
+    # These have routes of their own.
+    *("restore", "clean", "flush", "wait_healthy", "primary_of", "replicas_of"),
+}
+METHODS = {
+    name: method
+    for group in (LocalServer, LocalSentinels, LocalCluster)
+    for name, method in inspect.getmembers(group, inspect.isfunction)
+    if not name.startswith("_")
+}
+
+
+def test_the_table_has_each_fault_of_the_kit():
+    assert METHODS.keys() - NO_FAULTS == {name for fault in FAULTS.values() for name in fault.kit}
+
+
+@pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
+def test_a_row_has_the_arguments_of_the_kit_and_of_its_effect(fault):
+    names = {each.name for each in fault.own_parameters} | ({"nodes"} if fault.default_nodes else set())
+    of_kit = inspect.signature(METHODS[fault.kit[0]]).parameters.keys() - {"self"}
+    assert {"nodes" if name == "node" else name for name in of_kit} <= names
+    inspect.signature(getattr(Effects, fault.name.replace("-", "_"))).bind(None, **dict.fromkeys(names))
+
+
+def test_the_page_of_faults_is_current():
+    assert faults_page.PAGE.read_text() == faults_page.faults_page(), "make docs writes it again"
+
+
+def encoded(value):
+    if isinstance(value, list):
+        return b"*%d\r\n" % len(value) + b"".join(map(encoded, value))
+    if isinstance(value, str):
+        return b"$%d\r\n%b\r\n" % (len(value), value.encode())
+    return b":%d\r\n" % value if isinstance(value, int) else value
+
+
+def translated(request, reply):
+    translator = Translator(Published("docker", {7000: 32768}), is_sentinel=request.startswith("sentinel"))
+    for byte in encoded(request.split()):
+        translator.from_client(bytes([byte]))
+    return b"".join(translator.from_server(bytes([byte])) for byte in encoded(reply))
+
+
+ID = "a" * 40
+WITH_ADDRESSES = {
+    "get moved": lambda host, port: f"-MOVED 7000 {host}:{port}\r\n".encode(),
+    "get asked": lambda host, port: f"-ASK 1 {host}:{port}\r\n".encode(),
+    "CLUSTER SLOTS": lambda host, port: [[0, 7000, [host, port, ID, ["ip", host]]], [7000, 7000, [host, 7001, ID]]],
+    "cluster shards": lambda host, port: [["slots", [0, 7000], "nodes", [["port", port, "ip", host, "offset", 7000]]]],
+    "cluster nodes": lambda host, port: f"{ID} {host}:{port}@17000,{host} master - 0 0 1 connected 7000\n",
+    "sentinel get-master-addr-by-name a": lambda host, port: [host, str(port)],
+    "sentinel replicas a": lambda host, port: [["name", f"{host}:{port}", "ip", host, "port", str(port), b"$-1\r\n"]],
+    "sentinel event": lambda host, port: ["message", "+switch-master", f"a {host} 7001 {host} {port}"],
+}
+
+
+@pytest.mark.parametrize("sent", WITH_ADDRESSES)
+def test_the_gateway_replaces_the_addresses_of_servers(sent):
+    reply = WITH_ADDRESSES[sent]
+    assert translated(sent, reply("127.0.0.1", 7000)) == encoded(reply("docker", 32768))
+
+
+@pytest.mark.parametrize(
+    ("sent", "reply"),
+    [
+        ("get a", "\r\n-MOVED 1 127.0.0.1:7000\r\n"),
+        ("get a", WITH_ADDRESSES["cluster nodes"]("127.0.0.1", 7000)),
+        # The reply to an earlier request of a pipeline.
+        ("cluster slots", ["127.0.0.1", "7000"]),
+        ("psync ? -1", b"+FULLRESYNC a 0\r\n$EOF:a\r\nREDIS"),
+    ],
+)
+def test_the_gateway_leaves_data_alone(sent, reply):
+    assert translated(sent, reply) == encoded(reply)
