@@ -28,8 +28,8 @@ def _url(_ctx: click.Context, _parameter: click.Parameter, value: str | None) ->
     return value or ""
 
 
-def _seconds(_ctx: click.Context, _parameter: click.Parameter, value: float) -> float:
-    if not 0 < value <= _TIMEOUT_MAX_S:
+def _seconds(_ctx: click.Context, _parameter: click.Parameter, value: float | None) -> float | None:
+    if value is not None and not 0 < value <= _TIMEOUT_MAX_S:
         raise click.BadParameter(f"expected more than 0 and at most {_TIMEOUT_MAX_S} seconds")
     return value
 
@@ -76,16 +76,25 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             callback=_seconds,
             help="Limit for each of: the application's start, its recovery, --until-exit, --check.",
         ),
+        click.option(
+            "--recovery-timeout",
+            "recovery_timeout_s",
+            metavar="SECONDS",
+            type=float,
+            callback=_seconds,
+            help="How long the application may need after the servers have recovered.  [default: --timeout]",
+        ),
     )
     for option in reversed(options):
         command = option(command)
     return command
 
 
-def make_application(options: Mapping[str, Any]) -> Application:
-    """Raises UsageError if the options do not fit together."""
+def make_application(options: Mapping[str, Any], is_running: bool = False) -> Application:
+    """Raises UsageError if the options do not fit together. With `is_running`, the user may have started it."""
     application = Application(**options)
-    if (application.probe or application.until_exit) and not application.run:
+    needs_start = application.probe.startswith("/") if is_running else application.probe
+    if (needs_start or application.until_exit) and not application.run:
         raise click.UsageError("--probe and --until-exit need --run, which starts the application with $REDIS_URL")
     if application.allowed_errors and not application.probe:
         raise click.UsageError("--allow-errors needs --probe")

@@ -4,20 +4,24 @@ import random
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
+from itertools import takewhile
 
 import attrs
 import trio
 
 from trivet_client import BaseClient, ClusterUnavailable, OptionArguments
-from trivet_deploy.calls import call_all
+from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
+from trivet_deploy.drills.application.runner import ApplicationRunner
+from trivet_deploy.drills.application.watcher import Watcher
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import FAULT, MINORITY, NOTE, REPAIR, Role
+from trivet_deploy.drills.recording import FAULT, MINORITY, NOTE, REPAIR, Role, shard_of
 from trivet_deploy.drills.roles import RoleObserver
 from trivet_deploy.drills.targets.target import End, Process, Target, port_of
 from trivet_deploy.drills.workers.load import run_workers
 from trivet_deploy.drills.workers.store import Store
 from trivet_deploy.errors import LocalServerError
-from trivet_wire.connection import Argument, Reply
+from trivet_deploy.histories.operations import Kind
+from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.failures import unwrap_group
 
 # A repeated write could overwrite a later one of another worker, and that would look like a fault of the servers.
@@ -25,7 +29,12 @@ WORKER_OPTIONS: OptionArguments = {"retry_lost": "never", "retry_timeout_s": 1.0
 # The end of a link that stands for all clients.
 CLIENTS = None
 DURATION_S = 600.0
+RECOVERY_TIMEOUT_S = 30.0
 _CONNECT_TIMEOUT_S = 30.0
+_REPLY_TIMEOUT_S = 10.0
+_POLL_INTERVAL_S = 0.05
+# A cluster gives up a planned failover after five seconds.
+_ORDER_AGAIN_S = 6.0
 
 
 @attrs.frozen(eq=False)
@@ -68,6 +77,8 @@ class Faults:
         roles: RoleObserver,
         rng: random.Random,
         make_store: Callable[[BaseClient[bytes]], Store],
+        *,
+        application: ApplicationRunner,
     ) -> None:
         self.target = target
         self.shard = rng.randrange(len(target.shards))
@@ -79,6 +90,16 @@ class Faults:
         self._link_faults: list[LinkFault] = []
         self._links_lock = trio.Lock()
         self._minorities = 0
+        self._application = application
+        # Those that are killed or paused.
+        self._stopped: set[Process] = set()
+
+    async def aim(self, shard: int | None) -> None:
+        """Choose this shard, or with None one that the application uses, if the drill can see that."""
+        if (watcher := self._application.watcher) is not None:
+            primaries = [port_of(await self._primary_of(each)) for each in range(len(self.target.shards))]
+            shard = await watcher.choose_shard(primaries, shard, self.new_rng())
+        self.shard = self.shard if shard is None else shard
 
     def new_rng(self) -> random.Random:
         return random.Random(self._rng.random())
@@ -99,7 +120,7 @@ class Faults:
 
     async def primary(self) -> Process:
         """Wait until a running node is the primary of the shard, and return it."""
-        return await self._primary_other_than(None)
+        return await self._primary_of(self.shard)
 
     async def all_replicas(self) -> list[Process]:
         """Return the replicas of all shards. Wait until each shard has its primary."""
@@ -128,8 +149,72 @@ class Faults:
 
     async def replaced(self, old: Process, timeout_s: float = 15.0) -> None:
         """Wait until another node than `old` is the primary of the shard, or until `timeout_s` is over."""
-        with trio.move_on_after(timeout_s):
-            await self._primary_other_than(old)
+        with trio.move_on_after(timeout_s + self.target.failover_timeout_s):
+            await self._primary_of(self.shard, other_than=old)
+
+    async def served(self) -> bool:
+        """Wait until the workers succeed on each shard again. Return False if they do not in time."""
+        since_s, recording = self._recorder.now_s(), self._recorder.recording
+        # With WAIT, writes succeed only when the replicas are back.
+        kind = Kind.REGISTER_READ if recording.uses_wait else Kind.WRITE
+        with trio.move_on_after(RECOVERY_TIMEOUT_S + self.target.failover_timeout_s):
+            while True:
+                latest = takewhile(lambda each: each.started_s > since_s, reversed(recording.operations))
+                slots = {each.slot for each in latest if each.kind is kind and each.succeeded}
+                if len({shard_of(slot, recording.shards) for slot in slots}) == len(recording.shards):
+                    return True
+                await trio.sleep(_POLL_INTERVAL_S)
+        return False
+
+    async def application_recovered(self) -> None:
+        """Let the faults last until the application works again. Its time begins when the servers work."""
+        if self._application.can_recover and await self.served():
+            await self._application.recovered()
+
+    async def fail_over(self, old: Process) -> None:
+        """Order a failover, and wait until `old` is a replica. Raises LocalServerError if the servers refuse."""
+        self._recorder.add_event(old.name, FAULT, "hands over to a replica")
+        problem = f"{old.name} has not become a replica"
+        with trio.move_on_after(2 * RECOVERY_TIMEOUT_S) as limit:
+            while not self._has_successor(old):
+                try:
+                    await self._order_failover(old)
+                except (ErrorReply, *UNREACHABLE) as error:
+                    problem = describe(error)
+                with trio.move_on_after(_ORDER_AGAIN_S):
+                    await self._primary_of(self.shard, other_than=old)
+            # Until then, a write that succeeds may have gone to the old primary.
+            while self._roles.role_of(old) is not Role.REPLICA:
+                await self._roles.wait_for_change()
+        if limit.cancelled_caught:
+            raise LocalServerError(f"the planned failover has not happened: {problem}")
+        self._changed([old])
+
+    async def lose_replies(self, node: Process) -> None:
+        """Close connections in place of some replies, and let the application recover after each one."""
+        for command in self._watcher.commands_to_lose():
+            if self._application.can_recover and await self._watcher.lose_reply(port_of(node), command):
+                self._recorder.add_event(node.name, FAULT, f"a reply is lost ({command.upper()})")
+                self._changed([node])
+                await self.application_recovered()
+
+    @asynccontextmanager
+    async def connections_hanging(self, node: Process) -> AsyncIterator[None]:
+        """Deliver nothing on the application's open connections to a node. The end of the block resets them."""
+        self._recorder.add_event(node.name, FAULT, "open connections hang")
+        if await self._watcher.hang(port_of(node)):
+            self._changed([node])
+        yield
+        self._recorder.add_event(node.name, REPAIR, "hanging connections are reset")
+        await self._watcher.heal()
+
+    async def restore(self) -> None:
+        """End all faults. Raises LocalServerError."""
+        await self._in_thread(self.target.restore)
+        self._stopped.clear()
+        self._link_faults = []
+        if self._application.watcher is not None:
+            self._application.watcher.restored()
 
     async def in_sync(self, node: Process, timeout_s: float = 15.0) -> None:
         """Wait until the shard of a node has its primary and all its replicas, or until `timeout_s` is over."""
@@ -142,22 +227,26 @@ class Faults:
 
     async def kill(self, *processes: Process) -> None:
         """End processes at once with SIGKILL."""
-        await self._do(FAULT, "killed", processes, self.target.group.kill)
+        self._stopped.update(processes)
+        await self._do(FAULT, "killed", processes, self.target.kill)
 
     async def pause(self, *processes: Process) -> None:
         """Stop processes with SIGSTOP. Their connections stay open."""
         for process in processes:
             self._roles.paused.add(process)
-        await self._do(FAULT, "paused", processes, self.target.group.pause)
+        self._stopped.update(processes)
+        await self._do(FAULT, "paused", processes, self.target.pause)
 
     async def resume(self, *processes: Process) -> None:
         """Let paused processes continue."""
-        await self._do(REPAIR, "resumed", processes, self.target.group.resume)
+        self._stopped.difference_update(processes)
+        await self._do(REPAIR, "resumed", processes, self.target.resume)
         self._roles.paused.difference_update(processes)
 
     async def restart(self, *processes: Process) -> None:
         """Start processes again, and wait until they answer. Those that run are ended cleanly first."""
-        await self._do(REPAIR, "restarted", processes, self.target.group.restart)
+        self._stopped.difference_update(processes)
+        await self._do(REPAIR, "restarted", processes, self.target.restart)
 
     async def restart_if_ended(self, process: Process) -> None:
         """Do what a supervisor does. A node ends by itself if it cannot save its state, as on a full disk."""
@@ -168,16 +257,18 @@ class Faults:
 
     async def fill_disk(self, *processes: Process) -> None:
         """Let all writes of these processes to files fail."""
-        await self._do(FAULT, "disk full", processes, self.target.group.fill_disk)
+        await self._do(FAULT, "disk full", processes, lambda each: self.target.group.fill_disk(port_of(each)))
 
     async def free_disk(self, *processes: Process) -> None:
         """End fill_disk()."""
-        await self._do(REPAIR, "disk has space again", processes, self.target.group.free_disk)
+        await self._do(
+            REPAIR, "disk has space again", processes, lambda each: self.target.group.free_disk(port_of(each))
+        )
 
     async def set_clock(self, process: Process, seconds: int) -> None:
         """Let the clock of a process jump, to so many seconds ahead of the others'. 0 is the right time."""
         kind, text = (FAULT, f"clock {seconds:+,} s") if seconds else (REPAIR, "clock right again")
-        await self._do(kind, text, [process], lambda each: self.target.group.set_clock(each, seconds))
+        await self._do(kind, text, [process], lambda each: self.target.group.set_clock(port_of(each), seconds))
 
     async def cut(self, senders: Sequence[End], receivers: Sequence[End], one_way: bool = False) -> LinkFault:
         """Let nothing arrive between these ends, or, with `one_way`, nothing of what the senders send."""
@@ -205,23 +296,44 @@ class Faults:
         await trio.sleep(seconds)
 
     async def ask(self, process: Process, *arguments: Argument) -> Reply:
-        """Return a node's reply to a command. Raises ErrorReply or OSError."""
-        (reply,) = await trio.to_thread.run_sync(call_all, process.address, [arguments])
-        return reply
+        """Return a server's reply to a command. Raises ErrorReply, or one of UNREACHABLE."""
+        connection = ServerConnection(process.name, process.address, _REPLY_TIMEOUT_S, self.target.options_of(process))
+        try:
+            return await connection.call(*arguments)
+        finally:
+            await connection.close()
 
-    async def _primary_other_than(self, old: Process | None) -> Process:
+    @property
+    def _watcher(self) -> Watcher:
+        if self._application.watcher is None:
+            raise LocalServerError("this fault needs the relay in front of the servers")
+        return self._application.watcher
+
+    def _has_successor(self, old: Process) -> bool:
+        return any(node != old and self._roles.role_of(node) is Role.PRIMARY for node in self.shard_nodes)
+
+    async def _order_failover(self, old: Process) -> None:
+        if self.target.is_cluster:
+            await self.ask(next(node for node in self.shard_nodes if node != old), "CLUSTER", "FAILOVER")
+        elif self.sentinels:
+            await self.ask(self.sentinels[0], "SENTINEL", "FAILOVER", self.target.primary_name)
+        else:
+            await self.ask(old, "FAILOVER", "TIMEOUT", 5000)
+
+    async def _primary_of(self, shard: int, other_than: Process | None = None) -> Process:
         while True:
-            for node in self.shard_nodes:
-                if node != old and self._roles.role_of(node) is Role.PRIMARY:
+            for node in self.nodes:
+                if node.shard == shard and node != other_than and self._roles.role_of(node) is Role.PRIMARY:
                     return node
             await self._roles.wait_for_change()
 
-    async def _do(self, kind: str, text: str, processes: Sequence[Process], action: Callable[[int], None]) -> None:
+    async def _do(self, kind: str, text: str, processes: Sequence[Process], action: Callable[[Process], None]) -> None:
         with unwrap_group(LocalServerError):
             async with trio.open_nursery() as nursery:
                 for process in processes:
                     self._recorder.add_event(process.name, kind, text)
-                    nursery.start_soon(self._in_thread, partial(action, port_of(process)))
+                    nursery.start_soon(self._in_thread, partial(action, process))
+        self._changed(processes)
 
     async def _change_links(
         self, senders: Sequence[End], receivers: Sequence[End], delay_ms: int | None, text: str, one_way: bool
@@ -232,15 +344,22 @@ class Faults:
         fault = LinkFault(links, delay_ms, _names(senders), f"{text} {_names(receivers)}")
         self._link_faults.append(fault)
         self._recorder.add_event(fault.source, FAULT, fault.text)
-        await self._apply_link_faults()
+        await self._apply_link_faults(senders)
         return fault
 
-    async def _apply_link_faults(self) -> None:
+    async def _apply_link_faults(self, ends: Sequence[End] = ()) -> None:
         async with self._links_lock:
             # If a link has several faults, the worst one counts.
             faults = sorted(self._link_faults, key=lambda fault: (fault.delay_ms is None, fault.delay_ms or 0))
             delays = {link: fault.delay_ms for fault in faults for link in fault.links}
             await self._in_thread(partial(self.target.group.set_delays, delays))
+        self._changed(ends)
+
+    def _changed(self, ends: Sequence[End]) -> None:
+        if (watcher := self._application.watcher) is not None:
+            cut = [link for fault in self._link_faults if fault.delay_ms is None for link in fault.links]
+            isolated = [receiver for sender, receiver in cut if sender == port_of(CLIENTS)]
+            watcher.changed([port_of(end) for end in ends], {*isolated, *map(port_of, self._stopped)})
 
     async def _in_thread(self, action: Callable[[], None]) -> None:
         await trio.to_thread.run_sync(action)

@@ -1,4 +1,4 @@
-"""Reads the state of the servers after a drill."""
+"""Reads the state of the servers after a drill, and removes the drill's keys."""
 
 from collections.abc import Callable, Sequence
 
@@ -21,7 +21,7 @@ async def read_final_state(client: BaseClient[bytes], recording: Recording, time
     """
     recording.unserved_slots = list(range(SLOT_COUNT))
     # On a busy machine this takes long, so it comes before the time limit.
-    keys = one_key_per_slot()
+    keys = one_key_per_slot(recording.key_prefix)
     with trio.move_on_after(timeout_s) as limit:
 
         def extend_limit() -> None:
@@ -29,6 +29,17 @@ async def read_final_state(client: BaseClient[bytes], recording: Recording, time
 
         await _check_slots(client, recording, keys, extend_limit)
         await _read_values(client, recording, extend_limit)
+
+
+async def remove_keys(client: BaseClient[bytes], prefix: str) -> None:
+    """Delete the keys with this prefix, which has no special character of patterns. Raises ClientError."""
+    assert prefix, "the application's keys must stay"
+    keys = [key async for key in client.scan_iter(f"{prefix}*", _BATCH)]
+    for start in range(0, len(keys), _BATCH):
+        async with client.pipeline() as pipeline:
+            for key in keys[start : start + _BATCH]:
+                pipeline.command("DEL", key)
+            await pipeline.execute()
 
 
 async def _check_slots(

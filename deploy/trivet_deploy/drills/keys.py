@@ -17,11 +17,11 @@ def keys_between(prefix: str, slots: tuple[int, int]) -> Iterator[str]:
 
 
 @cache
-def one_key_per_slot() -> Sequence[str]:
+def one_key_per_slot(prefix: str = "") -> Sequence[str]:
     """Return a key for each slot, in the order of the slots. The first call takes almost a second."""
     keys: dict[int, str] = {}
     numbers = count()
     while len(keys) < SLOT_COUNT:
-        key = f"slot:{next(numbers)}"
+        key = f"{prefix}slot:{next(numbers)}"
         keys.setdefault(int(key_slot(key.encode())), key)
     return tuple(keys[slot] for slot in range(SLOT_COUNT))

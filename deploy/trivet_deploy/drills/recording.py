@@ -1,6 +1,6 @@
 """The recording of one drill: operations, events and roles, as plain data that JSON can hold.
 
-All times are seconds since the start of the drill.
+All times are seconds since the start of the drill, except those in the relay's summaries and in `Wait`.
 """
 
 import json
@@ -12,6 +12,7 @@ from typing import Any, Self
 import attrs
 
 from trivet_deploy.histories.operations import Kind, Operation
+from trivet_deploy.testing.faults.traffic import Activity, Summary
 
 # The value of a key: a string, a list, or None if the key does not exist.
 Value = str | list[str] | None
@@ -105,14 +106,79 @@ class CommandRecord:
 
 
 @attrs.define
+class Gap:
+    """A period in which an activity of the application did not work. Unless it `is_over`, the watch has ended first."""
+
+    activity: str
+    started_s: float
+    ended_s: float
+    is_over: bool = False
+
+
+@attrs.frozen
+class Sample:
+    """How many requests of the application have succeeded and failed until this time."""
+
+    time_s: float
+    successes: int
+    errors: int
+
+
+@attrs.frozen
+class Wait:
+    """The end of a wait for the application to work again, with the times of the relay.
+
+    began_s       a moment just before the first fault
+    since_s       only a request that was sent later shows that the application works
+    faulty_ports  the servers that were dead, paused or cut off from clients
+    seen_waiting  the activities that were blocked or subscribed at a working server at some time after the fault
+    """
+
+    summary: Summary
+    began_s: float
+    since_s: float
+    faulty_ports: list[int] = attrs.Factory(list)
+    timeout_s: float = 0.0
+    has_exited: bool = False
+    seen_waiting: list[str] = attrs.Factory(list)
+
+
+@attrs.define
+class TrafficRecord:
+    """What the relay has seen of the application.
+
+    shard     the shard that the drill has broken
+    expected  the lasting activities that the faults have reached; `spared` are the others
+    before    the traffic until the first fault; `final` is that until all servers were back
+    wait      the last wait for the application, or None if no fault has struck
+    """
+
+    shard: int = 0
+    expected: list[Activity] = attrs.Factory(list)
+    spared: list[Activity] = attrs.Factory(list)
+    before: Summary = attrs.Factory(Summary)
+    wait: Wait | None = None
+    final: Summary = attrs.Factory(Summary)
+    gaps: list[Gap] = attrs.Factory(list)
+    samples: list[Sample] = attrs.Factory(list)
+
+
+@attrs.define
 class ApplicationRecord:
-    """The results of --run, --check and --probe, which asked `url`."""
+    """The results of --run, --check and --probe, which asked `url`.
+
+    is_unobserved        the servers had no relay that could show the `traffic`
+    has_probe_timed_out  the drill has kept a fault until the timeout, because no probe succeeded
+    """
 
     run: CommandRecord | None = None
     check: CommandRecord | None = None
     url: str = ""
     allowed_errors: int = 0
     probes: list[Probe] = attrs.Factory(list)
+    traffic: TrafficRecord | None = None
+    is_unobserved: bool = False
+    has_probe_timed_out: bool = False
 
     @property
     def commands(self) -> dict[str, CommandRecord]:
@@ -136,6 +202,7 @@ class Recording:
     uses_wait       whether a write counted only when a replica had it
     application     the user's own application, if the drill had one
     uses_sync       whether replication was synchronous
+    key_prefix      the beginning of all keys that the drill has written
     """
 
     scenario: str
@@ -153,6 +220,7 @@ class Recording:
     uses_wait: bool = False
     application: ApplicationRecord | None = None
     uses_sync: bool = False
+    key_prefix: str = ""
 
     @property
     def target_text(self) -> str:
@@ -211,7 +279,19 @@ def _application_from(fields: dict[str, Any]) -> ApplicationRecord:
     for name in ("run", "check"):
         if command := fields[name]:
             fields[name] = CommandRecord(**{**command, "output": [Line(**each) for each in command["output"]]})
+    if fields.get("traffic"):
+        fields["traffic"] = _traffic_from(fields["traffic"])
     return ApplicationRecord(**{**fields, "probes": [Probe(**each) for each in fields["probes"]]})
+
+
+def _traffic_from(fields: dict[str, Any]) -> TrafficRecord:
+    for name, kind in (("expected", Activity), ("spared", Activity), ("gaps", Gap), ("samples", Sample)):
+        fields[name] = [kind(**each) for each in fields[name]]
+    for name in ("before", "final"):
+        fields[name] = Summary.from_fields(fields[name])
+    if wait := fields["wait"]:
+        fields["wait"] = Wait(**{**wait, "summary": Summary.from_fields(wait["summary"])})
+    return TrafficRecord(**fields)
 
 
 def shard_of(slot: int, shards: Sequence[tuple[int, int]]) -> int:

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 import attrs
 import trio
 
-from trivet_client import Options
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import carry_out
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
+from trivet_deploy.drills.application.watcher import OWN_NAME
 from trivet_deploy.drills.faults import Faults
 
 _TIMEOUT_S = 20.0
@@ -46,7 +46,7 @@ async def move_half_of_shard(faults: Faults, back: bool = False) -> None:
         return [Move(view.owners[left[0]], target, left)] if left else []
 
     entry = next(node for node in faults.nodes if node.shard != faults.shard)
-    cluster = Cluster(entry.address, Options())
+    cluster = Cluster(entry.address, attrs.evolve(faults.target.options_of(entry), client_name=OWN_NAME, protocol=3))
     try:
         with trio.move_on_after(_TIMEOUT_S) as limit:
             await carry_out(cluster, plan, _EventProgress(faults))

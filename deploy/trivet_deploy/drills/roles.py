@@ -2,6 +2,7 @@
 
 import trio
 
+from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import Role
@@ -52,12 +53,12 @@ class RoleObserver:
         await self._changed.wait()
 
     async def _observe(self, process: Process) -> None:
-        connection = ServerConnection(process.name, process.address, _TIMEOUT_S)
+        connection = ServerConnection(process.name, process.address, _TIMEOUT_S, self._target.options_of(process))
         try:
             while True:
                 try:
                     role, *details = await connection.call("ROLE")
-                except (ErrorReply, *UNREACHABLE):
+                except (ErrorReply, ConnectionRejected, *UNREACHABLE):
                     self._set(process, Role.PAUSED if process in self.paused else Role.DOWN)
                 else:
                     self._set(process, _ROLES[role], follows=role == b"slave" and details[2] == b"connected")

@@ -1,6 +1,8 @@
 """The scenarios of `trivet drill`. The docstring of each one explains it to users, in two lines.
 
-When a scenario returns, the drill waits until all shards take writes. Then it brings all processes back.
+When a scenario returns, the drill waits until all shards take writes and the user's application works. Then it brings
+all processes back. A scenario that repairs a replaced primary by itself must wait for the application first, because
+the old primary would redirect an application that cannot find the new one.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -9,6 +11,7 @@ import attrs
 import trio
 
 from trivet_deploy.drills.faults import CLIENTS, Faults
+from trivet_deploy.drills.keys import keys_between
 from trivet_deploy.drills.random_faults import overlap_faults
 from trivet_deploy.drills.resharding import move_half_of_shard
 from trivet_deploy.drills.targets.target import Ability
@@ -20,7 +23,8 @@ Run = Callable[[Faults], Awaitable[None]]
 class Scenario:
     """A scenario, what its target must be able to do, and further settings of the nodes.
 
-    One that `has_duration` runs as long as the user says, and is not part of `all`.
+    One that `has_duration` runs as long as the user says, and is not part of `all`. One that `breaks_connections`
+    aims at those of the user's application, or without one at those of the workers.
     """
 
     name: str
@@ -29,18 +33,22 @@ class Scenario:
     needs: Ability
     settings: Mapping[str, str]
     has_duration: bool = False
+    breaks_connections: bool = False
 
 
 SCENARIOS: dict[str, Scenario] = {}
 
 
 def _scenario(
-    needs: Ability = Ability.NONE, settings: Mapping[str, str] | None = None, has_duration: bool = False
+    needs: Ability = Ability.NONE,
+    settings: Mapping[str, str] | None = None,
+    has_duration: bool = False,
+    breaks_connections: bool = False,
 ) -> Callable[[Run], Run]:
     def add(run: Run) -> Run:
         name = getattr(run, "__name__", "").replace("_", "-")
         explanation = " ".join((run.__doc__ or "").split())
-        SCENARIOS[name] = Scenario(name, explanation, run, needs, settings or {}, has_duration)
+        SCENARIOS[name] = Scenario(name, explanation, run, needs, settings or {}, has_duration, breaks_connections)
         return run
 
     return add
@@ -75,7 +83,36 @@ async def pause_primary(faults: Faults) -> None:
     await faults.replaced(old)
     # Until then, the clients have learned of the new primary.
     await faults.wait(3)
+    await faults.application_recovered()
     await faults.resume(old)
+
+
+@_scenario(Ability.REPLICAS)
+async def planned_failover(faults: Faults) -> None:
+    """A primary hands over to its replica, as before maintenance.
+
+    It stays up as a replica, so clients must notice that it refuses writes.
+    """
+    await faults.fail_over(await faults.primary())
+
+
+@_scenario(Ability.LINKS, breaks_connections=True)
+async def lost_replies(faults: Faults) -> None:
+    """Some commands run, but their connections close before the replies arrive.
+
+    A write that a client sends again runs twice.
+    """
+    await faults.lose_replies(await faults.primary())
+
+
+@_scenario(Ability.LINKS, breaks_connections=True)
+async def hanging_connection(faults: Faults) -> None:
+    """Open connections to a primary go silent, as when a firewall forgets them.
+
+    New ones work, but only a client with a timeout finds that out.
+    """
+    async with faults.connections_hanging(await faults.primary()):
+        await faults.application_recovered()
 
 
 @_scenario(settings={"appendonly": "no"})
@@ -102,6 +139,7 @@ async def partition_primary(faults: Faults) -> None:
         await faults.cut([primary], [CLIENTS, *faults.others(primary)])
         await faults.replaced(primary)
         await faults.wait(3)
+    await faults.application_recovered()
     await faults.heal_links()
 
 
@@ -207,7 +245,9 @@ async def kill_during_full_sync(faults: Faults) -> None:
     If the replica takes over with its older data, writes are lost.
     """
     primary = await faults.primary()
-    await faults.ask(primary, "DEBUG", "POPULATE", 20_000, "filler", 100)
+    # With the hash tag, the keys are in a slot of this primary, so that the drill can delete them.
+    tag = next(keys_between("filler", faults.target.shards[faults.shard]))
+    await faults.ask(primary, "DEBUG", "POPULATE", 20_000, f"{faults.target.key_prefix}{{{tag}}}", 100)
     # The replica connects again, and cannot continue the stream.
     await faults.ask(primary, "DEBUG", "CHANGE-REPL-ID")
     await faults.ask(primary, "CLIENT", "KILL", "TYPE", "replica")

@@ -14,6 +14,7 @@ from trivet_deploy.testing.chaos.stage import Setting
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.faults import refusals
 from trivet_deploy.testing.faults.insight import Insight
+from trivet_deploy.testing.faults.links import Links
 from trivet_deploy.testing.faults.rules import Rule
 from trivet_deploy.testing.group import ServerGroup, ServerKind
 from trivet_deploy.testing.reset import CLOCK_SETTING, Baseline, settings_changed
@@ -398,6 +399,13 @@ class BreakableGroup(ServerGroup):
         if not (running := [server for server in servers if server.state == "running"]):
             raise LocalServerError("no node is running; start() starts them, restore() brings dead ones back")
         return running
+
+
+def relay_of(group: BreakableGroup) -> Links:
+    """Return the relay in front of servers that are processes. Raises LocalServerError if there is none."""
+    if not isinstance(links := group._relay(), Links):
+        raise LocalServerError(f"{group.backend.name} servers have no relay")
+    return links
 
 
 def _checked_delay(delay_ms: int) -> int:

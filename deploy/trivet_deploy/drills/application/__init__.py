@@ -1,6 +1,7 @@
 """The user's own application in a drill.
 
 runner   starts, probes, stops and checks it, and records the results
+watcher  follows its traffic through the relay
 shell    runs one shell command with all its child processes
 probe    one HTTP request
 """

@@ -2,13 +2,17 @@
 
 started()   starts the command, and waits until it is ready
 probing()   polls its endpoint while the scenario runs, and while the servers come back
-finish()    stops the command and runs the check, when all servers are back
+recovered() waits until it works again, while the drill keeps a fault
+settle()    looks at it once more, when all servers are back
+finish()    stops the command and runs the check
 """
 
-from collections.abc import AsyncIterator
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
+from urllib.parse import quote
 
 import attrs
 import trio
@@ -16,13 +20,20 @@ import trio
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.drills.application.probe import request
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
+from trivet_deploy.drills.application.watcher import OWN_NAME, Watcher
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Probe
 from trivet_deploy.drills.targets.target import Target
 from trivet_deploy.network import LOOPBACK, free_port, release_ports
+from trivet_deploy.testing.breakable import relay_of
+from trivet_deploy.testing.faults.traffic import Layout
+from trivet_deploy.testing.group import plan_of
 from trivet_deploy.testing.servers import LocalServerError
 
 _INTERVAL_S: Final = 0.05
+_RECOVERY_INTERVAL_S: Final = 0.2
+# A node that has returned can disturb the application a little later.
+_AFTER_RETURN_S: Final = 1.0
 _NODE_TIMEOUT_S: Final = 10.0
 _LINES_IN_ERROR: Final = 20
 
@@ -38,12 +49,20 @@ class Application:
     allowed_errors: int = 0
     probe_timeout_s: float = 10.0
     timeout_s: float = 60.0
+    recovery_timeout_s: float | None = None
+
+    @property
+    def recovery_limit_s(self) -> float:
+        return self.recovery_timeout_s or self.timeout_s
 
 
 class ApplicationRunner:
-    """The application of one drill."""
+    """The application of one drill. If there is none and the drill `needs_watcher`, that follows the workers.
 
-    def __init__(self, application: Application, target: Target, recorder: Recorder) -> None:
+    `can_recover` is false if there is nothing to wait for, or if the drill has already waited in vain.
+    """
+
+    def __init__(self, application: Application, target: Target, recorder: Recorder, needs_watcher: bool) -> None:
         self._application = application
         self._target = target
         self._recorder = recorder
@@ -51,37 +70,42 @@ class ApplicationRunner:
         self._variables: dict[str, str] = {}
         self._command: ShellCommand | None = None
         self._exited = trio.Event()
-        if application.run or application.check:
+        self._passwords = {password for each in target.processes if (password := target.options_of(each).password)}
+        self.watcher: Watcher | None = None
+        if target.has_relay and (application.run or needs_watcher):
+            layout = _layout(target, OWN_NAME if application.run else "")
+            self.watcher = Watcher(relay_of(target.group), layout, recorder, application.timeout_s, self._exited.is_set)
+            self._record.traffic = self.watcher.record if application.run else None
+        self._record.is_unobserved = not target.has_relay
+        self.can_recover = self.watcher is not None or bool(application.probe)
+        if application.run or application.probe or application.check:
             recorder.recording.application = self._record
 
     @asynccontextmanager
     async def started(self) -> AsyncIterator[None]:
         """Run the command until the block ends. Raises LocalServerError if it does not get ready."""
+        if self.watcher is not None:
+            await self.watcher.start()
         if not self._application.run:
+            if problem := await self._wait_until_ready(None):
+                raise LocalServerError(problem)
             yield
             return
-        run = self._record.run = CommandRecord(self._application.run)
+        run = self._record.run = CommandRecord(without_passwords(self._application.run, self._passwords))
         async with AsyncExitStack() as stack:
             if self._record.url.startswith("/"):
                 port = free_port()
                 stack.callback(release_ports, [port])
                 self._variables["PORT"] = str(port)
                 self._record.url = f"http://{LOOPBACK}:{port}{self._record.url}"
-            nodes = [
-                ServerConnection(process.name, process.address, _NODE_TIMEOUT_S)
-                for process in self._target.processes
-                if not process.is_sentinel
-            ]
-            for node in nodes:
-                stack.push_async_callback(node.close)
             variables = await self._environment()
-            connections = await _count_connections(nodes)
+            has_connected = await self._connection_test(stack)
             async with (
                 trio.open_nursery() as nursery,
-                run_in_shell(run.command, variables, partial(self._recorder.add_line, run)) as self._command,
+                run_in_shell(self._application.run, variables, partial(self._add_line, run)) as self._command,
             ):
                 nursery.start_soon(self._record_exit, self._command, run)
-                problem = await self._wait_until_ready(run, nodes, connections)
+                problem = await self._wait_until_ready(has_connected)
                 if not problem:
                     yield
         if problem:
@@ -97,6 +121,29 @@ class ApplicationRunner:
             yield
             has_ended.set()
 
+    async def recovered(self) -> None:
+        """Wait until the application works again, has ended, or is out of time. Call it when the servers work."""
+        started_s, limit_s = self._recorder.now_s(), self._application.recovery_limit_s
+        while self.can_recover:
+            has_exited, is_late = self._exited.is_set(), self._recorder.now_s() > started_s + limit_s
+            works = self.watcher is None or await self.watcher.has_recovered(limit_s)
+            probes = self._record.probes
+            responds = not self._record.url or any(each.started_s > started_s and not each.error for each in probes)
+            if works and responds:
+                return
+            if has_exited or is_late:
+                self.can_recover, self._record.has_probe_timed_out = False, not responds
+            await trio.sleep(_RECOVERY_INTERVAL_S)
+
+    async def settle(self, has_waited: bool) -> None:
+        """Wait for the application if the servers have only now recovered, or if a node's return has misled it."""
+        if self._record.url:
+            await trio.sleep(_AFTER_RETURN_S)
+        if not has_waited or (self.watcher is not None and await self.watcher.is_refused()):
+            await self.recovered()
+        if self.watcher is not None:
+            await self.watcher.finish()
+
     async def finish(self) -> None:
         """Stop the command and run the check. An application with an endpoint still runs during the check."""
         if self._application.until_exit and self._record.run is not None:
@@ -109,6 +156,27 @@ class ApplicationRunner:
             await self._check()
         await self._stop()
 
+    def _add_line(self, command: CommandRecord, text: str) -> None:
+        self._recorder.add_line(command, without_passwords(text, self._passwords))
+
+    async def _connection_test(self, stack: AsyncExitStack) -> Callable[[], Awaitable[bool]]:
+        """Return a function that tells whether a client has connected since now."""
+        if self.watcher is not None:
+            return self.watcher.has_connected
+        nodes = [
+            ServerConnection(process.name, process.address, _NODE_TIMEOUT_S, self._target.options_of(process))
+            for process in self._target.processes
+            if not process.is_sentinel
+        ]
+        for node in nodes:
+            stack.push_async_callback(node.close)
+        connections = await _count_connections(nodes)
+
+        async def has_connected() -> bool:
+            return await _count_connections(nodes) > connections
+
+        return has_connected
+
     async def _environment(self) -> dict[str, str]:
         return await trio.to_thread.run_sync(self._target.environment) | self._variables
 
@@ -117,7 +185,7 @@ class ApplicationRunner:
         run.ended_s = self._recorder.now_s()
         self._exited.set()
 
-    async def _wait_until_ready(self, run: CommandRecord, nodes: list[ServerConnection], connections: int) -> str:
+    async def _wait_until_ready(self, has_connected: Callable[[], Awaitable[bool]] | None) -> str:
         """Wait for a response, or without an endpoint for a new connection to a node. Return why there was none."""
         url = self._record.url
         reason = f"{url} does not respond" if url else "it has not connected to $REDIS_URL"
@@ -128,16 +196,17 @@ class ApplicationRunner:
                     if not error:
                         return ""
                     reason = f"{url}: {error}"
-                elif await _count_connections(nodes) > connections:
+                elif has_connected is None or await has_connected():
                     return ""
                 await trio.sleep(_INTERVAL_S)
-            return f"the application ended with status {run.status} before the first fault"
+            assert self._record.run is not None
+            return f"the application ended with status {self._record.run.status} before the first fault"
         return f"the application is not ready after {self._application.timeout_s:g} s (--timeout): {reason}"
 
     async def _poll(self, has_ended: trio.Event) -> None:
         while not has_ended.is_set():
             await self._probe()
-        deadline = trio.current_time() + self._application.timeout_s
+        deadline = trio.current_time() + (self._application.recovery_limit_s if self.can_recover else 0)
         while not await self._probe():
             if self._exited.is_set() or trio.current_time() > deadline:
                 return
@@ -156,14 +225,28 @@ class ApplicationRunner:
             await self._exited.wait()
 
     async def _check(self) -> None:
-        check = self._record.check = CommandRecord(self._application.check)
-        add_line = partial(self._recorder.add_line, check)
-        async with run_in_shell(check.command, await self._environment(), add_line) as command:
+        check = self._record.check = CommandRecord(without_passwords(self._application.check, self._passwords))
+        add_line = partial(self._add_line, check)
+        async with run_in_shell(self._application.check, await self._environment(), add_line) as command:
             with trio.move_on_after(self._application.timeout_s) as waiting:
                 await command.wait()
         check.timed_out = check.was_stopped = waiting.cancelled_caught
         check.status = await command.wait()
         check.ended_s = self._recorder.now_s()
+
+
+def without_passwords(text: str, passwords: Iterable[str]) -> str:
+    """Hide each password that stands as a word of its own, also in the form that it has in a URL."""
+    for password in passwords:
+        for form in (quote(password, safe=""), password):
+            text = re.sub(rf"(?<![A-Za-z0-9]){re.escape(form)}(?![A-Za-z0-9])", "***", text)
+    return text
+
+
+def _layout(target: Target, own_name: str) -> Layout:
+    plan = plan_of(target.group)
+    proxy = plan.proxies[0].port if plan.proxies else None
+    return Layout([last for _, last in target.shards], [each.port for each in plan.sentinels], proxy, own_name)
 
 
 async def _count_connections(nodes: list[ServerConnection]) -> int:

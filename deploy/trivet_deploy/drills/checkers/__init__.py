@@ -1,7 +1,7 @@
 """Checkers: what a recording shows. All are pure functions.
 
 findings         all results of one recording
-application      why the user's application has failed
+application      the verdict on the user's application, with the likely cause of a failure
 consistency      lost and doubled writes, stale reads, broken locks, and two primaries for the same slots
 availability     outages, the steps of failovers, and latencies
 """

@@ -2,7 +2,7 @@
 
 import attrs
 
-from trivet_deploy.drills.checkers.application import application_failures
+from trivet_deploy.drills.checkers.application import Judgement, judge
 from trivet_deploy.drills.checkers.availability import (
     Failover,
     Latencies,
@@ -34,6 +34,7 @@ from trivet_deploy.histories.operations import Operation
 class Findings:
     """The results of all checkers. `errors` counts the errors that the workers got, by text."""
 
+    application: Judgement | None
     recording: Recording
     acknowledged_writes: int
     lost_writes: list[Operation]
@@ -63,6 +64,13 @@ class Findings:
         if self.unreadable_writes or self.unserved_slots or self.application_failures:
             return False
         return not self.lost_writes or (self.recording.application is not None and not self.recording.uses_wait)
+
+    @property
+    def advice(self) -> list[str]:
+        """Return a line each for the likely cause of the application's failure and its remedy, if they are known."""
+        if self.application is None or self.application.cause is None:
+            return []
+        return [f"likely cause: {self.application.explanation}", f"remedy: {self.application.remedy}"]
 
     @property
     def anomalies(self) -> list[str]:
@@ -96,7 +104,9 @@ class Findings:
 def evaluate(recording: Recording) -> Findings:
     """Run all checkers."""
     outages = find_outages(recording)
+    application = judge(recording, outages)
     return Findings(
+        application=application,
         recording=recording,
         acknowledged_writes=len(acknowledged_writes(recording)),
         lost_writes=lost_writes(recording),
@@ -112,5 +122,5 @@ def evaluate(recording: Recording) -> Findings:
         failovers=measure_failovers(recording, outages),
         latencies=measure_latencies(recording, outages),
         errors=recording.errors(),
-        application_failures=application_failures(recording),
+        application_failures=[] if application is None else application.failures,
     )

@@ -11,9 +11,9 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.drills.checkers.application import ending
+from trivet_deploy.drills.checkers.application import activities_text, ending
 from trivet_deploy.drills.checkers.findings import Findings
-from trivet_deploy.drills.recording import ApplicationRecord, Probe, Recording, RoleChange
+from trivet_deploy.drills.recording import ApplicationRecord, Probe, Recording, RoleChange, TrafficRecord
 from trivet_deploy.drills.report.marks import Marks, make_marks
 from trivet_deploy.drills.report.series import Bin, make_bins
 from trivet_deploy.drills.report.timeline import SLOW_PROBE_MS, Entry, make_timeline, slots_text
@@ -24,6 +24,7 @@ _TICK_STEPS_S: Final = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600)
 # The heights of the plots in units of their own. The width is 100.
 _HEIGHT: Final = 100
 _LINES_IN_TITLE: Final = 10
+_ACTIVITIES_SHOWN: Final = 8
 _LATENCY_MIN_MS: Final = 0.01
 
 
@@ -81,6 +82,7 @@ def make_chart(findings: Findings) -> Chart:
         ticks=list(axis.ticks()),
         marks=make_marks(make_timeline(findings), axis.end_s),
         plots=[
+            *_traffic_plots(application.traffic, axis),
             _rate_plot("worker ops/s", "operations", [each.operations_per_s for each in bins], bins, axis),
             _rate_plot("worker errors/s", "errors", [each.errors_per_s for each in bins], bins, axis),
             _latency_plot("worker latency", bins, axis),
@@ -139,6 +141,22 @@ def _round_up(number: float) -> float:
     return next(step * unit for step in (1, 2, 5, 10) if step * unit >= number)
 
 
+def _traffic_plots(traffic: TrafficRecord | None, axis: _Axis) -> Iterator[Plot]:
+    """Yield plots of the replies that the user's application has got, if the drill has seen them."""
+    steps = []
+    for first, last in pairwise(traffic.samples if traffic else ()):
+        if first.time_s < axis.end_s:
+            duration_s = last.time_s - first.time_s
+            rates = (last.successes - first.successes) / duration_s, (last.errors - first.errors) / duration_s
+            steps.append(Bin(first.time_s, last.time_s, *rates, None, None))
+    if steps:
+        for plot in (
+            _rate_plot("application ops/s", "operations", [each.operations_per_s for each in steps], steps, axis),
+            _rate_plot("application errors/s", "errors", [each.errors_per_s for each in steps], steps, axis),
+        ):
+            yield attrs.evolve(plot, has_readouts=False)
+
+
 def _probe_plots(probes: Sequence[Probe], axis: _Axis) -> Iterator[Plot]:
     """Yield a plot with a step for each request to the user's application, if there were any."""
     if probes:
@@ -191,11 +209,15 @@ def _application_lanes(application: ApplicationRecord, bins: Sequence[Bin], axis
     """Yield lanes for the process of the user's application, its responses and its output."""
     run, end_s = application.run, axis.end_s
     if run is None:
+        if application.probes:
+            yield Lane("your application", list(_probe_spans(application.probes, axis)), is_shard=True)
         return
     spans = [axis.span(0, end_s, "served", "runs", run.command)]
     if run.ended_s is not None and run.ended_s < end_s:
         spans.append(axis.span(run.ended_s, end_s, "down" if run.status else "ended", ending(run), ending(run)))
     yield Lane("your application", spans, is_shard=True)
+    if application.traffic is not None:
+        yield from _activity_lanes(application.traffic, min(bins[-1].end_s, run.ended_s or end_s), axis)
     if application.probes:
         yield Lane("probes", list(_probe_spans(application.probes, axis)))
     output = []
@@ -203,6 +225,18 @@ def _application_lanes(application: ApplicationRecord, bins: Sequence[Bin], axis
         if lines := [printable(line.text) for line in run.output if from_s <= line.time_s < until_s]:
             output.append(axis.span(from_s, until_s, "lines", "", "\n".join(lines[:_LINES_IN_TITLE])))
     yield Lane("output", output)
+
+
+def _activity_lanes(traffic: TrafficRecord, end_s: float, axis: _Axis) -> Iterator[Lane]:
+    names = {activities_text([each]) for each in traffic.expected}
+    broken = {gap.activity for gap in traffic.gaps if not gap.is_over}
+    for name in sorted(names, key=lambda name: (name not in broken, name))[:_ACTIVITIES_SHOWN]:
+        spans = [axis.span(0, end_s, "served", "", printable(name))]
+        for gap in traffic.gaps:
+            if gap.activity == name:
+                text = f"{gap.ended_s - gap.started_s:.2f} s" if gap.is_over else "out until the end"
+                spans.append(axis.span(gap.started_s, gap.ended_s if gap.is_over else end_s, "unserved", text, text))
+        yield Lane(printable(name), spans)
 
 
 def _probe_spans(probes: Sequence[Probe], axis: _Axis) -> Iterator[Span]:

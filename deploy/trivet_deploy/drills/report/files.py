@@ -10,8 +10,9 @@ import jinja2
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.report.chart import Chart, make_chart
 from trivet_deploy.drills.report.tables import (
+    APPLICATION,
     TIMELINE,
-    Row,
+    SummaryRow,
     Table,
     make_tables,
     summary_row,
@@ -34,6 +35,8 @@ class Section:
     chart: Chart
     tables: list[Table]
     time_digits: int = 2
+    advice: list[str] = attrs.Factory(list)
+    application: Table | None = None
 
 
 class Report:
@@ -46,7 +49,7 @@ class Report:
         folder.mkdir(parents=True, exist_ok=True)
         self.page = folder / "index.html"
         self._folder = folder
-        self._rows: list[Row] = []
+        self._rows: list[SummaryRow] = []
         self._sections: list[Section] = []
 
     def add(self, findings: Findings) -> None:
@@ -54,6 +57,7 @@ class Report:
         recording = findings.recording
         self._rows.append(summary_row(findings))
         title = f"{recording.scenario} on {recording.target_text}"
+        tables = make_tables(findings, _LOST_WRITES_MAX)
         self._sections.append(
             Section(
                 title,
@@ -62,7 +66,9 @@ class Report:
                 findings.application_failures,
                 make_chart(findings),
                 # The chart has its own list of the events.
-                [table for table in make_tables(findings, _LOST_WRITES_MAX) if table.title != TIMELINE],
+                [table for table in tables if table.title not in (APPLICATION, TIMELINE)],
+                advice=findings.advice,
+                application=next((table for table in tables if table.title == APPLICATION), None),
             )
         )
         name = f"{len(self._rows):02}-{recording.scenario}-{recording.target}.json"

@@ -27,7 +27,9 @@ class JUnitFile:
     def add(self, name: str, findings: Findings, duration_s: float) -> None:
         case = self._add_case(name, duration_s)
         if not findings.passed:
-            _add_problem(case, "failure", "\n".join([verdict(findings), *findings.application_failures]))
+            _add_problem(
+                case, "failure", "\n".join([verdict(findings), *findings.application_failures, *findings.advice])
+            )
         lines = [f"{verdict(findings)}, seed {findings.recording.seed}"]
         for table in make_tables(findings, _LOST_WRITES_MAX):
             lines += ["", table.title, "  ".join(table.headings), *("  ".join(row.cells) for row in table.rows)]

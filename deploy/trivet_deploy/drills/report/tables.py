@@ -1,19 +1,20 @@
 """The results of drills as tables of text, for the terminal and the page."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
 
-from trivet_deploy.drills.checkers.application import ending, has_failed
+from trivet_deploy.drills.checkers.application import Judgement, Result, activities_text, ending, has_failed
 from trivet_deploy.drills.checkers.availability import percentile
 from trivet_deploy.drills.checkers.findings import Findings
-from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord
+from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, TrafficRecord
 from trivet_deploy.drills.report.timeline import SLOW_PROBE_MS, make_timeline, slots_text
 from trivet_deploy.tables import printable
 from trivet_wire.units import MS_PER_S
 
+APPLICATION: Final = "Your application"
 TIMELINE: Final = "Timeline"
 _ERRORS_SHOWN: Final = 10
 
@@ -24,6 +25,14 @@ class Row:
 
     cells: Sequence[str]
     is_bad: bool = False
+
+
+@attrs.frozen
+class SummaryRow:
+    """The results of one drill, by their headings."""
+
+    cells: Mapping[str, str]
+    is_bad: bool
 
 
 @attrs.frozen
@@ -44,7 +53,7 @@ def make_tables(findings: Findings, lost_writes_max: int, lines_max: int | None 
     """
     application = findings.recording.application or ApplicationRecord()
     tables = (
-        Table("Your application", ("", ""), list(_application_rows(application, findings)), is_numeric=False),
+        Table(APPLICATION, ("", ""), list(_application_rows(application, findings)), is_numeric=False),
         Table("Data of the drill's workers", ("", ""), list(_data_rows(findings))),
         Table(
             "After each fault, for the drill's workers",
@@ -65,30 +74,30 @@ def make_tables(findings: Findings, lost_writes_max: int, lines_max: int | None 
     return [table for table in tables if table.rows]
 
 
-def summary_table(rows: Sequence[Row]) -> Table:
-    """Return the table of all drills. The rows are those of summary_row()."""
-    headings = ("scenario", "target", "result", "writes stopped", "lost writes", "stale reads", "worker errors")
-    has_probes = any(len(row.cells) > len(headings) + 1 for row in rows)
-    return Table("Summary", (*headings, *(["failed probes"] if has_probes else []), "seed"), rows, is_numeric=False)
+def summary_table(rows: Sequence[SummaryRow]) -> Table:
+    """Return the table of all drills."""
+    headings = [heading for heading in rows[0].cells if any(row.cells[heading] for row in rows)]
+    filled = [Row([row.cells[heading] for heading in headings], row.is_bad) for row in rows]
+    return Table("Summary", headings, filled, is_numeric=False)
 
 
-def summary_row(findings: Findings) -> Row:
-    """Return the most important results of a drill."""
-    recording = findings.recording
-    application = recording.application or ApplicationRecord()
-    failed = sum(bool(probe.error) for probe in application.probes)
-    cells = (
-        recording.scenario,
-        recording.target_text,
-        verdict(findings),
-        seconds_text(max(map(sum, _outage_durations(findings)))),
-        f"{len(findings.lost_writes)} of {findings.acknowledged_writes}",
-        str(len(findings.stale_reads)),
-        str(sum(findings.errors.values())),
-        *([f"{failed} of {len(application.probes)}"] if application.probes else []),
-        str(recording.seed),
-    )
-    return Row(cells, not findings.passed)
+def summary_row(findings: Findings) -> SummaryRow:
+    """Return the most important results of a drill. The table leaves out a column whose cells are all empty."""
+    recording, judgement = findings.recording, findings.application
+    probes = recording.application.probes if recording.application else []
+    cells = {
+        "scenario": recording.scenario,
+        "target": recording.target_text,
+        "result": verdict(findings),
+        "application out": "" if judgement is None else _outage_text(judgement),
+        "writes stopped": seconds_text(max(map(sum, _outage_durations(findings)))),
+        "lost writes": f"{len(findings.lost_writes)} of {findings.acknowledged_writes}",
+        "stale reads": str(len(findings.stale_reads)),
+        "worker errors": str(sum(findings.errors.values())),
+        "failed probes": f"{sum(bool(probe.error) for probe in probes)} of {len(probes)}" if probes else "",
+        "seed": str(recording.seed),
+    }
+    return SummaryRow(cells, not findings.passed)
 
 
 def verdict(findings: Findings) -> str:
@@ -106,8 +115,11 @@ def verdict_color(findings: Findings) -> str:
 
 
 def _problems(findings: Findings) -> list[str]:
+    application = findings.application or Judgement(Result.PASSED, [])
     found = {
-        "application failed": findings.application_failures,
+        f"application {application.result}": application.failures,
+        "writes sent again": application.resent_writes,
+        "only partly tested": application.remarks and not application.failures,
         "not healed": findings.unserved_slots or findings.unreadable_writes,
         "lost writes": findings.lost_writes,
         "not linearizable": any(each.unexplained for each in findings.registers),
@@ -117,7 +129,29 @@ def _problems(findings: Findings) -> list[str]:
     return [problem for problem, evidence in found.items() if evidence]
 
 
+def _outage_text(judgement: Judgement) -> str:
+    return "did not recover" if judgement.has_recovered is False else seconds_text(judgement.outage_s)
+
+
+def _counts_text(counts: Mapping[str, int]) -> str:
+    return ", ".join(f"{times} x {printable(name)}" for name, times in Counter(counts).most_common(_ERRORS_SHOWN))
+
+
+def _traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
+    shard = f"its shard was out for {seconds_text(judgement.shard_outage_s)}"
+    yield Row(("outage", f"{_outage_text(judgement)}; {shard}"), not judgement.has_recovered)
+    errors = Counter(judgement.errors) + Counter({"no reply": judgement.unanswered_requests or 0})
+    yield Row(("errors", _counts_text(errors) or "none on its connections"))
+    yield Row(("reconnections", str(judgement.reconnections)))
+    resent = _counts_text(judgement.resent_writes or {})
+    yield Row(("writes sent again", f"{resent}, after a lost reply. They may have run twice." if resent else "none"))
+    yield Row(("tested", printable(activities_text(traffic.expected))))
+    yield from (Row(("", printable(remark))) for remark in judgement.remarks)
+
+
 def _application_rows(application: ApplicationRecord, findings: Findings) -> Iterator[Row]:
+    if application.traffic and findings.application and findings.application.outage_s is not None:
+        yield from _traffic_rows(application.traffic, findings.application)
     for name, command in application.commands.items():
         yield Row((name, command.command))
         yield Row(("", ending(command)), has_failed(command))

@@ -36,6 +36,8 @@ def print_findings(console: Console, findings: Findings) -> None:
     )
     for failure in findings.application_failures:
         console.print(styled(failure, "red"))
+    for line in findings.advice:
+        console.print(styled(line, "bold"))
     for table in make_tables(findings, _LOST_WRITES_MAX, _LINES_MAX):
         _print(console, table)
 
@@ -81,6 +83,7 @@ def print_summary(console: Console, all_findings: Sequence[Findings]) -> None:
 
 def _print(console: Console, table: Table) -> None:
     shown = RichTable(title=table.title, title_justify="left", title_style="bold", box=box.SIMPLE_HEAD, show_edge=False)
+    shown.show_header = any(table.headings)
     wrapped = 0 if table.is_numeric else len(table.headings) - 1
     for number, heading in enumerate(table.headings):
         justify: JustifyMethod = "right" if number and table.is_numeric else "left"

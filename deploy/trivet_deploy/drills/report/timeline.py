@@ -9,7 +9,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.admin.watch.sentences import SentinelSentences
-from trivet_deploy.drills.checkers.application import ending
+from trivet_deploy.drills.checkers.application import ending, outage_periods
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.recording import FAULT, NOTE, REPAIR, Event, Recording, Role
 from trivet_wire.addresses import Address
@@ -43,6 +43,7 @@ def make_timeline(findings: Findings) -> list[Entry]:
     recording = findings.recording
     entries = recorded_entries(recording)
     entries += _probe_entries(recording)
+    entries += _traffic_entries(recording)
     for double in findings.double_primaries:
         text = f"{' and '.join(double.processes)} both take writes for {double.ended_s - double.started_s:.2f} s"
         entries.append(Entry(double.started_s, "nodes", text))
@@ -83,6 +84,15 @@ def _exit_entries(recording: Recording) -> Iterator[Entry]:
         for name, command in recording.application.commands.items():
             if command.ended_s is not None:
                 yield Entry(command.ended_s, "application", f"the {name} {ending(command)}")
+
+
+def _traffic_entries(recording: Recording) -> Iterator[Entry]:
+    if recording.application is None or (traffic := recording.application.traffic) is None:
+        return
+    for start_s, end_s in outage_periods(traffic):
+        yield Entry(start_s, "application", "the application's outage begins")
+        if all(gap.is_over for gap in traffic.gaps if gap.started_s < end_s):
+            yield Entry(end_s, "application", f"the application works again after {end_s - start_s:.2f} s")
 
 
 def _probe_entries(recording: Recording) -> Iterator[Entry]:

@@ -47,19 +47,19 @@ async def run_workers(
 
 
 def _workers_of_shard(shard: int, store: Store, rng: random.Random, recorder: Recorder, group: str) -> Iterator[Worker]:
-    shards = recorder.recording.shards
+    shards, prefix = recorder.recording.shards, recorder.recording.key_prefix
     slots, other_slots = shards[shard], shards[(shard + 1) % len(shards)]
 
     def new_rng() -> random.Random:
         return random.Random(rng.random())
 
-    registers = list(islice(keys_between(f"register:{shard}", slots), _REGISTERS))
+    registers = list(islice(keys_between(f"{prefix}register:{shard}", slots), _REGISTERS))
     for number in range(_REGISTER_USERS):
         yield RegisterUser(f"{group}-register-{shard}-{number}", store, new_rng(), recorder, registers)
-    counter = next(keys_between(f"counter:{shard}", slots))
-    appended = next(keys_between(f"list:{shard}", slots))
-    lock = next(keys_between(f"lock:{shard}", slots))
-    resource = next(keys_between(f"resource:{shard}", other_slots))
+    counter = next(keys_between(f"{prefix}counter:{shard}", slots))
+    appended = next(keys_between(f"{prefix}list:{shard}", slots))
+    lock = next(keys_between(f"{prefix}lock:{shard}", slots))
+    resource = next(keys_between(f"{prefix}resource:{shard}", other_slots))
     for number in range(_USERS):
         yield UniqueWriter(f"{group}-unique-{shard}-{number}", store, new_rng(), recorder, slots)
         yield CounterUser(f"{group}-counter-{shard}-{number}", store, new_rng(), recorder, counter)

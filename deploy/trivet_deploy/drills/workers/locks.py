@@ -44,11 +44,12 @@ class LockUser(Worker):
     ) -> None:
         super().__init__(name, store, rng, recorder)
         self._lock = lock
+        self._token_key = f"{recorder.recording.key_prefix}{{{lock}}}:token"
         self._resource = resource
 
     async def step(self) -> None:
         expires_ms = round(_EXPIRES_AFTER_S * 1000)
-        command = ("EVAL", _LOCK, 2, self._lock, f"{{{self._lock}}}:token", expires_ms)
+        command = ("EVAL", _LOCK, 2, self._lock, self._token_key, expires_ms)
         token = (await self.perform(Kind.LOCK, self._lock, None, *command)).result
         if token is None:
             return

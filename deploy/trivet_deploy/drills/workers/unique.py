@@ -21,7 +21,7 @@ class UniqueWriter(Worker):
 
     def __init__(self, name: str, store: Store, rng: random.Random, recorder: Recorder, slots: tuple[int, int]) -> None:
         super().__init__(name, store, rng, recorder)
-        self._keys = keys_between(name, slots)
+        self._keys = keys_between(recorder.recording.key_prefix + name, slots)
         self._recent: deque[tuple[str, str]] = deque(maxlen=_RECENT_WRITES)
 
     async def step(self) -> None:

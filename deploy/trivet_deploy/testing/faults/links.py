@@ -5,7 +5,7 @@ import json
 import socket
 import threading
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from trivet_deploy.network import LOOPBACK
 from trivet_deploy.testing.faults.exchanges import Exchange, Observer, Verdict
 from trivet_deploy.testing.faults.remote_observer import OwnerSide
 from trivet_deploy.testing.faults.rules import SHARED_HOST, Delays, LinkFaults, Rule, Upstream
+from trivet_deploy.testing.faults.traffic import Layout, Summary
 from trivet_wire.config_text import config_lines
 from trivet_wire.process import linux
 
@@ -104,9 +105,29 @@ class Links(LinkFaults):
     def release(self, exchange: Exchange, verdict: Verdict) -> None:
         exchange.release(verdict)
 
+    def watch_traffic(self, layout: Layout) -> Summary:
+        """Watch the connections that clients open from now on. The next four methods are those of `Traffic`."""
+        return self._order("watch", attrs.asdict(layout))
+
+    def summary(self) -> Summary:
+        return self._order("summary")
+
+    def lose_reply(self, port: int, command: str) -> Summary:
+        return self._order("lose", port, command)
+
+    def hang(self, ports: Sequence[int]) -> Summary:
+        return self._order("hang", ports)
+
+    def heal(self) -> Summary:
+        return self._order("heal")
+
     def close(self) -> None:
         self.observe(None)
         self._process.kill()
+
+    def _order(self, *order: object) -> Summary:
+        with self._reported(), self._request(order) as control, control.makefile("rb") as reply:
+            return Summary.from_fields(json.load(reply))
 
     def _send(self) -> dict[str, int]:
         message = {

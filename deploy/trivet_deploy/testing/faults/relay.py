@@ -5,7 +5,8 @@ loopback address, and connects from that address. So the relay knows both ends o
 servers share one address, the relay asks the system which process has opened a connection.
 
 Its owner (links.py) sends the servers, delays and rules as one line of JSON. The reply has the number of lost replies
-of each rule. After the message "observe", the connection stays open for an observer (remote_observer.py).
+of each rule. After the message "observe", the connection stays open for an observer (remote_observer.py). A list
+is a drill's order about the traffic of its application, and the reply is the summary of that traffic (traffic.py).
 """
 
 import asyncio
@@ -14,10 +15,13 @@ import json
 import math
 import resource
 import secrets
+import time
 from collections.abc import Sequence
 from functools import cached_property, partial
 from pathlib import Path
+from typing import Any
 
+import attrs
 import psutil
 
 from trivet_deploy.network import LOOPBACK
@@ -34,6 +38,7 @@ from trivet_deploy.testing.faults.rules import (
     rules_of_clients,
 )
 from trivet_deploy.testing.faults.tap import Tap
+from trivet_deploy.testing.faults.traffic import Layout, Traffic, Watch
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.process.files import replace_file
 
@@ -50,6 +55,7 @@ class _Relay:
         self.rules: list[Rule] = []
         self.connections: set[_Connection] = set()
         self.observer: RelaySide | None = None
+        self.traffic: Traffic | None = None
         self._token = secrets.token_hex(16)
         self._lost: dict[str, int] = {}
         self._listeners: dict[int, list[asyncio.Server]] = {}
@@ -93,6 +99,9 @@ class _Relay:
                 await observer.serve(reader)
                 self.observer = None if self.observer is observer else self.observer
                 return
+            if isinstance(message, list):
+                writer.write(json.dumps(attrs.asdict(self._order(message).summary())).encode())
+                return
             lost = self._lost
             self.servers = {server["port"]: Upstream(**server) for server in message["servers"]}
             self.delays = {(sender, receiver): delay_ms for sender, receiver, delay_ms in message["delays"]}
@@ -103,6 +112,24 @@ class _Relay:
             for server in self.servers.values():
                 await self._follow(server)
             writer.write(json.dumps(lost).encode())
+
+    def _order(self, order: list[Any]) -> Traffic:
+        if order[0] == "watch":
+            started_s = time.monotonic()
+            self.traffic = Traffic(Layout(**order[1]), lambda: time.monotonic() - started_s)
+        assert self.traffic is not None
+        match order:
+            case "lose", port, command:
+                self.traffic.lose_reply(port, command)
+            case "hang", ports:
+                self.traffic.hang(ports)
+                for connection in list(self.connections):
+                    connection.apply_rules()
+            case ["heal"]:
+                self.traffic.heal()
+                for connection in list(self.connections):
+                    connection.end_hanging()
+        return self.traffic
 
     async def _follow(self, server: Upstream) -> None:
         if _is_dead(server):
@@ -133,6 +160,12 @@ class _Connection:
         self._tap = Tap(port, self._conversation, self._released)
         self._connecting: asyncio.Task[None] | None = None
         self._peer = ("", 0)
+        self._watch: Watch | None = None
+
+    def end_hanging(self) -> None:
+        """Reset the connection if it hangs, so that the requests that wait in it never run."""
+        if self._watch is not None and self._watch.hangs:
+            self._reset()
 
     def apply_rules(self) -> None:
         relay = self._relay
@@ -145,6 +178,7 @@ class _Connection:
             return
         self._conversation.rules = of_client
         self.near.delay_s, self._far.delay_s = link_delays_s(relay.delays, rules, sender, self._port)
+        self._follow_watch()
         self.near.deliver()
         self._far.deliver()
         if self._connecting is None and self.near.has_ended:
@@ -164,6 +198,8 @@ class _Connection:
         if self._port == self._target_port and self._peer[0] == LOOPBACK:
             self.near.convert, self._far.convert = self._from_client, self._from_server
             self.near.finish, self._far.finish = self._client_ended, self._server_ended
+            if self._relay.traffic is not None and self._sender == CLIENTS:
+                self._watch = Watch(self._relay.traffic, self._port)
         self._relay.connections.add(self)
         self.apply_rules()
 
@@ -185,16 +221,27 @@ class _Connection:
         relay = self._relay
         self._tap.observer = relay.observer if relay.observer and self._sender == CLIENTS else None
 
+    def _follow_watch(self) -> None:
+        if self._watch is not None and self._watch.hangs:
+            self.near.delay_s = self._far.delay_s = math.inf
+
     def _from_client(self, data: bytes) -> bytes:
+        if self._watch is not None:
+            self._watch.from_client(data)
+            self._follow_watch()
         self._follow_observer()
         return self._tap.from_client(data)
 
     def _from_server(self, data: bytes) -> bytes:
         self._follow_observer()
         passed = self._tap.from_server(data)
-        if self._tap.is_lost and self._far.transport is not None:
+        is_lost = self._tap.is_lost
+        if self._watch is not None:
+            passed = self._watch.from_server(passed)
+            is_lost |= self._watch.is_lost
+        if is_lost and self._far.transport is not None:
             self._far.transport.close()
-        elif self._tap.is_lost:
+        elif is_lost:
             self._reset()
         return passed
 
@@ -203,12 +250,18 @@ class _Connection:
         self._far.data_received(b"")
 
     def _client_ended(self) -> bytes:
-        self._tap.ended(by_client=True)
+        self._ended(by_client=True)
         return self._tap.flush_requests()
 
     def _server_ended(self) -> bytes:
-        self._tap.ended(by_client=False)
+        self._ended(by_client=False)
         return b""
+
+    def _ended(self, *, by_client: bool) -> None:
+        self._tap.ended(by_client=by_client)
+        # On a link that delivers nothing, the client does not learn that the server has closed its end.
+        if self._watch is not None and (self.near.has_ended or self._far.delay_s != math.inf):
+            self._watch.ended(by_client=by_client)
 
     def _reset(self) -> None:
         self._relay.connections.discard(self)
@@ -218,7 +271,7 @@ class _Connection:
         self._far.reset()
 
     def _closed(self) -> None:
-        self._tap.ended(by_client=self.near.is_closed and not self._far.is_closed)
+        self._ended(by_client=self.near.is_closed and not self._far.is_closed)
         if self.near.is_closed and (self._far.is_closed or self._connecting is None):
             self._relay.connections.discard(self)
 
