@@ -112,7 +112,7 @@ def _time_limit_s(scenario: Scenario, target: Target, options: DrillOptions) -> 
     waits = LOST_REPLIES_MAX if scenario.breaks_connections else 1
     waits_s = waits * (options.application.timeout_s + options.application.recovery_limit_s)
     own_s = options.duration_s if scenario.has_duration else 0
-    return _SCENARIO_TIMEOUT_S + target.failover_timeout_s + own_s + waits_s
+    return _SCENARIO_TIMEOUT_S + 5 * target.failover_timeout_s + own_s + waits_s
 
 
 async def _read_state(faults: Faults, recorder: Recorder) -> None:
@@ -131,7 +131,7 @@ async def _read_state(faults: Faults, recorder: Recorder) -> None:
 async def _read(target: Target, recording: Recording) -> None:
     # A new client knows no connection that a fault has broken.
     async with target.client(_NAMED) as client:
-        await read_final_state(client, recording, _READ_TIMEOUT_S)
+        await read_final_state(client, recording, _READ_TIMEOUT_S, target.is_cluster)
 
 
 async def _remove_own_keys(target: Target) -> None:

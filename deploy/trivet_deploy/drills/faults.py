@@ -149,7 +149,7 @@ class Faults:
 
     async def replaced(self, old: Process, timeout_s: float = 15.0) -> None:
         """Wait until another node than `old` is the primary of the shard, or until `timeout_s` is over."""
-        with trio.move_on_after(timeout_s + self.target.failover_timeout_s):
+        with trio.move_on_after(timeout_s + 3 * self.target.failover_timeout_s):
             await self._primary_of(self.shard, other_than=old)
 
     async def served(self) -> bool:
@@ -157,7 +157,7 @@ class Faults:
         since_s, recording = self._recorder.now_s(), self._recorder.recording
         # With WAIT, writes succeed only when the replicas are back.
         kind = Kind.REGISTER_READ if recording.uses_wait else Kind.WRITE
-        with trio.move_on_after(RECOVERY_TIMEOUT_S + self.target.failover_timeout_s):
+        with trio.move_on_after(RECOVERY_TIMEOUT_S + 3 * self.target.failover_timeout_s):
             while True:
                 latest = takewhile(lambda each: each.started_s > since_s, reversed(recording.operations))
                 slots = {each.slot for each in latest if each.kind is kind and each.succeeded}

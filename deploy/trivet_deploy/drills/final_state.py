@@ -14,20 +14,25 @@ from trivet_wire.slots import SLOT_COUNT
 _BATCH = 1000
 
 
-async def read_final_state(client: BaseClient[bytes], recording: Recording, timeout_s: float) -> None:
+async def read_final_state(
+    client: BaseClient[bytes], recording: Recording, timeout_s: float, is_cluster: bool = True
+) -> None:
     """Fill in the final values and the unserved slots of a recording.
 
     After `timeout_s` seconds without a success, the other slots count as unserved, and the other keys as unreadable.
+    Without a cluster, one write stands for all slots.
     """
     recording.unserved_slots = list(range(SLOT_COUNT))
     # On a busy machine this takes long, so it comes before the time limit.
-    keys = one_key_per_slot(recording.key_prefix)
+    keys = one_key_per_slot(recording.key_prefix) if is_cluster else [f"{recording.key_prefix}slot:0"]
     with trio.move_on_after(timeout_s) as limit:
 
         def extend_limit() -> None:
             limit.deadline = trio.current_time() + timeout_s
 
         await _check_slots(client, recording, keys, extend_limit)
+        if not is_cluster and 0 not in recording.unserved_slots:
+            recording.unserved_slots = []
         await _read_values(client, recording, extend_limit)
 
 

@@ -54,7 +54,7 @@ def _scenario(
     return add
 
 
-@_scenario()
+@_scenario(Ability.FAILOVER)
 async def kill_primary(faults: Faults) -> None:
     """A primary is killed.
 
@@ -63,7 +63,7 @@ async def kill_primary(faults: Faults) -> None:
     await faults.kill(await faults.primary())
 
 
-@_scenario(Ability.SENTINELS)
+@_scenario(Ability.SENTINELS | Ability.FAILOVER | Ability.MAJORITY)
 async def kill_primary_and_sentinel(faults: Faults) -> None:
     """A primary and one of the sentinels are killed at the same time.
 
@@ -72,7 +72,7 @@ async def kill_primary_and_sentinel(faults: Faults) -> None:
     await faults.kill(await faults.primary(), faults.sentinels[0])
 
 
-@_scenario()
+@_scenario(Ability.FAILOVER)
 async def pause_primary(faults: Faults) -> None:
     """A primary stops, as a virtual machine can, and continues after its replica has replaced it.
 
@@ -115,7 +115,7 @@ async def hanging_connection(faults: Faults) -> None:
         await faults.application_recovered()
 
 
-@_scenario(settings={"appendonly": "no"})
+@_scenario(Ability.REPLICAS, settings={"appendonly": "no"})
 async def restart_primary(faults: Faults) -> None:
     """A primary without an append-only file is killed, and starts again at once.
 
@@ -128,7 +128,7 @@ async def restart_primary(faults: Faults) -> None:
     await faults.restart(primary)
 
 
-@_scenario(Ability.ISOLATION)
+@_scenario(Ability.ISOLATION | Ability.FAILOVER)
 async def partition_primary(faults: Faults) -> None:
     """A primary is cut off from all servers and from most clients. Some reach only this primary.
 
@@ -143,18 +143,18 @@ async def partition_primary(faults: Faults) -> None:
     await faults.heal_links()
 
 
-@_scenario(Ability.SENTINELS | Ability.LINKS)
+@_scenario(Ability.SENTINELS | Ability.LINKS | Ability.MAJORITY)
 async def partition_sentinels(faults: Faults) -> None:
     """Most sentinels are cut off from all nodes, but not from each other.
 
     They must not replace a primary, not even by an order that arrives when the cut ends.
     """
     await faults.cut(faults.sentinels[1:], faults.nodes)
-    await faults.wait(5)
+    await faults.wait(4 + faults.target.failover_timeout_s)
     await faults.heal_links()
 
 
-@_scenario(Ability.LINKS)
+@_scenario(Ability.LINKS | Ability.FAILOVER)
 async def one_way_partition(faults: Faults) -> None:
     """A primary still hears the other servers, but they do not hear it. Clients reach it.
 
@@ -167,14 +167,14 @@ async def one_way_partition(faults: Faults) -> None:
     await faults.heal_links()
 
 
-@_scenario(Ability.LINKS)
+@_scenario(Ability.LINKS | Ability.PEERS)
 async def slow_link(faults: Faults) -> None:
-    """Everything between a primary and the other servers takes 300 ms in each direction.
+    """Everything between a primary and the other servers takes up to 300 ms in each direction.
 
     That is slow, but no failure.
     """
     primary = await faults.primary()
-    await faults.slow([primary], faults.others(primary), 300)
+    await faults.slow([primary], faults.others(primary), round(300 * min(1, faults.target.failover_timeout_s)))
     await faults.wait(5)
     await faults.heal_links()
 
@@ -214,7 +214,7 @@ async def rolling_restart(faults: Faults) -> None:
         await faults.in_sync(node)
 
 
-@_scenario()
+@_scenario(Ability.REPLICAS)
 async def kill_all_replicas(faults: Faults) -> None:
     """All replicas are killed, and start again after two seconds.
 
@@ -226,7 +226,7 @@ async def kill_all_replicas(faults: Faults) -> None:
     await faults.restart(*replicas)
 
 
-@_scenario(Ability.CLUSTER)
+@_scenario(Ability.CLUSTER | Ability.FAILOVER)
 async def kill_during_reshard(faults: Faults) -> None:
     """A primary is killed while half of its slots move to another primary, as by `trivet cluster rebalance`.
 
@@ -238,7 +238,7 @@ async def kill_during_reshard(faults: Faults) -> None:
         await faults.kill(await faults.primary())
 
 
-@_scenario(settings={"enable-debug-command": "yes", "rdb-key-save-delay": "200"})
+@_scenario(Ability.REPLICAS, settings={"enable-debug-command": "yes", "rdb-key-save-delay": "200"})
 async def kill_during_full_sync(faults: Faults) -> None:
     """A primary is killed while its replica copies all data, and returns after 3 seconds.
 
@@ -259,14 +259,14 @@ async def kill_during_full_sync(faults: Faults) -> None:
 
 @_scenario(Ability.ISOLATION)
 async def flapping(faults: Faults) -> None:
-    """A primary is cut off from all servers and clients five times, for 0.8 seconds each.
+    """A primary is cut off from all servers and clients five times.
 
-    That is a little shorter than the time after which it counts as failed.
+    Each cut is a little shorter than the time after which it counts as failed.
     """
     primary = await faults.primary()
     for _ in range(5):
         await faults.cut([primary], [CLIENTS, *faults.others(primary)])
-        await faults.wait(0.8)
+        await faults.wait(0.8 * faults.target.failover_timeout_s)
         await faults.heal_links()
         await faults.wait(0.5)
 
@@ -282,7 +282,7 @@ async def restart_everything(faults: Faults) -> None:
     await faults.restart(*faults.target.processes)
 
 
-@_scenario(Ability.LINKS | Ability.DISK, has_duration=True)
+@_scenario(Ability.LINKS | Ability.DISK | Ability.PEERS, has_duration=True)
 async def random(faults: Faults) -> None:
     """Kills, restarts, pauses, partitions, slow links, full disks and slot moves overlap.
 

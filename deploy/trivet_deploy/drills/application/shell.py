@@ -11,6 +11,7 @@ from typing import Final
 import trio
 
 from trivet_deploy.local.foreground import shell_status
+from trivet_deploy.testing.lending import inherited_variables
 
 # A background process kills the group when the drill closes the standard input. After SIGTERM, the shell waits for the
 # running program and passes its exit status on.
@@ -65,7 +66,7 @@ async def run_in_shell(
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         # A line gets the time when it arrives, so it should not wait in a buffer.
-        env={"PYTHONUNBUFFERED": "1", **os.environ, **variables},
+        env={"PYTHONUNBUFFERED": "1", **inherited_variables(), **variables},
         start_new_session=True,
     )
     assert process.stdout is not None

@@ -22,10 +22,10 @@ import trio
 from trivet_deploy.drills.checkers.application import (
     REDIRECTIONS,
     activities_text,
-    has_connected_to_faulty,
     is_refused,
     is_waiting,
     missing_activities,
+    needs_faulty_node,
 )
 from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
 from trivet_deploy.drills.recorder import Recorder
@@ -43,6 +43,7 @@ _BETWEEN_ROUNDS_S: Final = 0.2
 _PATIENCE_S: Final = 2.0
 # Many applications send PING long before they begin to work.
 _ONLY_PINGS_S: Final = 10.0
+_RETURN_S: Final = 5.0
 _LOST_REPLIES_MIN: Final = 3
 LOST_REPLIES_MAX: Final = 8
 
@@ -160,9 +161,9 @@ class Watcher:
 
     async def finish(self) -> None:
         wait = self.record.wait
-        if wait is not None and wait.faulty_ports and missing_activities(self.record.expected, wait):
+        if wait is not None and wait.faulty_ports and (missing := missing_activities(self.record.expected, wait)):
             # If the application comes to the node that has returned, that tells the cause of its failure.
-            await self._until(partial(has_connected_to_faulty, wait), _PATIENCE_S)
+            await self._until(lambda now: needs_faulty_node(missing[0], wait, now), _RETURN_S)
         self.record.final = await self._ask()
 
     def _expect(self, ports: Collection[int | None]) -> None:

@@ -269,7 +269,7 @@ def _may_have_finished(activity: Activity, wait: Wait, final: Summary) -> bool:
     """Return whether the application may simply have no more such requests, as when its cache has become full."""
     if activity.work not in _REQUESTS or activity.stuck_at or is_refused(activity, wait.summary.time_s):
         return False
-    return not _needs_faulty_node(activity, wait, final) and any(
+    return not needs_faulty_node(activity, wait, final) and any(
         other.work in activity.companions
         and other.work in (*_REQUESTS, Work.BLOCKING)
         and (other.shard, other.database) == (activity.shard, activity.database)
@@ -278,13 +278,13 @@ def _may_have_finished(activity: Activity, wait: Wait, final: Summary) -> bool:
     )
 
 
-def _needs_faulty_node(activity: Activity, wait: Wait, final: Summary) -> bool:
+def needs_faulty_node(activity: Activity, wait: Wait, final: Summary) -> bool:
     """Nobody sees the attempts to connect to a dead node. They show when the node returns, and the activity with it."""
     later = next((each for each in final.activities if each.id == activity.id), activity)
-    return has_connected_to_faulty(wait, final) and max(later.refused_s, later.worked_s) > wait.summary.time_s
+    return _has_connected_to_faulty(wait, final) and max(later.refused_s, later.worked_s) > wait.summary.time_s
 
 
-def has_connected_to_faulty(wait: Wait, summary: Summary) -> bool:
+def _has_connected_to_faulty(wait: Wait, summary: Summary) -> bool:
     return any(summary.connected_s.get(str(port), NEVER) > wait.since_s for port in wait.faulty_ports)
 
 
@@ -308,10 +308,10 @@ def _cause_of(activity: Activity, wait: Wait, final: Summary) -> str:
     for other in summary.activities:
         if other.work is activity.work and other.database != activity.database and other.first_s > wait.began_s:
             return "wrong-database"
-    if has_connected_to_faulty(wait, summary):
+    if _has_connected_to_faulty(wait, summary):
         return "dead-node"
     if activity.stuck_at or activity.waits_at:
         return "no-timeout"
-    if _needs_faulty_node(activity, wait, final):
+    if needs_faulty_node(activity, wait, final):
         return "dead-node"
     return "not-resubscribed" if activity.work is Work.SUBSCRIPTION else "gave-up"

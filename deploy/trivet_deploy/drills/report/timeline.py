@@ -125,7 +125,9 @@ def _sentinel_entries(recording: Recording) -> Iterator[Entry]:
 
 def _names(recording: Recording, events: Sequence[Event]) -> dict[Address, str]:
     """Return the names of the processes by their addresses in the texts of events."""
-    by_port = {str(port): name for name, port in recording.ports.items()}
+    # Servers on several hosts can have the same port.
+    ports = list(recording.ports.values())
+    by_port = {str(port): name for name, port in recording.ports.items() if ports.count(port) == 1}
     words = [event.text.split(" ") for event in events]
     words += [re.split("[ ,:]", event.text) for event in events if event.kind == "+record"]
     return {

@@ -28,9 +28,54 @@ import os, time, redis, socket
 node = redis.RedisCluster.from_url(os.environ["REDIS_URL"]).get_node_from_key("k")
 print("<b>hello\\x07")
 try:
-    socket.create_connection((node.host, node.port)).recv(1)
+    connection = socket.create_connection((node.host, node.port))
+    connection.sendall(b"BLPOP k 0\\r\\n")
+    connection.recv(1)
 finally:
     raise SystemExit(3)
+"""
+# It writes, blocks and subscribes. A plain one knows only one address, and a forgetful one subscribes only once.
+THREE_PARTS = """
+import itertools, os, sys, threading, time, redis
+mode, url = sys.argv[1], os.environ["REDIS_URL"]
+print(url)
+client = redis.Redis.from_url(url, socket_timeout=60)
+if mode == "check":
+    assert client.keys() == [b"orders"]
+    orders = client.lrange("orders", 0, -1)
+    sys.exit(len(orders) != len(set(orders)))
+if mode != "plain":
+    sentinels = redis.Sentinel([each.split(":") for each in os.environ["REDIS_SENTINELS"].split(",")])
+    password = client.get_connection_kwargs()["password"]
+    client = sentinels.master_for(os.environ["REDIS_SENTINEL_SERVICE"], password=password, socket_timeout=2)
+subscribed = threading.Event()
+
+def retried(work):
+    while True:
+        try:
+            return work()
+        except redis.RedisError:
+            time.sleep(0.1)
+
+def listen():
+    with client.pubsub() as subscription:
+        subscription.subscribe("news")
+        while subscription.parse_response(block=False, timeout=60 if mode == "plain" else 2):
+            subscribed.set()
+            time.sleep(600 if mode == "forgetful" else 0.2)
+            subscription.ping()
+    raise redis.TimeoutError
+
+def consume():
+    while True:
+        client.blpop("jobs", 1)
+
+for part in (listen, consume):
+    threading.Thread(target=retried, args=[part], daemon=True).start()
+subscribed.wait()
+for number in itertools.count():
+    retried(lambda: client.rpush("orders", number))
+    time.sleep(0.05)
 """
 
 
@@ -62,14 +107,63 @@ def test_the_shop_passes_the_drill_of_the_documentation(project):
     assert "GET /carts/ada" in (project.folder / "drills/index.html").read_text()
 
 
+@pytest.mark.parametrize(
+    ("options", "mode", "cause"),
+    [
+        ("kill-primary --no-cluster --recovery-timeout 2", "forgetful", "not-resubscribed"),
+        ("lost-replies --proxy --sync", "plain", None),
+        *(
+            pytest.param(*case, marks=pytest.mark.release)
+            for case in [
+                ("kill-primary --no-cluster", "careful", None),
+                ("pause-primary --no-cluster", "careful", None),
+                ("partition-primary --no-cluster", "careful", None),
+                ("planned-failover --no-cluster", "careful", None),
+                ("hanging-connection --no-cluster", "careful", None),
+                ("kill-primary --proxy --sync", "plain", None),
+                ("kill-primary --no-cluster --recovery-timeout 2", "plain", "dead-node"),
+                ("lost-replies --no-cluster", "plain", "repeated-write"),
+            ]
+        ),
+    ],
+)
+def test_each_part_of_an_application_must_recover(project, options, mode, cause):
+    (project.folder / "app.py").write_text(THREE_PARTS)
+    check = "--check 'python app.py check'" if options.startswith("lost-replies") else ""
+    files = "--junit drills.xml --report drills"
+    command = f"trivet drill {options} --password s3cr/et --run 'python app.py {mode}' {check} {files}"
+    status, output, case = run(project, command)
+    report = next(project.folder.glob("drills/*.json")).read_text()
+    assert status == (1 if cause else 0), output
+    assert "s3cr" not in output + report + ElementTree.tostring(case, "unicode")
+    judgement = json.loads(report)["application"]
+    if mode == "forgetful":
+        assert "subscription to news" in judgement["failures"][0], output
+    else:
+        assert judgement["cause"] == cause, output
+
+
+@pytest.mark.release
+def test_a_fault_in_another_shard_is_no_pass(project):
+    application = (
+        "import os, redis; redis.RedisCluster.from_url(os.environ['REDIS_URL'], socket_timeout=600).blpop('a')"
+    )
+    (project.folder / "app.py").write_text(application)
+    status, output, case = run(project, "trivet drill kill-primary --key b --run 'python app.py' --junit drills.xml")
+    assert status == 1, output
+    assert case.find("failure").get("message").startswith("application not reached")
+
+
 def test_an_application_that_crashes_fails(project):
     (project.folder / "app.py").write_text(FRAGILE)
     options = "--run 'python app.py' --check 'echo $REDIS_URL; exit 4' --junit drills.xml --report drills"
     status, output, case = run(project, f"trivet drill kill-primary --key k --until-exit {options}")
     assert status == 1, output
-    assert case.find("failure").text.splitlines()[1:] == [
+    assert case.find("failure").text.splitlines()[1:5] == [
         "the application ended with status 3",
         "the check ended with status 4",
+        "the application's blocking on k did not work again before it ended",
+        "likely cause: it ends when a connection breaks or a command fails",
     ]
     assert "redis://127.0.0.1:" in output
     assert "\x07" not in output
