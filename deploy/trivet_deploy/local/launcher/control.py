@@ -36,6 +36,9 @@ def find_server(plan: ClusterPlan, text: str) -> ServerPlan:
 
 async def find_primary(plan: ClusterPlan, key: str) -> ServerPlan:
     """Return the primary that serves `key`. Raises ControlError."""
+    if len(plan.nodes) == 1 and not plan.added:
+        # While it is paused or dead, no other node could name it.
+        return plan.nodes[0]
     servers = [(node.name, node.address) for node in (*plan.nodes, *plan.added)]
     async with server_connections(servers, plan.options.client_options()) as nodes:
         for node in nodes:

@@ -179,6 +179,8 @@ def test_only_its_port_or_folder_names_the_lasting_cluster(lasting):
         with lasting.untouched():
             assert "there is no server" in output(f"kill node-{lasting.port}", variables, (1,))
             assert "no failovers to watch" in output("watch", variables, (1,))
+            for verb in ("kill", "restart"):
+                assert "of `trivet run`" in output(f"{verb} --primary-of a", variables)
             wrong_token = variables | {VARIABLE: f"0{variables[VARIABLE]}"}
             assert "does not answer" in output("kill --primary-of a", wrong_token, (1,))
         for name in (f"--port {lasting.port}", f"--dir {shlex.quote(lasting.folder)}"):
