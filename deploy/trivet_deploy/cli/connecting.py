@@ -12,7 +12,7 @@ from trivet_wire.addresses import Address, parse_address
 
 _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 # The first is that of redis-cli, the second that of the container image.
-_PASSWORD_VARIABLES: Final = ("REDISCLI_AUTH", "TRIVET_PASSWORD")
+PASSWORD_VARIABLES: Final = ("REDISCLI_AUTH", "TRIVET_PASSWORD")
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -21,7 +21,7 @@ def connection_options(command: F) -> F:
     """Add the arguments of client_options() to a command line."""
     decorators = [
         click.option("--user", help="User for authentication."),
-        click.option("--password", envvar=_PASSWORD_VARIABLES, show_envvar=True, help="Password for authentication."),
+        click.option("--password", envvar=PASSWORD_VARIABLES, show_envvar=True, help="Password for authentication."),
         click.option("--tls", is_flag=True, help="Connect to all servers by TLS. Give their ports for TLS."),
         click.option("--cacert", type=_FILE, help="With --tls: trust this authority, not those of the system."),
         click.option("--cert", type=_FILE, help="With --tls: the certificate of this client."),

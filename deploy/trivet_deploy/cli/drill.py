@@ -14,7 +14,6 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +26,7 @@ from rich.padding import Padding
 from trivet_deploy.cli import drill_frameworks
 from trivet_deploy.cli.application_options import application_options, make_application
 from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.cli.drill_on import OnChoice, aimed_keys, on_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.drill import DrillOptions, run_drill
@@ -38,7 +38,9 @@ from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.terminal import print_findings, print_outcome, print_summary
 from trivet_deploy.drills.scenarios import SCENARIOS, Scenario
-from trivet_deploy.drills.targets.kinds import TARGETS, TargetKind, missing_ability
+from trivet_deploy.drills.targets.kinds import MISSING, TARGETS, TargetKind
+from trivet_deploy.drills.targets.running import NotRestored, RunningKind
+from trivet_deploy.drills.targets.safety import obstacle
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.signals import until_signal
@@ -51,6 +53,18 @@ _ALL = "all"
 _DURATION_MAX_S = 7200
 # docker-compose.yml decides about the rest.
 _OPTIONS_OF_DOCKER = ("--cluster", "--sync", "--port", "--set")
+
+_Kind = TargetKind | RunningKind
+
+
+@attrs.frozen
+class _Drill:
+    """One run of a scenario. `name` is that of its test case in JUnit."""
+
+    name: str
+    scenario: Scenario
+    seed: int
+    options: DrillOptions
 
 
 def _show_list(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
@@ -91,6 +105,7 @@ def _show_list(ctx: click.Context, _parameter: click.Parameter, wanted: bool) ->
     down_after_ms=DOWN_AFTER_MS,
 )
 @program_option
+@on_options
 @click.option("--rounds", type=click.IntRange(1), default=1, help="How often each scenario runs.")
 @click.option("--seed", type=int, help="Number that repeats the random choices of an earlier run.")
 @click.option("--wait", is_flag=True, help="Count a write as acknowledged only when a replica has it, by WAIT.")
@@ -130,52 +145,50 @@ def drill(
 ) -> None:
     """Break servers on purpose, and see what an application notices.
 
-    All servers are temporary. Name one or more scenarios, or `all`, which leaves out `random` and `frameworks`.
-    With --sync, a drill also fails if operations are not linearizable.
+    Name one or more scenarios, or `all`, which leaves out `random` and `frameworks`. The servers are temporary, unless
+    --on names your own. With --sync, a drill also fails if operations are not linearizable.
     """
     drill_frameworks.check_options(click.get_current_context(), scenarios)
     if drill_frameworks.NAME in scenarios:
         plan = FrameworksPlan(faults, outages, restarts)
         raise SystemExit(0 if drill_frameworks.run(target, frameworks, arq_directory, plan, _first_seed(seed)) else 1)
     named = _named(scenarios)
-    kind = _kind_of(target, ServerChoice.take(others))
-    _check_options(named, kind, wait, duration_s)
+    if duration_s is not None and not any(scenario.has_duration for scenario in named):
+        raise click.UsageError("--duration is only for the scenario random; --rounds repeats the others")
+    servers, own = ServerChoice.take(others), OnChoice.take(others)
+    application = make_application(others, is_running=own.on is not None)
+    kind = _kind_of(target, servers) if own.on is None else own.find(servers, application)
+    if wait and Ability.REPLICAS not in kind.abilities:
+        raise click.UsageError(f"--wait cannot run on {kind.name}: {MISSING[Ability.REPLICAS]}")
     shard_key = None if key is None else os.fsencode(key)
-    options = DrillOptions(wait, shard_key, make_application(others), kind.layout.sync, duration_s or DURATION_S)
+    options = DrillOptions(wait, shard_key, application, bool(servers.sync), duration_s or DURATION_S)
     console = Terminal()
     with _write_errors_shown(report):
         files = None if report is None else Report(report)
     with _write_errors_shown(junit):
         cases = None if junit is None else JUnitFile(junit, kind.name)
         chosen = _chosen(named, kind, console, cases)
-    first_seed = _first_seed(seed)
+    drills = list(_drills(chosen, kind, rounds, _first_seed(seed), options))
+    if isinstance(kind, RunningKind):
+        own.confirm(kind, [each.scenario for each in drills], console)
     all_findings = []
-    for scenario, number in product(chosen, range(rounds)):
+    for each in drills:
         started_s = time.monotonic()
-        console.rule(f"{scenario.name} on {kind.name}, seed {first_seed + number}")
-        console.print(scenario.explanation)
-        result = _try(scenario, kind, first_seed + number, options, console)
+        console.rule(f"{each.scenario.name} on {kind.name}, seed {each.seed}")
+        console.print(each.scenario.explanation)
+        result = _try(each.scenario, kind, each.seed, each.options, console)
         if cases is not None:
-            name = scenario.name if rounds == 1 else f"{scenario.name}, round {number + 1}"
             with _write_errors_shown(junit):
-                if isinstance(result, Findings):
-                    cases.add(name, result, time.monotonic() - started_s)
-                else:
-                    cases.add_error(name, str(result), time.monotonic() - started_s)
+                _add_case(cases, each.name, result, time.monotonic() - started_s)
+        if isinstance(result, NotRestored):
+            break
         if isinstance(result, Findings):
             all_findings.append(result)
             print_findings(console, result)
             if files is not None:
                 with _write_errors_shown(report):
                     files.add(result)
-    failures = len(chosen) * rounds - len(all_findings)
-    if len(all_findings) > 1:
-        print_summary(console, all_findings)
-    if failures:
-        console.print(f"no result from {failures} of {failures + len(all_findings)} drills", style="red")
-    if files is not None and all_findings:
-        console.print(f"The report is {files.page}", soft_wrap=True)
-    raise SystemExit(0 if not failures and all(findings.passed for findings in all_findings) else 1)
+    _conclude(console, all_findings, len(drills), files)
 
 
 @click.command("demo")
@@ -232,20 +245,43 @@ def _kind_of(target: str, choice: ServerChoice) -> TargetKind:
     return attrs.evolve(kind, layout=layout)
 
 
-def _check_options(scenarios: Sequence[Scenario], kind: TargetKind, wait: bool, duration_s: int | None) -> None:
-    if wait and (reason := missing_ability(kind, Ability.REPLICAS)):
-        raise click.UsageError(f"--wait cannot run on {kind.name}: {reason}")
-    if duration_s is not None and not any(scenario.has_duration for scenario in scenarios):
-        raise click.UsageError("--duration is only for the scenario random; --rounds repeats the others")
+def _drills(
+    scenarios: Sequence[Scenario], kind: _Kind, rounds: int, first_seed: int, options: DrillOptions
+) -> Iterator[_Drill]:
+    for scenario in scenarios:
+        keys = [*(aimed_keys(kind, scenario, options) if isinstance(kind, RunningKind) else [options.key])] * rounds
+        for number, key in enumerate(keys):
+            name = scenario.name if len(keys) == 1 else f"{scenario.name}, round {number + 1}"
+            yield _Drill(name, scenario, first_seed + number, attrs.evolve(options, key=key))
 
 
-def _chosen(
-    scenarios: Sequence[Scenario], kind: TargetKind, console: Console, cases: JUnitFile | None
-) -> list[Scenario]:
+def _add_case(cases: JUnitFile, name: str, result: Findings | Exception, duration_s: float) -> None:
+    if isinstance(result, Findings):
+        cases.add(name, result, duration_s)
+    else:
+        cases.add_error(name, str(result), duration_s)
+
+
+def _conclude(console: Console, all_findings: list[Findings], planned: int, files: Report | None) -> None:
+    """Show the summary of all drills, and exit."""
+    failures = planned - len(all_findings)
+    if len(all_findings) > 1:
+        print_summary(console, all_findings)
+    if failures:
+        console.print(f"no result from {failures} of {planned} drills", style="red")
+    if files is not None and all_findings:
+        console.print(f"The report is {files.page}", soft_wrap=True)
+    raise SystemExit(0 if not failures and all(findings.passed for findings in all_findings) else 1)
+
+
+def _chosen(scenarios: Sequence[Scenario], kind: _Kind, console: Console, cases: JUnitFile | None) -> list[Scenario]:
     """Return the scenarios that the target can run. Raises ClickException if it can run none."""
     chosen = []
     for scenario in scenarios:
-        reason = kind.obstacle(scenario.settings, scenario.needs)
+        if isinstance(kind, RunningKind):
+            reason = obstacle(scenario.name, kind.system.sample, kind.system.controls)
+        else:
+            reason = kind.obstacle(scenario.settings, scenario.needs)
         if reason:
             console.print(f"{scenario.name} cannot run on {kind.name}: {reason}")
             if cases is not None:
@@ -257,9 +293,7 @@ def _chosen(
     return chosen
 
 
-def _try(
-    scenario: Scenario, kind: TargetKind, seed: int, options: DrillOptions, console: Console
-) -> Findings | Exception:
+def _try(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, console: Console) -> Findings | Exception:
     """Run a scenario. Return the error if the drill itself fails, so that the next ones still run."""
     try:
         return evaluate(_run(scenario, kind, seed, options, console))
@@ -271,7 +305,7 @@ def _try(
         return error
 
 
-def _run(scenario: Scenario, kind: TargetKind, seed: int, options: DrillOptions, console: Console) -> Recording:
+def _run(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, console: Console) -> Recording:
     """Run a scenario on a new target, and return its recording. End the command if the user interrupts it.
 
     Raises LocalServerError.
@@ -280,13 +314,13 @@ def _run(scenario: Scenario, kind: TargetKind, seed: int, options: DrillOptions,
     relay = kind.abilities & Ability.LINKS if options.application.run else Ability.NONE
     target = kind.make(scenario.settings, scenario.needs | relay)
     # Beside an application, the workers measure how long the shard is out. Alone, they stand for the application.
-    target.workers_use_proxy = not options.application.run
+    target.workers_use_proxy = not (options.application.run or options.application.probe)
     recording = Recording(scenario.name, kind.name, seed, target.shards)
-    # By default, SIGTERM would end this process without target.close(), and containers would stay.
+    # By default, SIGTERM would end this process without target.close(), and containers or faults would stay.
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     try:
         started_s = time.monotonic()
-        with console.status("starting the servers"):
+        with console.status("waiting for the servers"):
             target.start()
         console.print(
             f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s: {kind.explanation}"

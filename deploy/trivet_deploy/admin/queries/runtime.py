@@ -103,7 +103,7 @@ class _TrioRuntime(Runtime):
         return [Address(str(each[0]), address.port) for *_, each in found]
 
     async def connect(self, address: Address, options: Options) -> Link:
-        return _ClientLink(await open_connection(address, options))
+        return _ClientLink(await open_connection(options.remap(address), options))
 
     async def call_without_login(self, address: Address, options: Options, request: Request, timeout_s: float) -> Reply:
         connection = await connect(address, timeout_s, options.tls)

@@ -32,7 +32,7 @@ async def subscribe_to_events(
 
 
 async def _receive_events(name: str, address: Address, on_event: OnEvent, options: Options) -> None:
-    connection = await open_connection(address, options)
+    connection = await open_connection(options.remap(address), options)
     try:
         checked(await connection.call("PSUBSCRIBE", "*"))
         while True:

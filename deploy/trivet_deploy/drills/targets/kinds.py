@@ -5,7 +5,7 @@ from pathlib import Path
 
 import attrs
 
-from trivet_deploy.drills.targets.target import Ability, Target
+from trivet_deploy.drills.targets.target import Ability, GroupTarget, Target
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.backends.backend import Backend
 from trivet_deploy.testing.faults import clock, disk, links
@@ -60,7 +60,7 @@ class TargetKind:
     def make(self, settings: Mapping[str, str], needs: Ability) -> Target:
         """Return a target that has not started, with the settings of a scenario. Raises LocalServerError."""
         layout = attrs.evolve(self.layout, settings={**self.layout.settings, **self._adapted(settings)})
-        return Target(layout.group(_docker(layout) if self.in_docker else None), layout.shape.primaries, needs)
+        return GroupTarget(layout.group(_docker(layout) if self.in_docker else None), layout.shape.primaries, needs)
 
     def obstacle(self, settings: Mapping[str, str], needs: Ability) -> str:
         """Return why a scenario with these settings and needs cannot run, or an empty text."""

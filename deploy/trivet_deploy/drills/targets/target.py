@@ -1,5 +1,6 @@
-"""A group of local servers as a drill sees it. The methods block, so a drill calls them in threads."""
+"""Servers as a drill sees them. The methods block, so a drill calls them in threads."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import ExitStack
 from enum import Flag, auto
@@ -76,10 +77,10 @@ def port_of(end: End) -> int:
     return CLIENTS if end is None else end.address.port
 
 
-class Target:
-    """Servers that a drill starts, breaks and ends. Methods raise LocalServerError if they cannot do that.
+class Target(ABC):
+    """Servers that a drill breaks. Methods raise LocalServerError if they cannot do that.
 
-    group       the servers, with all their faults
+    group       for the faults of links, disks and clocks; only servers that the drill starts have it
     shards      the first and last slot of each primary at the start
     processes   the servers as scenarios name them; none before start()
     failover_timeout_s  after this time without an answer, a node counts as failed
@@ -89,9 +90,67 @@ class Target:
     workers_use_proxy   whether client() goes through the proxy, if there is one
     """
 
+    group: BreakableGroup
+    shards: list[tuple[int, int]]
+    processes: Sequence[Process] = ()
+    is_cluster: bool
+    failover_timeout_s: float
+    has_relay = False
     key_prefix = "trivet-drill:"
     primary_name = PRIMARY_NAME
     workers_use_proxy = False
+
+    @abstractmethod
+    def start(self) -> None:
+        """Return when all servers run and are healthy."""
+
+    @abstractmethod
+    def close(self) -> None:
+        """Leave nothing of the drill behind, wherever it has stopped."""
+
+    @abstractmethod
+    def restore(self) -> None:
+        """End all faults, and wait until the servers are healthy."""
+
+    @abstractmethod
+    def kill(self, process: Process) -> None:
+        """End a server at once, as in a crash."""
+
+    @abstractmethod
+    def pause(self, process: Process) -> None:
+        """Stop a server without closing its connections."""
+
+    @abstractmethod
+    def resume(self, process: Process) -> None:
+        """End pause()."""
+
+    @abstractmethod
+    def restart(self, process: Process) -> None:
+        """Start a server again. If it runs, end it cleanly first."""
+
+    @abstractmethod
+    def shard_of(self, slot: int) -> int:
+        """Return the index of the shard that had a slot at the start."""
+
+    @abstractmethod
+    def options_of(self, process: Process) -> Options:
+        """Return the options of a direct connection to a server."""
+
+    @abstractmethod
+    def client(self, options: OptionArguments) -> BaseClient[bytes]:
+        """Return a client that finds the primaries as applications do."""
+
+    @abstractmethod
+    def client_of(self, process: Process, options: OptionArguments) -> BaseClient[bytes]:
+        """Return a client that reaches only this node, over a link that no fault changes."""
+
+    @abstractmethod
+    def environment(self) -> dict[str, str]:
+        """Return the variables by which an application finds the servers now, as under `trivet run`."""
+
+
+class GroupTarget(Target):
+    """Temporary servers, which the drill starts and ends."""
 
     def __init__(self, group: BreakableGroup, primaries: int, needs: Ability) -> None:
         group.uses_links = bool(needs & (Ability.LINKS | Ability.ISOLATION))
@@ -101,14 +160,12 @@ class Target:
         self.is_cluster = plan_of(group).shape.is_cluster
         self.has_relay = group.uses_links and not group.backend.has_own_network and links.is_available()
         self.shards = slot_ranges(primaries)
-        self.processes: Sequence[Process] = ()
         self.failover_timeout_s = plan_of(group).shape.down_after_ms / MS_PER_S
         self._password = plan_of(group).options.password or None
         self._lender = Lender(group, "trivet drill")
         self._lending = ExitStack()
 
     def start(self) -> None:
-        """Start all servers, and return when they are healthy."""
         self.group.start()
         self._lending.enter_context(self._lender)
         primaries = len(self.shards)
@@ -142,15 +199,13 @@ class Target:
         self.group.restart(port_of(process))
 
     def shard_of(self, slot: int) -> int:
-        """Return the index of the shard that had a slot at the start."""
         return shard_of(slot, self.shards)
 
     def options_of(self, process: Process) -> Options:
-        """Return the options of a direct connection to a server. Sentinels have no password."""
+        # These sentinels have no password.
         return Options(password=None if process.is_sentinel else self._password, protocol=2)
 
     def client(self, options: OptionArguments) -> BaseClient[bytes]:
-        """Return a client that finds the primaries as applications do."""
         plan, options = plan_of(self.group), {**options, "password": self._password}
         if plan.proxies and self.workers_use_proxy:
             return Client(LOOPBACK, plan.proxies[0].port, **options)
@@ -164,11 +219,9 @@ class Target:
         return Client(nodes[0].host, nodes[0].port, **options)
 
     def environment(self) -> dict[str, str]:
-        """Return the variables by which an application finds the servers now, as under `trivet run`."""
         return self._lender.variables()
 
     def client_of(self, process: Process, options: OptionArguments) -> BaseClient[bytes]:
-        """Return a client that reaches only this node, over a link that no fault changes."""
         options = {**options, "password": self._password}
         return Client(process.address.host, process.address.port, **options)
 

@@ -1,0 +1,137 @@
+"""Finds all servers of the user's system through one of them, and the means to break each. It changes nothing."""
+
+import sys
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import PurePosixPath
+from typing import Final
+
+import attrs
+import trio
+
+from trivet_client import Options
+from trivet_deploy.admin.monitoring.monitor import open_monitor
+from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample
+from trivet_deploy.admin.monitoring.sampling import sample_node, sample_sentinel
+from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, parsing_replies
+from trivet_deploy.admin.queries.connection import ServerConnection, describe
+from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
+from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.drills.targets.controls import Control, Engine, Fingerprint, find_up_server
+from trivet_deploy.drills.targets.safety import health_problems, lack_of_room
+from trivet_deploy.errors import LocalServerError
+from trivet_wire.addresses import Address, parse_address
+from trivet_wire.connection import ErrorReply
+from trivet_wire.reply_parsing import info_fields
+
+_TIMEOUT_S: Final = 10.0
+
+
+@attrs.define
+class System:
+    """The user's servers.
+
+    proxy       the address that the user has named, if it is that of a proxy
+    sample      their state when they were last seen healthy
+    controls    for the servers that are identified
+    """
+
+    options: Options
+    proxy: Address | None
+    sample: FleetSample
+    controls: dict[Address, Control] = attrs.Factory(dict)
+
+    def name_of(self, address: Address) -> str:
+        return self.controls[address].name if address in self.controls else str(address)
+
+    async def sample_again(self) -> FleetSample:
+        """Return the current state of the same servers."""
+        nodes = [await self.sample_node(node.address) for node in self.sample.nodes]
+        sentinels = []
+        for sentinel in self.sample.sentinels:
+            async with connected(sentinel.address, self.options) as server:
+                sentinels.append(await sample_sentinel(server))
+        return FleetSample(trio.current_time(), nodes, sentinels)
+
+    async def sample_node(self, address: Address) -> NodeSample:
+        async with connected(address, self.options) as server:
+            return await sample_node(server)
+
+
+@asynccontextmanager
+async def connected(address: Address, options: Options) -> AsyncIterator[ServerConnection]:
+    server = ServerConnection(str(address), address, _TIMEOUT_S, options)
+    try:
+        yield server
+    finally:
+        await server.close()
+
+
+async def survey(entry: Address, options: Options) -> System:
+    """Return the system of a node, sentinel or proxy. Raises LocalServerError unless it is ready for a drill."""
+    engine = await trio.to_thread.run_sync(Engine, entry)
+    # Only Linux reaches containers by their IP addresses, and certificates are valid for the announced names.
+    remap = engine.remap if sys.platform == "linux" and options.tls is None else None
+    options = attrs.evolve(options, address_remap=remap, protocol=2, connect_timeout_s=_TIMEOUT_S)
+    try:
+        with parsing_replies():
+            async with connected(entry, options) as server:
+                behind = await _primary_behind(server)
+                run_id = info_fields(await server.call("INFO", "server"))["run_id"]
+        async with open_monitor([options.remap(behind or entry)], options) as monitor:
+            sample = await monitor.sample()
+    except SERVER_ERRORS as error:
+        raise LocalServerError(f"cannot find the servers through {entry}: {describe(error)}") from error
+    require_ready(sample)
+    if run_id not in run_ids(sample):
+        # Behind a tunnel or a published port, a server can announce 127.0.0.1:7000, which is another server here.
+        raise LocalServerError(f"the addresses that {entry} announces lead to other servers from here")
+    system = System(options, entry if behind else None, sample)
+    for _, each in sample.servers:
+        if control := await identify(each, options, engine):
+            system.controls[each.address] = control
+    return system
+
+
+def require_ready(sample: FleetSample) -> None:
+    """Raise LocalServerError unless a drill can begin."""
+    if problems := [*health_problems(sample), *lack_of_room(sample)]:
+        raise LocalServerError("\n  ".join(["these servers are not ready for a drill:", *problems]))
+
+
+def run_ids(sample: FleetSample) -> Sequence[str | None]:
+    return [server.info.get("run_id") for _, server in sample.servers]
+
+
+async def _primary_behind(server: ServerConnection) -> Address | None:
+    """Return the primary of a proxy, or None for another kind of server."""
+    try:
+        primary = primary_of(await ask_proxy(server))
+    except ErrorReply:
+        return None
+    if not primary:
+        raise LocalServerError(f"the proxy {server.address} knows no primary")
+    return parse_address(primary)
+
+
+async def identify(sample: Sample, options: Options, engine: Engine) -> Control | None:
+    """Return the means to break a server, if any. The connection is the proof, so it stays open during the search."""
+    async with connected(sample.address, options) as server:
+        try:
+            with parsing_replies():
+                fingerprint = await _ask_fingerprint(server, sample)
+        except SERVER_ERRORS:
+            return None
+        return find_up_server(fingerprint) or await trio.to_thread.run_sync(engine.find, fingerprint)
+
+
+async def _ask_fingerprint(server: ServerConnection, sample: Sample) -> Fingerprint:
+    directory = None
+    if isinstance(sample, NodeSample):
+        with suppress(ErrorReply):
+            directory = pairs(await server.call("CONFIG", "GET", "dir")).get("dir")
+    elif config_file := sample.info.get("config_file"):
+        directory = str(PurePosixPath(config_file).parent)
+    client = dict(field.split("=", 1) for field in (await server.call("CLIENT", "INFO")).decode().split())
+    local, peer = parse_address(client["laddr"]), parse_address(client["addr"])
+    return Fingerprint(sample.address, int(sample.info["process_id"]), local, peer.port, directory)
