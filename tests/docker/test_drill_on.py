@@ -102,7 +102,9 @@ def test_a_container_with_rm_can_only_be_paused(start):
 
 def run(command, variables, status=0):
     done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
-    assert status in (None, done.returncode), done.stdout + done.stderr
+    # pytest prints this if the test fails.
+    sys.stdout.write(done.stdout + done.stderr)
+    assert status in (None, done.returncode)
     return " ".join(done.stdout.split())
 
 

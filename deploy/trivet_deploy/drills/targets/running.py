@@ -24,7 +24,7 @@ from trivet_deploy.admin.queries.connection import describe
 from trivet_deploy.drills.keys import keys_between
 from trivet_deploy.drills.targets.controls import Control
 from trivet_deploy.drills.targets.safety import health_problems, own_groups
-from trivet_deploy.drills.targets.survey import System, connected, require_ready, run_ids
+from trivet_deploy.drills.targets.survey import System, connected, ready_sample, run_ids
 from trivet_deploy.drills.targets.target import Ability, Process, Target
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.launcher import temporary
@@ -95,10 +95,10 @@ class RunningTarget(Target):
 
     def start(self) -> None:
         """Check the servers again, because the user may have taken hours to confirm the plan."""
-        sample = trio.run(self._system.sample_again)
-        require_ready(sample)
+        sample = trio.run(ready_sample, self._system.sample_again)
         if _layout(sample) != _layout(self._system.sample):
-            raise LocalServerError("a server has restarted or changed its role since the plan; run the drill again")
+            raise LocalServerError("a server has restarted or a shard has changed since the plan; run the drill again")
+        self._system.sample = sample
         self._has_started = True
         # A second Ctrl-C can interrupt the caller on its way to close().
         atexit.register(self.close)
@@ -273,8 +273,8 @@ def _largest_range(primary: NodeSample) -> tuple[int, int]:
 
 
 def _layout(sample: FleetSample) -> object:
-    shards = [(_slots(each), [node.address for node in (each, *sample.replicas_of(each))]) for each in sample.owners]
-    return run_ids(sample), shards
+    shards = [(_slots(each), {node.address for node in (each, *sample.replicas_of(each))}) for each in sample.owners]
+    return run_ids(sample), sorted(shards)
 
 
 def _failures(*steps: Callable[[], object]) -> list[str]:

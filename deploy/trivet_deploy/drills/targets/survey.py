@@ -1,7 +1,7 @@
 """Finds all servers of the user's system through one of them, and the means to break each. It changes nothing."""
 
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import PurePosixPath
 from typing import Final
@@ -25,6 +25,9 @@ from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
 _TIMEOUT_S: Final = 10.0
+# Servers that have just started need a moment to find each other.
+_SETTLING_S: Final = 15.0
+_POLL_INTERVAL_S: Final = 0.5
 
 
 @attrs.define
@@ -79,10 +82,9 @@ async def survey(entry: Address, options: Options) -> System:
                 behind = await _primary_behind(server)
                 run_id = info_fields(await server.call("INFO", "server"))["run_id"]
         async with open_monitor([options.remap(behind or entry)], options) as monitor:
-            sample = await monitor.sample()
+            sample = await ready_sample(monitor.sample)
     except SERVER_ERRORS as error:
         raise LocalServerError(f"cannot find the servers through {entry}: {describe(error)}") from error
-    require_ready(sample)
     if run_id not in run_ids(sample):
         # Behind a tunnel or a published port, a server can announce 127.0.0.1:7000, which is another server here.
         raise LocalServerError(f"the addresses that {entry} announces lead to other servers from here")
@@ -93,10 +95,16 @@ async def survey(entry: Address, options: Options) -> System:
     return system
 
 
-def require_ready(sample: FleetSample) -> None:
-    """Raise LocalServerError unless a drill can begin."""
-    if problems := [*health_problems(sample), *lack_of_room(sample)]:
-        raise LocalServerError("\n  ".join(["these servers are not ready for a drill:", *problems]))
+async def ready_sample(take_sample: Callable[[], Awaitable[FleetSample]]) -> FleetSample:
+    """Return a sample in which a drill can begin. Raises LocalServerError if none comes soon."""
+    deadline_s = trio.current_time() + _SETTLING_S
+    while True:
+        sample = await take_sample()
+        if not (problems := [*health_problems(sample), *lack_of_room(sample)]):
+            return sample
+        if trio.current_time() > deadline_s:
+            raise LocalServerError("\n  ".join(["these servers are not ready for a drill:", *problems]))
+        await trio.sleep(_POLL_INTERVAL_S)
 
 
 def run_ids(sample: FleetSample) -> Sequence[str | None]:

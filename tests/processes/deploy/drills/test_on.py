@@ -46,7 +46,7 @@ def up(directory, *options):
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory):
-    with up(tmp_path_factory.mktemp("on"), "--no-cluster", "--proxy", "--sync") as started:
+    with up(tmp_path_factory.mktemp("on"), "--no-cluster", "--proxy", "--sync", "--down-after-ms", "3000") as started:
         with client_of(find(None, started).state.plan.proxies[0].port) as client:
             client.mset(DATA)
         yield started
@@ -196,7 +196,27 @@ def test_a_server_elsewhere_with_the_same_port_and_process_id_is_not_ours(direct
         assert find_up_server(Fingerprint(*same, 1, None)) is None
 
 
-def test_a_server_without_a_replica_is_refused():
+def test_a_plan_for_servers_that_have_been_replaced_is_not_carried_out(proxy):
+    system = trio.run(survey, Address(HOST, proxy), Options(password=PASSWORD))
+    system.sample.nodes[0].info["run_id"] = "of an earlier process"
+    with pytest.raises(LocalServerError, match="since the plan"):
+        started_target(system)
+
+
+def test_a_server_that_names_the_address_of_another_system_is_refused(directory):
+    with LocalServer(password=PASSWORD) as other, client_of(other.port) as client:
+        with client_of(find(None, directory).state.plan.proxies[0].port) as ours:
+            primary = ours.info("server")["tcp_port"]
+        # It never gets in, and so looks like the replica of another machine's 127.0.0.1.
+        client.config_set("masterauth", "wrong")
+        client.replicaof(HOST, primary)
+        done = run_trivet("drill", "kill-primary", "--on", f"{HOST}:{other.port}", "--yes")
+    assert done.returncode == 1
+    assert "lead to other servers" in done.stderr
+
+
+def test_a_server_without_a_replica_is_refused(monkeypatch):
+    monkeypatch.setattr("trivet_deploy.drills.targets.survey._SETTLING_S", 0)
     with LocalServer() as server:
         done = run_trivet("drill", "all", "--on", f"{HOST}:{server.port}", "--yes")
         assert done.returncode == 1
