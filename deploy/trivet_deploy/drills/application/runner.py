@@ -22,7 +22,7 @@ from trivet_deploy.drills.application.probe import request
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import OWN_NAME, Watcher
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Probe
+from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord, Probe
 from trivet_deploy.drills.targets.target import Target
 from trivet_deploy.network import LOOPBACK, free_port, release_ports
 from trivet_deploy.testing.breakable import relay_of
@@ -34,6 +34,7 @@ _INTERVAL_S: Final = 0.05
 _RECOVERY_INTERVAL_S: Final = 0.2
 # A node that has returned can disturb the application a little later.
 _AFTER_RETURN_S: Final = 1.0
+_NOTE_AFTER_S: Final = 3.0
 _NODE_TIMEOUT_S: Final = 10.0
 _LINES_IN_ERROR: Final = 20
 
@@ -124,6 +125,7 @@ class ApplicationRunner:
     async def recovered(self) -> None:
         """Wait until the application works again, has ended, or is out of time. Call it when the servers work."""
         started_s, limit_s = self._recorder.now_s(), self._application.recovery_limit_s
+        has_noted = False
         while self.can_recover:
             has_exited, is_late = self._exited.is_set(), self._recorder.now_s() > started_s + limit_s
             works = self.watcher is None or await self.watcher.has_recovered(limit_s)
@@ -133,6 +135,11 @@ class ApplicationRunner:
                 return
             if has_exited or is_late:
                 self.can_recover, self._record.has_probe_timed_out = False, not responds
+            elif not has_noted and self._recorder.now_s() > started_s + _NOTE_AFTER_S:
+                self._recorder.add_event(
+                    "drill", NOTE, f"the servers work; the application has {limit_s:g} s to follow"
+                )
+                has_noted = True
             await trio.sleep(_RECOVERY_INTERVAL_S)
 
     async def settle(self, has_waited: bool) -> None:

@@ -29,7 +29,7 @@ from trivet_deploy.drills.checkers.application import (
 )
 from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import Gap, Sample, TrafficRecord, Wait
+from trivet_deploy.drills.recording import NOTE, Gap, Sample, TrafficRecord, Wait
 from trivet_deploy.testing.faults.links import Links
 from trivet_deploy.testing.faults.traffic import NEVER, Activity, ActivityId, Layout, Summary, Work
 
@@ -180,6 +180,8 @@ class Watcher:
         self.record.samples.clear()
         await self._until(lambda now: bool(_active(now, NEVER)), min(_ONLY_PINGS_S, self._timeout_s))
         with_pings = not _active(self._summary, NEVER)
+        if with_pings and not self._has_exited():
+            self._recorder.add_event("drill", NOTE, "waits until the application uses the servers (--timeout)")
         active, lasting = _active(self._summary, NEVER, with_pings), list[Activity]()
         for number in range(1, _ROUNDS_MAX + 1):
             await trio.sleep(_BETWEEN_ROUNDS_S)

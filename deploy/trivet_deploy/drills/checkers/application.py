@@ -270,7 +270,7 @@ def _may_have_finished(activity: Activity, wait: Wait, final: Summary) -> bool:
     if activity.work not in _REQUESTS or activity.stuck_at or is_refused(activity, wait.summary.time_s):
         return False
     return not needs_faulty_node(activity, wait, final) and any(
-        other.work in activity.companions
+        (other.work in activity.companions or activity.work in other.companions)
         and other.work in (*_REQUESTS, Work.BLOCKING)
         and (other.shard, other.database) == (activity.shard, activity.database)
         and _works(other, wait)

@@ -20,6 +20,7 @@ from trivet_deploy.drills.report.tables import (
     verdict,
     verdict_color,
 )
+from trivet_deploy.tables import printable
 
 _LOST_WRITES_MAX: Final = 100
 
@@ -63,7 +64,7 @@ class Report:
                 title,
                 verdict(findings),
                 verdict_color(findings),
-                findings.application_failures,
+                [printable(failure) for failure in findings.application_failures],
                 make_chart(findings),
                 # The chart has its own list of the events.
                 [table for table in tables if table.title not in (APPLICATION, TIMELINE)],

@@ -130,6 +130,8 @@ def test_the_shop_passes_the_drill_of_the_documentation(project):
 def test_each_part_of_an_application_must_recover(project, options, mode, cause):
     (project.folder / "app.py").write_text(THREE_PARTS)
     check = "--check 'python app.py check'" if options.startswith("lost-replies") else ""
+    # On a busy machine, a short failure timeout could cause a failover before the fault.
+    options += f" --down-after-ms {20_000 if check else 5000}"
     files = "--junit drills.xml --report drills"
     command = f"trivet drill {options} --password s3cr/et --run 'python app.py {mode}' {check} {files}"
     status, output, case = run(project, command)

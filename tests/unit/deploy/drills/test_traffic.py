@@ -1,0 +1,297 @@
+"""From the bytes of an application to its verdict, without servers and in virtual time."""
+
+import io
+import json
+import random
+from xml.etree import ElementTree
+
+import attrs
+import pytest
+import trio
+
+from trivet_deploy.drills.application.runner import without_passwords
+from trivet_deploy.drills.application.watcher import OWN_NAME, GapMeter, Watcher
+from trivet_deploy.drills.checkers.findings import evaluate
+from trivet_deploy.drills.recorder import Recorder
+from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Gap, Probe, Recording, TrafficRecord, Wait
+from trivet_deploy.drills.report.files import Report
+from trivet_deploy.drills.report.junit import JUnitFile
+from trivet_deploy.drills.report.tables import verdict
+from trivet_deploy.drills.report.terminal import print_findings
+from trivet_deploy.tables import Terminal
+from trivet_deploy.testing.faults.traffic import ACTIVITIES_MAX, Activity, Layout, Summary, Traffic, Watch, Work
+from trivet_wire.replies import encode_command
+
+OLD, NEW, OTHER, SENTINEL, PROXY = range(7001, 7006)
+# The key b is in the first shard, and a in the second.
+LAYOUT = Layout([8191, 16383], [SENTINEL], PROXY, OWN_NAME)
+STOPPED = CommandRecord("shop", 143, 99, was_stopped=True)
+
+
+def notification(event, channel, kind="*"):
+    return f"{kind}3\r\n${len(event)}\r\n{event}\r\n${len(channel)}\r\n{channel}\r\n:1"
+
+
+SET = ("SET b 1", "+OK")
+GET = ("GET b", "$-1")
+BLPOP = ("BLPOP b 0", None)
+SUBSCRIBE = ("SUBSCRIBE news", notification("subscribe", "news"))
+
+
+class Drill:
+    """The relay's side of a drill. Each exchange takes a millisecond."""
+
+    def __init__(self, clock=None):
+        self.now_s = 0.0
+        self.traffic = Traffic(LAYOUT, clock or (lambda: self.now_s))
+        self.record = TrafficRecord()
+
+    def connect(self, port, *exchanges):
+        watch = Watch(self.traffic, port)
+        self.talk(watch, *exchanges)
+        return watch
+
+    def talk(self, watch, *exchanges):
+        for request, reply in exchanges:
+            self.now_s += 0.001
+            for byte in encode_command(request.encode().split()) if request else b"":
+                watch.from_client(bytes([byte]))
+            for byte in f"{reply}\r\n".encode() if reply else b"":
+                watch.from_server(bytes([byte]))
+
+    def summary(self):
+        return Summary.from_fields(json.loads(json.dumps(attrs.asdict(self.traffic.summary()))))
+
+    def fault(self, closes=True):
+        self.now_s += 1
+        self.record.before = self.summary()
+        self.record.expected = self.record.before.activities
+        for watch in list(self.traffic.watches) if closes else ():
+            watch.ended(by_client=False)
+
+    def wait(self, seconds=5, has_exited=False):
+        self.now_s += seconds
+        fault_s = self.record.before.time_s
+        self.record.wait = Wait(self.summary(), fault_s, fault_s, [OLD], 10, has_exited)
+
+    def findings(self, **fields):
+        self.record.final = self.summary()
+        return findings_of(traffic=self.record, **fields)
+
+
+def findings_of(run=STOPPED, **fields):
+    application = ApplicationRecord(run, **fields)
+    return evaluate(Recording("kill-primary", "processes", 1, [(0, 16383)], ended_s=9.0, application=application))
+
+
+@pytest.fixture
+def drill():
+    return Drill()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "cause"),
+    [
+        ([SET], [SET], None),
+        ([SET], [("SET b 1", "-READONLY no"), SET], None),
+        ([SET], [SET, ("INCR b", "-WRONGTYPE no")], None),
+        ([BLPOP], [BLPOP], None),
+        ([("BRPOP b {b}2 1", "_")], [("BRPOP {b}2 b 1", "_")], None),
+        ([SET, SUBSCRIBE], [SET, SUBSCRIBE], None),
+        ([SUBSCRIBE], [("SUBSCRIBE reply-2", notification("subscribe", "reply-2", ">"))], None),
+        ([SET], [], "gave-up"),
+        ([SET], [("PING", "+PONG"), ("SET a 1", "+OK")], "gave-up"),
+        ([SET], [("MULTI", "+OK"), ("SET b 1", "+QUEUED")], "gave-up"),
+        ([SET, BLPOP], [SET], "gave-up"),
+        ([SET, GET], [GET], "gave-up"),
+        ([SET, SUBSCRIBE], [SET], "not-resubscribed"),
+        ([SET], [SET, ("SET b 1", "-READONLY no")], "old-primary"),
+        ([SET], [("MULTI", "+OK"), ("SET b 1", "-READONLY no"), ("EXEC", "-EXECABORT no")], "old-primary"),
+        ([SET], [("SET b 1", "-MOVED 3300 h:1")], "ignores-redirect"),
+        ([SET], [("SET b 1", "-NOAUTH no")], "no-login"),
+        ([SET], [("SELECT 2", "+OK"), SET], "wrong-database"),
+        ([SET, ("EVALSHA f 1 b", ":1")], [SET, ("EVALSHA f 1 b", "-NOSCRIPT no")], "missing-script"),
+    ],
+)
+def test_each_activity_must_work_again(drill, before, after, cause):
+    for exchange in before:
+        drill.connect(OLD, exchange)
+    drill.fault()
+    drill.connect(NEW, *after)
+    drill.wait()
+    findings = drill.findings()
+    assert (findings.passed, findings.application.cause) == (cause is None, cause)
+
+
+@pytest.mark.parametrize("exchange", [BLPOP, SUBSCRIBE, ("GET b", None)])
+def test_waiting_at_a_paused_node_is_no_work(drill, exchange):
+    drill.connect(OLD, exchange)
+    drill.fault(closes=False)
+    drill.wait()
+    assert drill.findings().application.cause == "no-timeout"
+
+
+def test_a_redirection_by_the_returned_node_comes_too_late(drill):
+    drill.connect(OLD, SET)
+    drill.fault()
+    drill.wait()
+    drill.connect(OLD, ("SET b 1", "-MOVED 3300 h:1"))
+    drill.connect(NEW, SET)
+    assert drill.findings().application.cause == "dead-node"
+
+
+def test_a_process_that_recovers_does_not_hide_one_that_writes_to_a_replica(drill):
+    stale = drill.connect(OLD, SET)
+    drill.fault(closes=False)
+    drill.talk(stale, ("SET b 1", "-READONLY no"))
+    drill.connect(NEW, SET)
+    drill.wait(0.1)
+    assert drill.findings().application.cause == "old-primary"
+
+
+def test_a_cache_that_has_become_full_passes(drill):
+    drill.connect(OLD, GET, SET)
+    drill.fault()
+    drill.connect(NEW, GET)
+    drill.wait()
+    assert verdict(drill.findings()) == "passed, but only partly tested"
+
+
+@pytest.mark.parametrize(("after", "cause"), [([SET], None), ([], "exited")])
+def test_a_job_may_end_when_it_has_worked_again(drill, after, cause):
+    drill.connect(OLD, SET)
+    drill.fault()
+    drill.connect(NEW, *after).ended(by_client=True)
+    drill.wait(has_exited=True)
+    findings = drill.findings(run=CommandRecord("job", 0, 5))
+    assert (findings.passed, findings.application.cause) == (cause is None, cause)
+
+
+@pytest.mark.parametrize(
+    ("fields", "text"),
+    [
+        ({"traffic": TrafficRecord(spared=[Activity(Work.WRITES)])}, "application not reached"),
+        ({"traffic": TrafficRecord(expected=[Activity(Work.BLOCKING)])}, "application not reached"),
+        ({"traffic": TrafficRecord(), "probes": [Probe(1, 2)]}, "application not reached"),
+        ({"is_unobserved": True}, "application not judged"),
+        ({"is_unobserved": True, "probes": [Probe(1, 2)]}, "passed"),
+        ({"is_unobserved": True, "probes": [Probe(1, 2)], "has_probe_timed_out": True}, "application failed"),
+        ({"is_unobserved": True, "check": CommandRecord("true", 0, 9)}, "passed"),
+    ],
+)
+def test_a_pass_needs_evidence(fields, text):
+    assert verdict(findings_of(**fields)) == text
+
+
+def test_a_write_that_is_sent_again_fails_only_with_the_check(drill):
+    watch = drill.connect(OLD, ("RPUSH b 1", ":1"))
+    drill.fault(closes=False)
+    drill.traffic.lose_reply(OLD, "rpush")
+    drill.talk(watch, ("RPUSH b 2", "-OOM no"), ("SET b 1", None), ("RPUSH b 2", None))
+    assert watch.from_server(b"+OK\r\n:2\r\n") == b"+OK\r\n"
+    watch.ended(by_client=False)
+    drill.connect(NEW, SET, ("RPUSH b 2", ":3"), ("RPUSH b 2", ":4"))
+    drill.wait()
+    judgement = drill.findings().application
+    assert (judgement.resent_writes, judgement.errors, judgement.reconnections) == ({"RPUSH b": 1}, {"OOM": 1}, 1)
+    assert verdict(drill.findings()) == "passed, but writes sent again"
+    assert drill.findings(check=CommandRecord("false", 1, 9)).application.cause == "repeated-write"
+
+
+def test_writes_with_receipts_are_not_counted_as_sent_again(drill):
+    watch = drill.connect(OLD, ("RECEIPTS OPEN", "+id"), ("RECEIPTS ACK 0", None), SET, ("INCR b", None))
+    watch.ended(by_client=False)
+    drill.connect(NEW, ("INCR b", ":1"))
+    assert (drill.summary().unanswered, drill.summary().resent) == (1, {})
+
+
+def test_only_the_application_counts(drill):
+    drill.connect(OLD, (f"HELLO 3 SETNAME {OWN_NAME}", "%0"), SET)
+    drill.connect(SENTINEL, SUBSCRIBE)
+    drill.connect(PROXY, GET)
+    drill.connect(OLD, GET, SET)
+    assert [(each.work, each.ports) for each in drill.summary().activities] == [("reads", [PROXY])]
+
+
+@pytest.mark.parametrize("kind", "*>")
+def test_messages_do_not_count_as_replies(drill, kind):
+    confirmations = [("", notification("subscribe", name, kind)) for name in "xy"]
+    watch = drill.connect(OLD, ("SUBSCRIBE x y", None), *confirmations, ("PING", notification("message", "x", kind)))
+    assert {each.name: each.waits_at for each in drill.summary().activities} == {"x": [OLD], "y": [OLD], "": []}
+    drill.talk(watch, ("UNSUBSCRIBE", "+PONG"), *(("", notification("unsubscribe", name, kind)) for name in "xy"))
+    drill.talk(watch, ("LRANGE b 0 -1", notification("message", "x")))
+    assert watch.awaited() == []
+
+
+def test_if_no_connection_is_open_the_next_one_hangs(drill):
+    drill.traffic.hang([OLD])
+    assert not drill.summary().has_struck
+    assert [drill.connect(port, SET).hangs for port in (OTHER, OLD, OLD)] == [False, True, False]
+    assert drill.summary().has_struck
+
+
+def test_many_names_do_not_displace_the_lasting_activities(drill):
+    drill.connect(OLD, SET, SUBSCRIBE)
+    drill.summary()
+    drill.connect(OLD, *((f"BLPOP {number} 1", "_") for number in range(2 * ACTIVITIES_MAX)))
+    activities = drill.summary().activities
+    assert len(activities) == ACTIVITIES_MAX
+    assert {each.work for each in activities} == {"writes", "subscription", "blocking"}
+
+
+def test_no_password_or_value_is_kept(drill):
+    drill.connect(OLD, ("AUTH secret", "-WRONGPASS secret"), ("SET b secret", "-ERR secret"), ("EVAL x 0 secret", ":1"))
+    assert drill.summary().errors == {"WRONGPASS": 1, "ERR": 1}
+    assert "secret" not in repr(drill.summary())
+    assert without_passwords("redis://:a%2Fb@h -a a/b data/base", ["a/b"]) == "redis://:***@h -a *** data/base"
+
+
+def test_the_usual_pause_of_an_activity_is_no_outage():
+    gaps = []
+    meter = GapMeter(gaps, 0)
+    for worked_s, now_s in [(0, 0.9), (1, 1.9), (1, 2.9), (1, 3.9), (4, 4.1), (4, 6)]:
+        meter.note(Activity(Work.READS), worked_s, now_s, usual_pause_s=1)
+    assert gaps == [Gap("reads", 1, 4, is_over=True), Gap("reads", 4, 6)]
+
+
+@pytest.mark.parametrize("period_s", [0.05, 7])
+@pytest.mark.parametrize("seed", range(3))
+async def test_the_drill_aims_at_what_the_application_keeps_doing(autojump_clock, nursery, monkeypatch, seed, period_s):
+    async def without_thread(function):
+        return function()
+
+    async def application():
+        drill.connect(OLD, SET, GET)
+        while True:
+            await trio.sleep(period_s)
+            drill.connect(OTHER, ("GET a", "$-1")).ended(by_client=True)
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", without_thread)
+    drill = Drill(trio.current_time)
+    nursery.start_soon(application)
+    watcher = Watcher(drill, LAYOUT, Recorder(findings_of().recording), 60, lambda: False)
+    assert await watcher.choose_shard([OLD, OTHER], None, random.Random(seed)) == 1
+    assert [each.id for each in watcher.record.expected + watcher.record.spared] == [("reads", 1, 0, "")]
+    watcher.changed([OTHER], [])
+    assert not await watcher.has_recovered(60)
+    await trio.sleep(2 * period_s)
+    assert await watcher.has_recovered(60)
+
+
+def test_all_reports_begin_with_the_application(drill, tmp_path):
+    drill.connect(OLD, ("SUBSCRIBE <i>\a", notification("subscribe", "<i>\a")))
+    drill.fault()
+    drill.wait()
+    findings = drill.findings()
+    assert Recording.from_json(findings.recording.to_json()) == findings.recording
+    Report(tmp_path).add(findings)
+    JUnitFile(tmp_path / "drills.xml", "processes").add("kill-primary", findings, 1)
+    console = Terminal(file=io.StringIO(), width=200)
+    print_findings(console, findings)
+    page = (tmp_path / "index.html").read_text()
+    junit = "".join(ElementTree.parse(tmp_path / "drills.xml").getroot().itertext())
+    for text in (console.file.getvalue(), page, junit):
+        assert text.index("it has not subscribed again") < text.index("reconnections") < text.index("Data of the")
+        assert "\a" not in text
+    assert "<i>" not in page
+    assert next(tmp_path.glob("*.json")).read_text().startswith('{"application": {"result": "failed"')
