@@ -3,7 +3,9 @@
 import os
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 from trivet_wire.process import linux
@@ -15,6 +17,14 @@ _AWAITED: Final = _OF_KEYBOARD.union(
 )
 # Shells report the end by a signal as this number plus that of the signal.
 _SIGNALED: Final = 128
+# Its input ends when its parent begins to die.
+_GUARD: Final = """
+import os, signal, sys, time
+command = int(sys.stdin.read())
+while os.getppid() == int(sys.argv[1]):
+    time.sleep(0.01)
+os.kill(command, signal.SIGTERM)
+"""
 
 
 def run_in_foreground(command: Sequence[str], environment: Mapping[str, str]) -> int:
@@ -29,10 +39,32 @@ def run_in_foreground(command: Sequence[str], environment: Mapping[str, str]) ->
 
     def prepare() -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        linux.end_with_parent(signal.SIGTERM)
+        os.write(guard, b"%d" % os.getpid())
 
-    # The command inherits the descriptors that this process has inherited, such as those of `<(...)` in a shell.
-    process = subprocess.Popen(command, env=environment, close_fds=False, preexec_fn=prepare)  # noqa: PLW1509
+    with _guard() as guard:
+        # The command inherits the descriptors that this process has inherited, such as those of `<(...)` in a shell.
+        process = subprocess.Popen(command, env=environment, close_fds=False, preexec_fn=prepare)  # noqa: PLW1509
+        return _pass_signals_on(process)
+
+
+@contextmanager
+def _guard() -> Iterator[int]:
+    """Provide a descriptor. The process whose ID is written there gets one SIGTERM if this one is killed in the block.
+
+    Linux's PR_SET_PDEATHSIG would send a signal for each of our threads, and a second one can cut a clean-up short.
+    """
+    words = [sys.executable, "-I", "-S", "-c", _GUARD, str(os.getpid())]
+    silent = subprocess.DEVNULL
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=silent, stderr=silent, start_new_session=True) as guard:
+        assert guard.stdin is not None
+        try:
+            yield guard.stdin.fileno()
+        finally:
+            guard.kill()
+
+
+def _pass_signals_on(process: subprocess.Popen[bytes]) -> int:
+    """Return the exit status of the process when it has ended."""
     while process.poll() is None:
         number, is_from_terminal = linux.wait_for_signal(_AWAITED)
         if number != signal.SIGCHLD and not (
