@@ -45,6 +45,7 @@ from trivet_node.persistence.rdb_types import read_value
 from trivet_node.persistence.rdb_unsupported import OPCODE_KEY_METADATA, unsupported_type
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.units import MS_PER_S
 
 # Load keys even if they have expired.
@@ -106,6 +107,7 @@ class RdbReader:
         if self._version == 0:
             self._read_header()
         while keys > 0:
+            PROGRESS.step()
             begin = self.source.offset()
             code = self.source.byte()
             if code == OPCODE_END:

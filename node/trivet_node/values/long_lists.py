@@ -17,7 +17,7 @@ from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values.allocation import LIST_BYTES, REFERENCE_BYTES, bytes_object_size, instance_bytes
 from trivet_node.values.list_nodes import Node, merge_nodes, merge_small_nodes, pack_nodes
-from trivet_node.values.progress import PROGRESS
+from trivet_node.values.progress import PROGRESS, with_progress
 
 # When `head` or `tail` has _END_MAX values, only the outer _END_KEPT remain. An empty one is refilled to that number.
 _END_MAX: Final = 64
@@ -448,7 +448,7 @@ def _value_bytes(value: bytes) -> i64:
 
 def _loose_bytes(values: list[bytes]) -> i64:
     total: i64 = 0
-    for value in values:
+    for value in with_progress(values):
         total += _value_bytes(value)
     return total
 

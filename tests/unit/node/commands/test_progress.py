@@ -1,5 +1,6 @@
 """Long commands report their progress, so that the node can answer others meanwhile."""
 
+import io
 import random
 import sys
 from collections import Counter
@@ -9,6 +10,7 @@ from itertools import pairwise
 import pytest
 
 from tests.support.node import TestNode
+from trivet_node.persistence.rdb_reader import RdbReader
 from trivet_node.values.json.text import copy_tree, json_text, parse_json
 from trivet_node.values.progress import PROGRESS, encode_with_progress, release, sort_in_runs
 from trivet_wire.replies import encode_command
@@ -195,3 +197,11 @@ def test_a_union_does_not_change_the_set_that_it_begins_with(node: TestNode) -> 
     assert node.run("SUNIONSTORE both one other") == 3001
     assert node.run("SREM both name:1") == 1
     assert node.run("SMISMEMBER other 1 name:1") == [0, 1]
+
+
+def test_loading_many_short_keys_reports_progress(reports: list[None]) -> None:
+    source = io.BytesIO(b"REDIS0009" + b"".join(b"\0\4%04d\1v" % number for number in range(1000)) + b"\xff" + bytes(8))
+    server = TestNode().server
+    reader = RdbReader(source.read, server.keyspace, server.encoding_limits)
+    assert not reader.step(2000)
+    assert len(reports) >= 15
