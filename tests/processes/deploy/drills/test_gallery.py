@@ -1,0 +1,17 @@
+"""A sample of examples/gallery. test_whole_gallery.py drills all applications."""
+
+import pytest
+
+from tests.support.gallery import GALLERY, PAIRS, check_pair
+
+pytestmark = pytest.mark.long
+
+
+def test_the_table_lists_each_pair():
+    for twin in ("broken", "mended"):
+        assert sorted(path.parent.name for path in GALLERY.glob(f"*/{twin}.*")) == sorted(PAIRS)
+
+
+@pytest.mark.parametrize("name", ["fixed-address", "double-count"])
+def test_the_broken_application_fails_and_its_twin_passes(name, tmp_path):
+    check_pair(PAIRS[name], 1, tmp_path)
