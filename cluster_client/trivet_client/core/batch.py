@@ -21,14 +21,14 @@ from typing import Final
 
 from trivet_client.arguments import pack_command
 from trivet_client.core import order
-from trivet_client.core.bookmarks import ask_for_commands
+from trivet_client.core.bookmarks import ask_for_busy_notices, ask_for_commands
 from trivet_client.core.calls import Call, Decision, WaitCall
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import CLOSED, Job, Machine
 from trivet_client.core.router import retry_later
 from trivet_client.core.sessions import opening, receipts, resumption
 from trivet_client.core.sessions.session import CoveredExchange, Session
-from trivet_client.errors import ConnectionRejected, describe, server_error
+from trivet_client.errors import ConnectionRejected, ServerError, describe, server_error
 from trivet_client.events import Retry
 from trivet_client.options import Options
 from trivet_client.topology import EMPTY
@@ -228,6 +228,8 @@ class Batch(Job):
         return link
 
     def _submit(self, link: Link, calls: Sequence[Call], block_s: float, kind: type[Exchange] = Exchange) -> None:
+        if self.rounds > 1 and not (calls := self._without_endless(calls, link.address)):
+            return
         if link.offers_sessions and opening.cover(self.machine, link, calls, self._options):
             kind = CoveredExchange
         if len(calls) > _CALLS_PER_PART:
@@ -244,12 +246,30 @@ class Batch(Job):
             requests.append(call.request)
             count += call.reply_count
             call.link = link
+            if not call.info.has_only_first_key and not link.wants_busy_notices:
+                self._watch_duration(link, call)
         if block_s:
             self._block_s = max(self._block_s, block_s)
             self._ask_for_ids(link, calls)
         exchange = kind(b"".join(requests), count, self._part_ended, block_s)
         self._parts[exchange] = (link, calls)
         link.submit(exchange)
+
+    def _watch_duration(self, link: Link, call: Call) -> None:
+        """A fixed address has no other node to protect, and may be a proxy that hangs up at unknown commands."""
+        if self.machine.knows_replicas and call.may_run_long:
+            ask_for_busy_notices(link)
+
+    def _without_endless(self, calls: Sequence[Call], address: Address | None) -> Sequence[Call]:
+        """End the calls that have kept another node busy, because they would stop each node of the shard in turn."""
+        others = []
+        for call in calls:
+            if call.busy_node in (None, address):
+                others.append(call)
+            else:
+                reason = f"it or another command of its connection has kept {call.busy_node} busy"
+                _reject(call, ServerError(f"ERR {call.name} is not repeated, because {reason}"))
+        return others
 
     def _ask_for_ids(self, link: Link, calls: Sequence[Call]) -> None:
         if any(call.wait is not None and call.wait.reads_from_end() for call in calls):
@@ -351,6 +371,8 @@ class Batch(Job):
                 assert failure is not None
                 may_have_run = exchange.is_sent and not (is_settled and receipts.has_not_run(call, own))
                 self._handle_failure(call, failure, cause, may_have_run)
+                if link.has_kept_node_busy and exchange.is_sent and call.may_run_long:
+                    call.busy_node = link.address
             elif is_settled and receipts.is_dropped(own):
                 self._handle_dropped(call, f"{cause}, and {receipts.DROPPED}")
             elif isinstance(reply := call.reply_from(own), ErrorReply):

@@ -28,6 +28,7 @@ T = TypeVar("T")
 # Without a session, only a refusal tells that a write has not run. A closed connection would leave that in doubt.
 _FOR_COMMANDS: Final = pack_command(("RECEIPTS", "BOOKMARKS", "UNORDERED"))
 _FOR_MESSAGES: Final = pack_command(("RECEIPTS", "BOOKMARKS"))
+_FOR_LONG_WORK: Final = pack_command(("RECEIPTS", "BOOKMARKS", "BUSY"))
 # The answer has the replication mode, which an operator can change while the link is in the pool.
 _ANSWER_VALID_S: Final = 1.0
 # A node refuses missed messages above its hard output limit. Near that limit, it may still close each link that asks.
@@ -56,6 +57,17 @@ def ask_for_commands(machine: Machine, link: Link, options: Options) -> Bookmark
 def ask_for_messages(machine: Machine, link: Link) -> Bookmarks:
     """Ask on a new link. The caller passes the link's pushes to the result. A cluster has no such bookmarks."""
     return Bookmarks() if machine.clustered else _ask(machine, link, _FOR_MESSAGES)
+
+
+def ask_for_busy_notices(link: Link) -> None:
+    """Ask to be told if the link's requests keep the node busy (rule B8). Other servers refuse, which does no harm."""
+
+    def answered(exchange: Exchange) -> None:
+        if any(isinstance(reply, ErrorReply) and reply.code in RETRY_CODES for reply in exchange.replies):
+            link.wants_busy_notices = False
+
+    link.wants_busy_notices = True
+    link.submit(Exchange(_FOR_LONG_WORK, 1, answered))
 
 
 def _ask(machine: Machine, link: Link, request: bytes) -> Bookmarks:

@@ -34,6 +34,12 @@ _OWN_CONNECTION_CLIENT_SUBCOMMANDS: Final = frozenset(
 _WRITES_TO_ANY_KEY: Final = frozenset(
     {"FLUSHALL", "FLUSHDB", "SWAPDB", "EVAL", "EVALSHA", "FCALL", "FT.DROPINDEX", "FT.DROP"}
 )
+# Their time can be far more than that of reading their keys once. MULTI stands for a transaction.
+_LONG_COMMANDS: Final = frozenset(
+    {"MULTI", "EVAL", "EVALSHA", "FCALL", "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "KEYS", "SORT", "SORT_RO", "LCS"}
+    | {"SUNION", "SUNIONSTORE", "SINTER", "SINTERSTORE", "SINTERCARD", "SDIFF", "SDIFFSTORE"}
+    | {"ZUNION", "ZUNIONSTORE", "ZINTER", "ZINTERSTORE", "ZINTERCARD", "ZDIFF", "ZDIFFSTORE"}
+)
 _INDEX_COMMANDS: Final = frozenset(
     {b"FT.SEARCH", b"FT.AGGREGATE", b"FT.TAGVALS", b"FT.INFO", b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP"}
     | {b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL"}
@@ -81,6 +87,8 @@ class Call:
     # The reply to the latest attempt is lost, or that to any attempt.
     is_lost = False
     may_have_run = False
+    # The node that an attempt may have kept busy until its link broke. No other node gets the call (rule B8).
+    busy_node: Address | None = None
 
     def __init__(self, words: tuple[Any, ...], slot: int | None, info: CommandInfo) -> None:
         self.words: tuple[Any, ...] = as_words(words)
@@ -100,6 +108,10 @@ class Call:
     @property
     def name(self) -> str:
         return encode_argument(self.words[0]).decode(errors="replace").upper()
+
+    @property
+    def may_run_long(self) -> bool:
+        return self.name in _LONG_COMMANDS
 
     @property
     def sent_to(self) -> Address | None:

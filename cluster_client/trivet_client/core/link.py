@@ -20,7 +20,7 @@ from trivet_client.errors import AuthenticationError, ConnectionRejected
 from trivet_client.events import Event
 from trivet_client.options import Credentials, Options
 from trivet_wire.addresses import Address
-from trivet_wire.bookmarks import BOOKMARK, IDS
+from trivet_wire.bookmarks import BOOKMARK, BUSY, IDS
 from trivet_wire.errors import OUTCOME_UNKNOWN
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, PushNotification, Reply, reply_reader
 
@@ -32,6 +32,7 @@ PING: Final = pack_command(("PING",))
 # The usual resolver waits five seconds for a name server, and tries twice.
 LONGEST_LOOKUP_S: Final = 15.0
 _WRITE_BYTES: Final = 1 << 20
+_BUSY_NOTICE: Final = [BOOKMARK, BUSY, b""]
 
 OnCredentials = Callable[[Credentials | Exception], None]
 
@@ -170,6 +171,11 @@ class Link:
         self.offers_sessions = True
         # None until a borrowed link asks for them.
         self.bookmarks: Bookmarks | None = None
+        self.wants_busy_notices = False
+        # The link has closed after a notice that its requests keep the node busy, and before the next reply.
+        self.has_kept_node_busy = False
+        # At the latest such notice: the first unanswered exchange, and the number of its replies.
+        self._busy_at: tuple[Exchange, int] | None = None
         # What the shell sends, if it can, before it closes the socket.
         self.farewell = b""
         self.credentials: Credentials = (None, None)
@@ -253,6 +259,8 @@ class Link:
         if failure is not None or self._sent:
             self.farewell = b""
         self.is_closed, self.failure = True, failure
+        if self._sent:
+            self.has_kept_node_busy = self._busy_at == (self._sent[0], len(self._sent[0].replies))
         self._host.disconnect(self)
         exchanges = [*self._sent, *self._queued]
         self._sent.clear()
@@ -319,6 +327,7 @@ class Link:
         self._progress_at = self._host.now()
 
     def received(self, data: bytes) -> None:
+        progress_at = self._progress_at
         self.heard_at = self._progress_at = self._host.now()
         self._reader.feed(data)
         next_reply, sent = self._reader.gets, self._sent
@@ -330,10 +339,9 @@ class Link:
                 return
             if reply is INCOMPLETE:
                 break
-            if self.intercept is not None and self.is_ready:
-                if self.intercept(reply):
-                    continue
-            elif type(reply) is PushNotification:
+            if type(reply) is PushNotification and self._take_push(reply, progress_at):
+                continue
+            if self.intercept is not None and self.is_ready and self.intercept(reply):
                 continue
             if not sent:
                 self.close(ConnectionClosed("the server has sent a reply without a request"))
@@ -351,6 +359,16 @@ class Link:
                     exchange.on_end(exchange)
         if self._queued:
             self._host.flush_soon(self)
+
+    def _take_push(self, push: PushNotification, progress_at: float) -> bool:
+        """Return False if the push is for `intercept`."""
+        if not self.wants_busy_notices or push != _BUSY_NOTICE:
+            return self.intercept is None or not self.is_ready
+        if self._sent:
+            self._busy_at = self._sent[0], len(self._sent[0].replies)
+            # The notices of an endless script must not keep the link from timing out.
+            self._progress_at = progress_at
+        return True
 
     def _close_unreadable(self, error: Exception) -> None:
         """hiredis raises TypeError for a map whose key is a list. Sending that request again would not help."""

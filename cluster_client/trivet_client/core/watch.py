@@ -184,9 +184,10 @@ class WatchedBatch(CachedBatch):
         link = self._watch.held
         if link is None or link.is_closed:
             self._refuse(self._open, self._open[0].last_cause or "the connection is closed")
-            self._end_round()
         else:
             self._submit(link, self._open, sum(call.block_s for call in self._open))
+        if not self._parts:
+            self._end_round()
 
     def _plan_round(self) -> None:
         watch, link = self._watch, self._open[0].link
@@ -203,7 +204,8 @@ class WatchedBatch(CachedBatch):
     def _end_calls(self) -> None:
         failure = self._watch.failure
         kind = WatchUnavailable if isinstance(failure, ClusterUnavailable) else WatchError
-        for call in self._open:
+        # After a WatchError, the caller would run an endless transaction again.
+        for call in self._without_endless(self._open, None):
             if _may_have_written(call):
                 order.give_up(call, "was lost")
             else:

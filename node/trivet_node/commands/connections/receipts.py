@@ -92,15 +92,24 @@ def close(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def send_bookmarks(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """RECEIPTS BOOKMARKS [UNORDERED] [DELAYS]. It needs no login, because it shows nothing that a client could use."""
-    options = _options(arguments[2:], [b"UNORDERED", b"DELAYS"])
+    """RECEIPTS BOOKMARKS [UNORDERED] [DELAYS] [BUSY]. It needs no login: it shows nothing that a client could use."""
+    options = _options(arguments[2:], [b"UNORDERED", b"DELAYS", b"BUSY"])
     if client.flags & (PRIMARY | REPLICA) != 0:
         raise CommandError(b"ERR This connection cannot have bookmarks")
+    if b"BUSY" in options:
+        if len(options) != 1:
+            raise CommandError(errors.SYNTAX)
+        if client.delay_notice_at_ms is None:
+            # With any time here, the client gets notices of long work. A notice of delay never becomes due.
+            client.delay_notice_at_ms = _NUMBER_MAX
+        client.reply.ok()
+        return
     if server.role.is_replica:
         raise CommandError(errors.READ_ONLY)
     client.wants_bookmarks = True
     client.takes_refusals = b"UNORDERED" in options
-    client.delay_notice_at_ms = 0 if b"DELAYS" in options else None
+    if b"DELAYS" in options:
+        client.delay_notice_at_ms = 0
     mode = b"sync" if server.held_replies.is_on else b"async"
     client.reply.bulk_array([server.run_id[:_PROCESS_DIGITS].encode(), mode])
 
