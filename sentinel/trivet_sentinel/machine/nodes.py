@@ -107,6 +107,8 @@ def _is_former_primary(sentinel: Sentinel, node: Node) -> bool:
 def _is_primary_in_trouble(sentinel: Sentinel, group: Group) -> bool:
     """Return whether a failover runs, replicas may be missing or miss writes, or a node has the wrong role."""
     is_new = sentinel.now_ms - group.primary.role_since_ms < sentinel.timing.info_period_ms
+    if group.primary.idle_alone_ms and group.replicas:
+        return True
     if group.failover is not None or (not group.cluster and (is_new or not group.replicas)):
         return True
     if any(node.down_since_ms is not None or node.missed for node in group.replicas.values()):
@@ -205,6 +207,7 @@ def _update_role(sentinel: Sentinel, group: Group, node: Node, role: str, has_re
             event = "+role-change" if role == expected else "-role-change"
             sentinel.announce_instance(event, group, node, f" new reported role is {role}")
         node.was_promoted = node.role == "slave" and (node.has_role_by_failover or not has_restarted)
+        node.has_restarted_as_primary = node.role == "slave" and not node.was_promoted
         node.role = role
         node.role_since_ms = sentinel.now_ms
         sentinel.request_review(group)
@@ -370,9 +373,14 @@ def _is_correction_due(sentinel: Sentinel, group: Group, node: Node) -> bool:
 
 def _must_be_fenced(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """Return whether `node` is an old primary whose writes would be lost, although the new one cannot confirm that."""
-    if not node.was_demoted or group.cluster or record.active(sentinel, group) is not None:
+    # If the primary answers, its next INFO may still show that it has handed over to the restarted node.
+    is_silent = not group.primary.link.is_open or group.primary.down_since_ms is not None
+    if not node.was_demoted and not (node.has_restarted_as_primary and is_silent):
         return False
-    if group.primary.role != "master" or not group.history_id or group.history_id in node.history_ids:
+    if group.cluster or record.active(sentinel, group) is not None:
+        return False
+    has_latest_history = node.was_demoted and group.history_id in node.history_ids
+    if group.primary.role != "master" or not group.history_id or has_latest_history:
         # The new primary may have handed the role back.
         return False
     if max([group.leader_epoch, *(peer.leader_epoch for peer in group.peers.values())]) > group.config_epoch:

@@ -167,6 +167,8 @@ class Node(Instance):
     missed: Lineage = ()
     # Its INFO says that the voters of its cluster know of no write of the failed primary that it lacks.
     has_last_write: bool = False
+    # For how long this primary has been idle without a working replica, or 0.
+    idle_alone_ms: int = 0
     # The greatest offset that the nodes of its cluster have listed for it.
     gossiped_offset: int = 0
     # The offset of a snapshot that has fully arrived, while the replica loads it.
@@ -186,6 +188,8 @@ class Node(Instance):
     is_announced: bool = True
     # Another node has replaced this primary, and its INFO does not say `slave` yet.
     was_demoted: bool = False
+    # It was a replica until a restart, and has been a primary since, as its configuration file says.
+    has_restarted_as_primary: bool = False
     # This sentinel has named the node as the primary until a switch, and has had no INFO of it since.
     may_have_clients: bool = False
     # The time of that switch, until the clients that were on their way to the node have arrived.

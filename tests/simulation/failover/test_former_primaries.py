@@ -64,3 +64,26 @@ def test_an_emptied_successor_takes_its_data_until_a_replica_brings_newer_ones(s
     system.world.run(5000)
     system.wait_until_whole()
     assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"second" if others else b"first"}
+
+
+def test_it_is_fenced_if_it_restarts_after_a_handover_while_its_successor_is_down(simulate):
+    system = simulate(Deployment(mode="async", appendfsync="always"))
+    old, new = system.nodes
+    demand(system, old, "SET", KEY, "first")
+    system.world.run(2000)
+    demand(system, old, "FAILOVER")
+    groups = [sentinel.state.groups["group"] for sentinel in system.sentinels]
+    system.expect(lambda: all(group.primary.role == "slave" for group in groups), "the sentinels to see the handover")
+    old.kill()
+    system.expect(lambda: all(group.primary.address.host == new.address for group in groups), "the switch")
+    demand(system, new, "SET", KEY, "second")
+    system.world.run(3000)
+    new.kill()
+    system.world.run(2000)
+    old.start()
+    system.expect(lambda: old.is_primary, "the start as a primary")
+    assert system.call(old, "SET", KEY, "doomed", limit_ms=5000) != b"OK"
+    assert not old.is_primary
+    system.heal()
+    system.wait_until_whole()
+    assert [system.call(node, "GET", KEY) for node in system.nodes] == [b"second"] * 2

@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
-from tests.simulation.operating import KEY, demand, promoted_at
+from tests.simulation.operating import KEY, demand, logged_at, promoted_at
 from trivet_deploy.selftest.seeds.idle_shard import ABSENCES, check_idle_shard
 from trivet_deploy.simulation.machine import BrokenRule
 from trivet_deploy.simulation.network import Pipe
@@ -159,3 +159,56 @@ def test_sentinels_get_the_report_of_a_write_before_the_client_gets_its_reply(si
     assert system.call(primary, "INCRBY", "count", 777) == 777
     earlier = [piece for piece in sent[: sent.index(b":777\r\n")] if isinstance(piece, bytes)]
     assert sum(WRITE_PREFIX in piece for piece in earlier) == len(system.sentinels)
+
+
+@pytest.mark.sample(4)
+@each(ALONE, WATCHED, VOTING)
+@pytest.mark.parametrize("absence", ["is cut off", "is killed"])
+def test_a_write_that_no_witness_can_learn_of_is_not_acknowledged(simulate, shape, absence):
+    system, primary, replica = leave_alone(simulate, shape, absence, 14_000)
+    system.world.network.heal()
+    system.world.cut([primary], system.others(primary))
+    writes = [system.ask(primary, "SET", f"{{{KEY}}}unheard", 1, limit_ms=30_000)]
+    system.world.run(100)
+    writes.append(system.ask(primary, "SET", f"{{{KEY}}}later", 1, limit_ms=30_000))
+    assert system.call(primary, "GET", f"{{{KEY}}}first1") == b"1"
+    replica.start()
+    system.expect(lambda: replica.is_primary, "a failover")
+    system.heal()
+    assert sizes(system, [primary, replica]) == [KEYS] * 2
+    assert [write.value for write in writes if not isinstance(write.value, Exception)] == []
+
+
+@each(ALONE, VOTING)
+def test_only_the_first_write_needs_witnesses_and_most_of_them_suffice(simulate, shape):
+    system, primary, _ = leave_alone(simulate, shape, "is killed", 9000)
+    system.world.cut([primary], system.sentinels[:1] or system.shards[1][:1])
+    assert system.call(primary, "SET", KEY, 1, limit_ms=400) == b"OK"
+    system.world.run(3000)
+    system.world.cut([primary], system.others(primary))
+    assert system.call(primary, "SET", KEY, 2, limit_ms=50) == b"OK"
+
+
+def test_no_write_waits_for_sentinels_that_have_ended(simulate):
+    system, primary, _ = leave_alone(simulate, ALONE, "is killed", 9000)
+    for sentinel in system.sentinels:
+        sentinel.kill()
+    system.world.run(3500)
+    assert system.call(primary, "SET", KEY, 1, limit_ms=50) == b"OK"
+
+
+@pytest.mark.parametrize("ending", ["sentinels", "replica", "order"])
+def test_the_wait_for_witnesses_ends(simulate, ending):
+    system, primary, replica = leave_alone(simulate, ALONE, "is killed", 9000)
+    for sentinel in system.sentinels:
+        sentinel.lose_power()
+    write = system.ask(primary, "SET", KEY, 1, limit_ms=30_000)
+    system.world.run(4000)
+    assert len(logged_at(primary, "Writes wait")) == 1
+    if ending == "order":
+        demand(system, primary, "REPLICAOF", "NO", "ONE")
+    for server in {"sentinels": system.sentinels, "replica": [replica]}.get(ending, []):
+        server.start()
+    system.world.run(3000)
+    assert write.value == b"OK"
+    demand(system, primary, "SET", KEY, 2)
