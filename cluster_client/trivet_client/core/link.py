@@ -360,7 +360,7 @@ class Link:
         if self._queued:
             self._host.flush_soon(self)
 
-    def _take_push(self, push: PushNotification, progress_at: float) -> bool:
+    def _take_push(self, push: Reply, progress_at: float) -> bool:
         """Return False if the push is for `intercept`."""
         if not self.wants_busy_notices or push != _BUSY_NOTICE:
             return self.intercept is None or not self.is_ready
