@@ -4,7 +4,10 @@ import pytest
 import redis
 from click.testing import CliRunner
 
+from tests.support.commands import run_trivet
 from tests.support.processes import HOST, start_redis_server, start_trivet_node
+from tests.support.verdicts import server_of
+from trivet_deploy import LocalCluster
 from trivet_deploy.cli.group import trivet
 from trivet_wire.reply_parsing import info_fields
 
@@ -65,7 +68,7 @@ def test_other_limits_and_missing_rights_change_nothing(tmp_path, start):
         server.call("SAVE")
         server.call("SET", "today", 1)
         server.call("FUNCTION", "LOAD", "#!lua name=today\nredis.register_function('one', function() return 1 end)")
-        for command in ("restore", "function", "set"):
+        for command in ("restore", "function", "set", "del", "flushall"):
             server.call("ACL", "SETUSER", "default", f"-{command}")
             assert f"a restore needs {command.upper()}" in restore(server, "--flush").output
             server.call("ACL", "SETUSER", "default", "+@all")
@@ -73,3 +76,52 @@ def test_other_limits_and_missing_rights_change_nothing(tmp_path, start):
         assert "the key 'list' has 1,048," in restore(server, "--flush").output
         assert sorted(server.call("KEYS", "*")) == [b"list", b"today"]
         assert server.call("FCALL", "one", 0) == 1
+
+
+@pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
+def test_each_key_needs_a_pattern(tmp_path, start):
+    def restore_as(rules, *options):
+        server.call("ACL", "SETUSER", "user", "reset", "on", ">secret", "+@all", *rules.split())
+        return restore(server, "--flush", "--user", "user", "--password", "secret", *options).output
+
+    with start(tmp_path) as server:
+        server.call("MSET", "app:1", 1, "other", 1)
+        server.call("RPUSH", "list", "a")
+        server.call("SAVE")
+        server.call("SET", "today", 1)
+        for rules, need in {
+            "~app:* ~other ~list": "SET for the key 'trivet:restoring:",
+            "~trivet:* ~app:* ~list": "SET for the key 'other'",
+            "~[^o]* %R~other -acl": "SET for the key 'other'",
+            "~* -restore (+restore ~trivet:*)": "RESTORE for the key 'list'",
+        }.items():
+            assert f"a restore needs {need}" in restore_as(rules)
+        enough = "~trivet:restoring:* ~app:* %W~other ~list -acl"
+        assert "needs" not in restore_as(enough, "--dry-run")
+        assert info_fields(server.call("INFO", "persistence"))["rdb_changes_since_last_save"] == "1"
+        assert "Restored 3 keys" in restore_as(enough)
+        assert sorted(server.call("KEYS", "*")) == [b"app:1", b"list", b"other"]
+
+
+def test_no_shard_is_flushed_if_the_last_one_would_refuse(tmp_path):
+    with LocalCluster(replicas=0) as cluster:
+        # In the order of their slots.
+        owners = {key: server_of(cluster, cluster.primary_of(key)) for key in "bca"}
+        first, _, last = owners.values()
+        for key, server in owners.items():
+            server.call("SET", key, "old")
+        assert run_trivet("backup", first.address, tmp_path / "backup").returncode == 0
+        first.call("SET", "b", "today")
+        command = ("restore", tmp_path / "backup", first.address, "--flush")
+        for change, error in {
+            "CONFIG SET min-replicas-to-write 1": "NOREPLICAS",
+            "ACL SETUSER default -flushall": "needs FLUSHALL",
+            "ACL SETUSER default +flushall resetkeys ~trivet:*": "needs SET for the key 'a'",
+        }.items():
+            last.call(*change.split())
+            assert error in run_trivet(*command).stderr
+            assert first.call("GET", "b") == b"today"
+            last.call("CONFIG", "SET", "min-replicas-to-write", 0)
+        last.call("ACL", "SETUSER", "default", "~a")
+        assert run_trivet(*command).returncode == 0
+        assert [server.call("GET", key) for key, server in owners.items()] == [b"old"] * 3

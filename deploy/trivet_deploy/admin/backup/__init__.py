@@ -3,6 +3,7 @@
 saving.py      takes a snapshot of each primary while no slot changes its owner
 restoring.py   verifies files, and writes their keys to the present owners
 capacity.py    whether the files fit into the limits of the target
+rights.py      whether the user may send the requests of a restore
 snapshots.py   receives one snapshot, as a replica does
 loading.py     sends keys to one primary
 layout.py      which primary owns which slots; retries while that changes

@@ -13,11 +13,9 @@ import trio
 from librt.strings import BytesWriter
 from rich.filesize import decimal
 
-from trivet_deploy.admin.backup.contents import Contents, RdbFile, merged_catalog
+from trivet_deploy.admin.backup.contents import Contents, batches_by_owner, merged_catalog
 from trivet_deploy.admin.backup.layout import Primary, Servers
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter
-from trivet_deploy.tables import key_text
-from trivet_node.cluster.slots import slot_flags, slots_in
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, quoted_key
 from trivet_node.keyspace.entries import entry_bytes, new_entry, packed_entry
 from trivet_node.keyspace.segments import EXPIRY_BYTES, ROW_BYTES
 from trivet_node.persistence.dump import dump_value
@@ -30,7 +28,6 @@ from trivet_node.values.sizes import memory_bytes
 from trivet_node.values.value import Value
 from trivet_wire.connection import Argument
 from trivet_wire.errors import CommandError
-from trivet_wire.slots import key_slot
 
 if TYPE_CHECKING:
     from trivet_node.search.index import Index
@@ -48,7 +45,6 @@ _REDIS_MEMBER_BYTES: Final = {b"hashtable": 48, b"skiplist": 16}
 _REDIS_UNLISTED_BYTES: Final = 512 * 1024
 # An index is built for this many documents of a shard. Each further document counts as their average.
 _SAMPLED_DOCUMENTS: Final = 5000
-_QUOTED_KEY_MAX: Final = 128
 
 
 async def check_capacity(
@@ -59,20 +55,13 @@ async def check_capacity(
     largest_bytes = max((contents.largest_value_bytes for contents in files), default=0)
     if not any(shard.limit_bytes or shard.may_refuse(largest_bytes) for shard in shards):
         return
-    by_slot = {slot: shard for shard in shards for slot in slots_in(shard.primary.slots)}
     now_ms = await servers.now_ms(layout[0].address)
     reporter.begin("Measuring", sum(contents.size_bytes for contents in files))
-    for contents in files:
-        flags = slot_flags(contents.slots)
-        for batch in RdbFile(contents.path, reporter).batches():
-            parts: dict[_Shard, list[Record]] = {}
-            for record in batch:
-                slot, expires_at_ms = key_slot(record[1]), record[3]
-                if flags[slot] and (expires_at_ms == NO_EXPIRY or expires_at_ms >= now_ms):
-                    parts.setdefault(by_slot[slot], []).append(record)
-            for shard, records in parts.items():
+    for parts in batches_by_owner(files, [primary.slots for primary in layout], now_ms, reporter):
+        for shard, records in zip(shards, parts, strict=True):
+            if records:
                 await shard.add(servers, records)
-            await trio.lowlevel.checkpoint()
+        await trio.lowlevel.checkpoint()
     for shard in shards:
         if 0 < shard.limit_bytes < shard.needed_bytes():
             raise BackupError(
@@ -143,7 +132,7 @@ class _Shard:
         length = len(value if isinstance(value, bytes) else dump_value(value, EncodingLimits(), False))
         if length > self._bulk_max_bytes:
             raise BackupError(
-                f"the key '{key_text(key[:_QUOTED_KEY_MAX])}' has {length:,} bytes, but proto-max-bulk-len of "
+                f"the key {quoted_key(key)} has {length:,} bytes, but proto-max-bulk-len of "
                 f"{self.primary.address} is {self._bulk_max_bytes:,}. Nothing was changed. Raise that setting."
             )
 

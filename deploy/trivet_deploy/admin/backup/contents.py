@@ -10,12 +10,13 @@ import attrs
 import trio
 
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
-from trivet_node.cluster.slots import slot_flags
+from trivet_node.cluster.slots import slot_flags, slots_in
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import RdbReader, Record
 from trivet_node.search.catalog import SEARCH_MARK, Catalog, Entry, decode_entries
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.sizes import memory_bytes
 from trivet_wire.slots import key_slot
 
@@ -90,6 +91,27 @@ def merged_catalog(files: list[Contents]) -> Catalog:
     for contents in files:
         catalog.store(catalog.newer_among(contents.search_entries))
     return catalog
+
+
+def batches_by_owner(
+    files: list[Contents], owners: list[int], now_ms: int, reporter: Reporter
+) -> Iterator[list[list[Record]]]:
+    """Yield the keys that a restore writes: for each batch, one list for each set of slots in `owners`.
+
+    Foreign and expired keys are left out, but each pass has the same number of batches. Raises BackupError and OSError.
+    """
+    for contents in files:
+        by_slot = {slot: number for number, slots in enumerate(owners) for slot in slots_in(slots & contents.slots)}
+        file = RdbFile(contents.path, reporter)
+        for batch in file.batches():
+            parts: list[list[Record]] = [[] for _ in owners]
+            for record in batch:
+                owner, expires_at_ms = by_slot.get(key_slot(record[1])), record[3]
+                if owner is not None and (expires_at_ms == NO_EXPIRY or expires_at_ms >= now_ms):
+                    parts[owner].append(record)
+            yield parts
+        if file.sha256 != contents.sha256:
+            raise BackupError(f"{contents.path} has changed since it was verified")
 
 
 async def verify(files: list[tuple[Path, int]], reporter: Reporter) -> list[Contents]:

@@ -12,8 +12,7 @@ import trio
 
 from trivet_client import Connection, Options, open_connection
 from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary
-from trivet_deploy.admin.backup.reporting import errors_of, refusal
-from trivet_deploy.tables import key_text
+from trivet_deploy.admin.backup.reporting import errors_of, quoted_key, refusal
 from trivet_node.persistence.dump import dump_value
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -22,7 +21,6 @@ from trivet_wire.reply_reader import checked
 
 _LIMITS: Final = EncodingLimits()
 REPLICAS_TIMEOUT_MS: Final = 30_000
-_QUOTED_KEY_MAX: Final = 128
 _SET: Final = b"*3\r\n$3\r\nSET\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n"
 _SET_EXPIRING: Final = b"*5" + _SET[2:] + b"$4\r\nPXAT\r\n$%d\r\n%b\r\n"
 # For one batch. More would not help if the server closes the connection because of the batch.
@@ -91,7 +89,7 @@ class Loader:
         for key in [] if self._is_answered else self._sent_keys:
             reply = await connection.receive()
             if isinstance(reply, ErrorReply):
-                raise refusal(f"{connection.address} refused the key '{key_text(key[:_QUOTED_KEY_MAX])}'", reply)
+                raise refusal(f"{connection.address} refused the key {quoted_key(key)}", reply)
         self._is_answered = True
 
     async def _on_connection(self, action: Callable[[Connection], Awaitable[T]]) -> T:

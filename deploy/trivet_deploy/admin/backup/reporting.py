@@ -6,10 +6,12 @@ from typing import Final, Protocol
 
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
+from trivet_deploy.tables import key_text
 from trivet_node.replication.snapshot_parser import SnapshotError
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 
+_QUOTED_KEY_MAX: Final = 128
 _TEMPORARY_CODES: Final = frozenset(
     (
         "MOVED",
@@ -56,6 +58,11 @@ def errors_of(address: Address) -> Iterator[None]:
         raise BackupError(f"{address}: {error}") from error
     except (SnapshotError, *UNREACHABLE) as error:
         raise TemporaryError(f"{address}: {describe(error)}") from error
+
+
+def quoted_key(key: bytes) -> str:
+    """Return the beginning of a key, for a message."""
+    return f"'{key_text(key[:_QUOTED_KEY_MAX])}'"
 
 
 def refusal(subject: str, error: ErrorReply) -> BackupError:

@@ -19,19 +19,17 @@ from typing import Final, Literal
 import attrs
 import trio
 
-from trivet_deploy.admin.backup import loading
+from trivet_deploy.admin.backup import loading, rights
 from trivet_deploy.admin.backup.capacity import check_capacity
-from trivet_deploy.admin.backup.contents import Contents, RdbFile, merged_catalog, verify
+from trivet_deploy.admin.backup.contents import Contents, batches_by_owner, merged_catalog, verify
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
 from trivet_deploy.admin.backup.manifest import verify_backup
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError
 from trivet_deploy.tables import key_text
-from trivet_node.cluster.slots import slot_flags, slots_in
 from trivet_node.persistence.dump import dump_value
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
-from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.hashes import from_pairs
 from trivet_node.values.json.documents import new_document
 from trivet_wire.addresses import Address
@@ -90,47 +88,35 @@ class Restore:
         self._existing = existing
         self._checks_limits = checks_limits
         self._libraries = _merged_libraries(files, reporter)
-        # One for each primary of the latest attempt, and the number of the batch that this attempt reads.
+        # One for each primary of the latest attempt.
         self._loaders: list[Loader] = []
-        self._batch = 0
         digest = hashlib.sha256("".join(contents.sha256 for contents in files).encode())
         self._marker = f"trivet:restoring:{digest.hexdigest()[:16]}".encode()
 
     async def check(self, layout: list[Primary]) -> None:
         """Check the target without changing it."""
+        flushes = self._existing == "flush"
         last_database = max((database for contents in self._files for database in contents.keys), default=0)
         for primary in layout:
             if primary.info["role"] != "master":
                 raise BackupError(f"{primary.address} is a replica; give the address of its primary")
             await self._require(f"database {last_database}", primary.address, "SELECT", last_database)
             await self._servers.call(primary.address, "SELECT", 0)
-            await self._check_rights(primary.address)
+            await rights.check_commands(self._servers, primary, self._files, self._marker, flushes=flushes)
         for name, sample in _newer_values().items():
             if any(type(sample) in contents.classes for contents in self._files):
                 # This key has expired, so the server only decodes its value.
-                probe, payload = b"{%s}:probe" % self._marker, dump_value(sample, EncodingLimits(), False)
-                await self._require(name, self._marker_owner(layout), "RESTORE", probe, 1, payload, "ABSTTL")
+                probe, payload = rights.probe_key(self._marker), dump_value(sample, EncodingLimits(), False)
+                await self._require(name, _owner(layout, probe), "RESTORE", probe, 1, payload, "ABSTTL")
         if self._existing == "refuse":
             await self._require_empty(layout)
+        await rights.check_keys(self._servers, layout, self._files, self._reporter)
         if self._checks_limits:
-            await check_capacity(self._servers, layout, self._files, self._reporter, flushes=self._existing == "flush")
-
-    async def _check_rights(self, address: Address) -> None:
-        """Try the commands that follow the flush. A server checks rights first, and then refuses these arguments."""
-        trials: list[Sequence[Argument]] = [("SET", self._marker, "", "EX", 0), ("WAIT", "", ""), ("TIME",)]
-        if any(contents.classes - {bytes, int} for contents in self._files):
-            trials.append(("RESTORE", self._marker, -1, ""))
-        if self._existing == "flush":
-            trials.append(("FUNCTION", "FLUSH", "NEVER"))
-        if self._libraries:
-            trials.append(("FUNCTION", "LOAD", ""))
-        for trial, reply in zip(trials, await self._servers.call_all(address, trials), strict=True):
-            if str(reply).startswith(("NOPERM", "ERR unknown command")):
-                raise BackupError(f"a restore needs {trial[0]!s}, but {address} replied: {reply}")
+            await check_capacity(self._servers, layout, self._files, self._reporter, flushes=flushes)
 
     async def _require_empty(self, layout: list[Primary]) -> None:
         """The data of an interrupted restore of the same files are permitted."""
-        if await self._servers.call(self._marker_owner(layout), "EXISTS", self._marker):
+        if await self._servers.call(_owner(layout, self._marker), "EXISTS", self._marker):
             return
         for primary in layout:
             keys = sum(int(entry["keys"]) for entry in _numbered(primary.info, "db"))
@@ -158,7 +144,7 @@ class Restore:
                 raise BackupError(
                     f"{after.address} has evicted {evicted:,} keys; raise its maxmemory, and add --replace"
                 )
-        await self._servers.call(self._marker_owner(layout), "DEL", self._marker)
+        await self._servers.call(_owner(layout, self._marker), "DEL", self._marker)
         return restored
 
     def _loader_for(self, primary: Primary) -> Loader:
@@ -176,28 +162,22 @@ class Restore:
         except BackupError as error:
             raise BackupError(f"the backup needs {feature}, but {error}") from error
 
-    def _marker_owner(self, layout: list[Primary]) -> Address:
-        slot = int(key_slot(self._marker))
-        return next(primary.address for primary in layout if primary.slots >> slot & 1)
-
     async def _prepare(self, layout: list[Primary]) -> None:
         if self._existing == "flush":
             for primary in [loader.primary for loader in self._loaders if loader.next_batch == 0]:
                 await self._servers.call(primary.address, "FLUSHALL", "SYNC")
                 await self._servers.call(primary.address, "FUNCTION", "FLUSH")
         await self._servers.call(
-            self._marker_owner(layout), "SET", self._marker, "unfinished: run trivet restore again"
+            _owner(layout, self._marker), "SET", self._marker, "unfinished: run trivet restore again"
         )
         for primary in layout:
             for code in self._libraries:
                 await self._servers.call(primary.address, "FUNCTION", "LOAD", "REPLACE", code)
 
     async def _send_keys(self, layout: list[Primary]) -> Restored:
-        restored = Restored(libraries=len(self._libraries))
-        self._reporter.begin("Restoring", sum(contents.size_bytes for contents in self._files))
-        self._batch = 0
-        for contents in self._files:
-            await self._send_file(contents, restored)
+        keys = await self._send_files(layout)
+        expired_keys = sum(contents.keys.total() for contents in self._files) - keys
+        restored = Restored(keys, expired_keys, len(self._libraries))
         await self._create_indexes(layout[0].address, restored)
         for primary, loader in zip(layout, self._loaders, strict=True):
             replicas = sum(entry["state"] == "online" for entry in _numbered(primary.info, "slave"))
@@ -238,29 +218,26 @@ class Restore:
             else:
                 restored.indexes += is_index
 
-    async def _send_file(self, contents: Contents, restored: Restored) -> None:
-        by_slot = {slot: loader for loader in self._loaders for slot in slots_in(loader.primary.slots)}
-        flags = slot_flags(contents.slots)
-        now_ms = await self._servers.now_ms(self._loaders[0].primary.address)
-        file = RdbFile(contents.path, self._reporter)
-        for batch in file.batches():
-            for database, key, value, expires_at_ms in batch:
-                slot = key_slot(key)
-                if not flags[slot]:
-                    continue
-                if expires_at_ms != NO_EXPIRY and expires_at_ms < now_ms:
-                    restored.expired_keys += 1
-                else:
-                    restored.keys += 1
-                    if by_slot[slot].next_batch == self._batch:
-                        by_slot[slot].add(database, key, value, expires_at_ms)
-            for loader in self._loaders:
-                if loader.next_batch == self._batch:
+    async def _send_files(self, layout: list[Primary]) -> int:
+        """Return the number of keys, with those that an earlier attempt has sent."""
+        now_ms = await self._servers.now_ms(layout[0].address)
+        self._reporter.begin("Restoring", sum(contents.size_bytes for contents in self._files))
+        batches = batches_by_owner(self._files, [primary.slots for primary in layout], now_ms, self._reporter)
+        keys = 0
+        for batch, parts in enumerate(batches):
+            for loader, records in zip(self._loaders, parts, strict=True):
+                keys += len(records)
+                if loader.next_batch == batch:
+                    for record in records:
+                        loader.add(*record)
                     await loader.send()
-            self._batch += 1
             await trio.lowlevel.checkpoint()
-        if file.sha256 != contents.sha256:
-            raise BackupError(f"{contents.path} has changed since it was verified")
+        return keys
+
+
+def _owner(layout: list[Primary], key: bytes) -> Address:
+    slot = int(key_slot(key))
+    return next(primary.address for primary in layout if primary.slots >> slot & 1)
 
 
 def _numbered(info: dict[str, str], prefix: str) -> list[dict[str, str]]:
