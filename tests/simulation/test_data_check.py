@@ -1,5 +1,6 @@
 """`trivet cluster check --data` names each difference, raises no false alarm, and admits what it has not compared."""
 
+import itertools
 import time
 
 import pytest
@@ -9,10 +10,10 @@ from tests.support import verdicts
 from tests.support.commands import run_trivet
 from tests.support.verdicts import Verdict, catch_up, meanwhile, pair_of, run, server_of, tamper, writing
 from trivet_deploy import LocalCluster, LocalSentinels
-from trivet_deploy.admin.monitoring.comparison import walk
+from trivet_deploy.admin.monitoring.comparison import pair, pieces, walk
 from trivet_deploy.admin.queries.connection import server_connections
 from trivet_deploy.admin.queries.key_counts import ask_difference, key_counts
-from trivet_wire.reply_parsing import info_fields
+from trivet_wire.reply_parsing import entry_fields, info_fields
 
 
 @pytest.fixture
@@ -133,6 +134,87 @@ def test_the_comparison_stops_at_its_limit_and_says_so(group, monkeypatch):
     tamper(replica, "FLUSHALL")
     found = Verdict(entry(group), "--data")
     assert (len(found.differences), found.rules) == (20, {"copies-differ", "not-compared"})
+
+
+@pytest.fixture
+def outpace(group, monkeypatch):
+    """Return a function that runs the check, and writes before each exchange in which the primary gets `command`.
+
+    `write` returns requests for 400 new numbers. The check fails if it needs more than `exchanges_max` such exchanges.
+    """
+    monkeypatch.setattr(pieces, "STEP_BYTES", 16 * 1024)
+    monkeypatch.setattr(pieces, "_GROWTH_MARGIN", 100)
+    ask, address, turns = pair.Copy.ask, pair_of(group)[0].address, itertools.count(1)
+
+    def check(command, write, exchanges_max):
+        async def write_and_ask(copy, requests):
+            if copy.address == address and any(request[0] == command for request in requests):
+                turn = next(turns)
+                if turn > exchanges_max:
+                    pytest.fail("the check does not end")
+                await ask(copy, write(range(400 * turn, 400 * (turn + 1))))
+            return await ask(copy, requests)
+
+        monkeypatch.setattr(pair.Copy, "ask", write_and_ask)
+        return Verdict(entry(group), "--data", "--pause-ms", 0)
+
+    return check
+
+
+@pytest.mark.long
+def test_growth_of_a_database_ends_only_its_own_comparison(group, outpace):
+    primary, replica = pair_of(group)
+    run(primary, "SET first 1; SELECT 1; SET calm 1")
+    catch_up(primary, replica)
+    tamper(replica, "SELECT 1; SET calm 2")
+    found = outpace("SCAN", lambda numbers: [("SELECT", 0), *(("SET", each, 1) for each in numbers)], 5)
+    assert (list(found.differences), found.rules) == ([(1, "calm")], {"copies-differ", "not-compared"})
+    assert "database 0 grows faster" in found.text
+
+
+@pytest.mark.long
+def test_growth_of_a_set_ends_its_scan(group, outpace):
+    run(pair_of(group)[0], "SADD key a")
+    found = outpace("SSCAN", lambda numbers: [("SADD", "key", *numbers)], 10)
+    assert (list(found.skipped), found.rules) == ([(0, "key")], {"not-compared"})
+    assert "grows faster" in found.text
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("trims", [[], [("LTRIM", "key", 0, 9999)]], ids=["endless", "capped"])
+def test_growth_of_a_list_ends_each_reading_after_two_steps(group, outpace, trims):
+    pair_of(group)[0].call("RPUSH", "key", *range(10_000))
+    readings = 2 * len(pair._PAUSE_SHARES)
+    found = outpace("LRANGE", lambda numbers: [("LPUSH", "key", numbers[0]), *trims], 2 * readings)
+    assert (list(found.skipped), found.rules) == ([(0, "key")], {"not-compared"})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("element", ["old", "other"])
+def test_growth_of_a_list_hides_none_of_its_old_elements(group, outpace, element):
+    primary, replica = pair_of(group)
+    run(primary, "RPUSH key old")
+    catch_up(primary, replica)
+    tamper(replica, f"LSET key 0 {element}")
+    writes = iter([[("LPUSH", "key", *range(400))]])
+    found = outpace("LRANGE", lambda _: next(writes, []), 10)
+    assert found.rules == (set() if element == "old" else {"copies-differ"})
+
+
+@pytest.mark.long
+def test_growth_of_a_stream_is_not_followed(group, outpace):
+    run(pair_of(group)[0], "XADD key 1-1 a b")
+    found = outpace("XRANGE", lambda numbers: [("XADD", "key", "*", "a", each) for each in numbers[:20]], 5)
+    assert (found.status, found.keys) == (0, 1)
+
+
+@pytest.mark.long
+def test_growth_of_a_short_stream_does_not_leave_its_steps_short(group, outpace):
+    primary = pair_of(group)[0]
+    run(primary, "XADD key 1-1 a b")
+    writes = iter([[("XADD", "key", "*", "a", "b")] * 400])
+    assert outpace("XINFO", lambda _: next(writes, []), 10).status == 0
+    assert int(entry_fields(info_fields(primary.call("INFO", "commandstats"))["cmdstat_xrange"])["calls"]) < 100
 
 
 @pytest.mark.long

@@ -9,6 +9,8 @@ has reached that position of the replication stream, reads the replica, and then
   change. Equal readings of the primary are no proof, since a lock can be taken and released between them.
 - Other pieces go into the next round. For those that change all the time, the last rounds hold the primary's writes
   back for a moment, so that the replica comes to rest at the same position.
+- A long list takes many steps. If its length or its first element changes between two of them, the reading is torn, and
+  ends there. Otherwise each round would read a busy list to its end three times, in vain.
 
 Expiry is the one change that is not in the stream at once: each node hides a key or field by its own clock.
 """
@@ -56,6 +58,7 @@ class Interrupted(Exception):
 class Mismatch:
     key: bytes | None
     how: str
+    members: Sequence[bytes] = ()
 
 
 @attrs.define
@@ -66,7 +69,14 @@ class _Content:
     digest: bytes = b""
     members: dict[bytes, tuple[int, object]] = attrs.Factory(dict)
     member_expiries: Sequence[int] = ()
-    refusal: str = ""
+    refusal: str | None = None
+    # What the steps have seen of a list.
+    lengths: set[int] = attrs.Factory(set)
+    heads: set[bytes | None] = attrs.Factory(set)
+
+    @property
+    def is_torn(self) -> bool:
+        return len(self.lengths) > 1 or len(self.heads) > 1
 
     def add(self, piece: Piece, request: Request, reply: Reply) -> None:
         if isinstance(reply, ErrorReply):
@@ -82,6 +92,10 @@ class _Content:
             self.expires_at_ms = reply
         elif request[0] == "HPEXPIRETIME":
             self.member_expiries = reply
+        elif request[0] == "LLEN":
+            self.lengths.add(reply)
+        elif request[0] == "LINDEX":
+            self.heads.add(reply)
         elif piece.members:
             values = piece.essence(reply)
             expiries = self.member_expiries or [_MISSING if value is None else _PERSISTENT for value in values]
@@ -144,13 +158,17 @@ class Copy:
     async def read(self, pieces: Sequence[Piece], step_bytes: int = STEP_BYTES) -> _Reading:
         reading = _Reading({piece: _Content() for piece in pieces})
         questions = [(piece, request, cost) for piece in pieces for request, cost in _requests_of(piece)]
-        for step in in_steps(questions, lambda question: question[2], step_bytes):
-            requests = [request for _, request, _ in step]
+        for planned in in_steps(questions, lambda question: question[2], step_bytes):
+            step = [(piece, request) for piece, request, _ in planned if not reading.contents[piece].is_torn]
+            if not step:
+                continue
+            step += [(piece, request) for piece in dict(step) for request in _list_probes(piece)]
+            requests = [request for _, request in step]
             before, *replies, after, time = await self.ask([_POSITION, *requests, _POSITION, ("TIME",)])
             reading.offsets |= {self._offset_in(before), self._offset_in(after)}
             seconds, microseconds = self._accepted(time)
             reading.time_ms = int(seconds) * MS_PER_S + int(microseconds) // 1000
-            for (piece, request, _), reply in zip(step, replies, strict=True):
+            for (piece, request), reply in zip(step, replies, strict=True):
                 reading.contents[piece].add(piece, request, reply)
         return reading
 
@@ -177,6 +195,14 @@ def _requests_of(piece: Piece) -> Iterator[tuple[Request, int]]:
         yield (*request, *piece.members), piece.cost_bytes
 
 
+def _list_probes(piece: Piece) -> Iterator[Request]:
+    """Yield the requests with which each step notices that a list has changed."""
+    if (value := piece.measured_list) is not None:
+        yield "LLEN", value.key
+        if len(piece.requests) > 1:
+            yield "LINDEX", value.key, 0
+
+
 @attrs.frozen
 class _Round:
     """Readings of the primary, the replica, and the primary again. `untouched` pieces had no write meanwhile."""
@@ -191,21 +217,30 @@ class _Round:
         first, copy, second = (reading.contents[piece] for reading in (self.first, self.copy, self.second))
         if refusal := first.refusal or copy.refusal or second.refusal:
             return Unreadable(piece.key, refusal)
+        # After LPUSH, the elements beyond the ranges are the oldest ones.
+        if extended := piece.extended(max(first.lengths, default=0)):
+            return extended
+        if first.is_torn or copy.is_torn or second.is_torn:
+            return piece
+        return self._judge_whole(piece, first, copy, second)
+
+    def _judge_whole(
+        self, piece: Piece, first: _Content, copy: _Content, second: _Content
+    ) -> Piece | Mismatch | Unreadable | None:
         latest_ms = max(self.second.time_ms, self.copy.time_ms)
         # A replica whose clock is far ahead hides keys that clients can still read on the primary.
         trusted_ms = min(latest_ms, self.second.time_ms + CLOCK_TOLERANCE_S * MS_PER_S)
-        how, members = _difference(piece, first, copy, trusted_ms)
-        change, changed_members = _difference(piece, first, second, trusted_ms)
-        if not how and not change:
+        difference, change = (_difference(piece, first, other, trusted_ms) for other in (copy, second))
+        if difference is None and change is None:
             return None
-        if change or piece not in self.untouched:
-            unsettled = list(dict.fromkeys([*members, *changed_members]))
-            return attrs.evolve(piece, members=unsettled) if unsettled else piece
-        if not _difference(piece, first, copy, latest_ms)[0]:
+        if difference is None or change is not None or piece not in self.untouched:
+            unsettled = dict.fromkeys(name for each in (difference, change) if each for name in each.members)
+            return attrs.evolve(piece, members=list(unsettled)) if unsettled else piece
+        if _difference(piece, first, copy, latest_ms) is None:
             return Unreadable(piece.key, "the replica's clock is ahead, so it hides data as expired")
         if piece.uses("DUMP") and first.expires_at_ms == copy.expires_at_ms:
             return Unreadable(piece.key, "the type is unknown, and its serialized forms differ")
-        return Mismatch(piece.key, how)
+        return difference
 
     def suspects(self) -> set[bytes | None]:
         """Return the keys of which the primary's readings agree, so that WATCH has a chance."""
@@ -215,23 +250,25 @@ class _Round:
         return {piece.key for piece in self.first.contents} - changed
 
 
-def _difference(piece: Piece, first: _Content, copy: _Content, now_ms: int) -> tuple[str, Sequence[bytes]]:
-    """Return how `copy` differs, or an empty text, and the members concerned. What has expired does not count."""
+def _difference(piece: Piece, first: _Content, copy: _Content, now_ms: int) -> Mismatch | None:
+    """Return how `copy` differs, or None if it does not. What has expired does not count."""
 
     def are_gone(*expiries_ms: int) -> bool:
         return all(each != _PERSISTENT and each <= now_ms for each in expiries_ms)
 
     if first == copy or are_gone(first.expires_at_ms, copy.expires_at_ms):
-        return "", ()
+        return None
     pairs = ((name, first.member(name), copy.member(name)) for name in piece.members)
     members = [name for name, one, other in pairs if one != other and not are_gone(one[0], other[0])]
     if _MISSING in (first.expires_at_ms, copy.expires_at_ms):
         how = "missing on the replica" if copy.expires_at_ms == _MISSING else "only on the replica"
         # A hash ends when its last field expires.
-        return how if members or not piece.members else "", members
+        return Mismatch(piece.key, how, members) if members or not piece.members else None
     if members or first.digest != copy.digest:
-        return f"different {piece.subject}", members
-    return "" if first.expires_at_ms == copy.expires_at_ms else "different expiry time", piece.members[:1]
+        return Mismatch(piece.key, f"different {piece.subject}", members)
+    if first.expires_at_ms != copy.expires_at_ms:
+        return Mismatch(piece.key, "different expiry time", piece.members[:1])
+    return None
 
 
 class Pair:

@@ -24,6 +24,9 @@ _ELEMENT_BYTES: Final = 128
 _REQUEST_BYTES: Final = 512
 # JSON documents and the values of modules can only be read whole.
 _WHOLE_MAX_BYTES: Final = 16_000_000
+# A scan also returns what is added meanwhile, so it may never end if writers are quicker than the comparison.
+_GROWTH_FACTOR: Final = 4
+_GROWTH_MARGIN: Final = 20_000
 _LENGTH_COMMANDS: Final = {
     b"string": "STRLEN",
     b"list": "LLEN",
@@ -61,9 +64,20 @@ class Piece:
     subject: str = "value"
     # Whether WATCH notices each change of it.
     is_watchable: bool = True
+    # For a list, the measurement from which its ranges were made.
+    measured_list: "_Value | None" = None
 
     def uses(self, command: str) -> bool:
         return bool(self.requests) and self.requests[0][0] == command
+
+    def extended(self, length: int) -> "Piece | None":
+        """Return a piece with more ranges if a list of this length has outgrown those of this one."""
+        value = self.measured_list
+        if value is None or length < len(self.requests) * value.count_per_step:
+            return None
+        # The list will probably grow further.
+        size_bytes = 2 * length * (value.element_bytes - _ELEMENT_BYTES)
+        return _list_piece(attrs.evolve(value, length=2 * length, size_bytes=size_bytes))
 
 
 @attrs.frozen
@@ -86,13 +100,35 @@ class _Value:
         return _ELEMENT_BYTES + self.size_bytes // max(self.length, 1)
 
     @property
+    def count_per_step(self) -> int:
+        return max(1, STEP_BYTES // self.element_bytes)
+
+    @property
     def count(self) -> int:
         """How many elements one request reads. One beyond the length reveals a copy that is longer."""
-        return max(1, min(self.length + 1, STEP_BYTES // self.element_bytes))
+        return min(self.length + 1, self.count_per_step)
 
     @property
     def cost_bytes(self) -> int:
         return _REQUEST_BYTES + self.count * self.element_bytes
+
+
+class Scan:
+    """The cursor of a scan through keys or members, of which there were `length` at its start."""
+
+    def __init__(self, length: int) -> None:
+        self.cursor = b"0"
+        self.is_complete = False
+        self._names_left = _GROWTH_FACTOR * length + _GROWTH_MARGIN
+
+    def advance(self, cursor: bytes, names: int) -> None:
+        self.cursor, self.is_complete = cursor, cursor == b"0"
+        self._names_left -= names
+
+    @property
+    def is_outpaced(self) -> bool:
+        """Whether so much was added that the caller must give the scan up."""
+        return not self.is_complete and self._names_left < 0
 
 
 def in_steps(items: Sequence[T], cost_bytes: Callable[[T], int], step_bytes: int = STEP_BYTES) -> Iterator[list[T]]:
@@ -142,9 +178,9 @@ async def pieces_of(keys: Sequence[bytes], primary: Ask, replica: Ask) -> AsyncG
                 yield piece
     for values in in_steps(collections, lambda value: value.cost_bytes):
         # Both nodes name their members, because either can have some that the other lacks.
-        cursors = [dict.fromkeys(values, b"0"), dict.fromkeys(values, b"0")]
-        while any(cursors):
-            for piece in await _next_members((primary, replica), cursors):
+        scans = {ask: {value: Scan(value.length) for value in values} for ask in (primary, replica)}
+        while any(scans.values()):
+            for piece in await _next_members(scans):
                 yield piece
 
 
@@ -182,28 +218,40 @@ def _plain_pieces(value: _Value) -> Iterator[Piece | Unreadable]:
             essence = _unchanged if first else _without_cached_count
             yield Piece(key, [("GETRANGE", key, first, first + size - 1)], _REQUEST_BYTES + size, essence)
     elif value.type == b"list":
-        # The list can grow before it is read. Ranges beyond its end cost next to nothing.
-        count = max(1, STEP_BYTES // value.element_bytes)
-        ranges = [("LRANGE", key, first, first + count - 1) for first in range(0, value.length * 5 // 4 + 1, count)]
-        yield Piece(key, [("LLEN", key), *ranges], value.cost_bytes)
+        yield _list_piece(value)
     elif value.size_bytes > _WHOLE_MAX_BYTES:
         yield Unreadable(key, "the value is too large for one step, and its type cannot be read in parts")
     else:
         yield Piece(key, [("JSON.GET" if value.type == b"ReJSON-RL" else "DUMP", key)], value.size_bytes)
 
 
-async def _next_members(nodes: Sequence[Ask], cursors: Sequence[dict[_Value, bytes]]) -> list[Piece | Unreadable]:
-    """Advance the scans of collections on each node by one step. A scan that has ended leaves `cursors`."""
+def _list_piece(value: _Value) -> Piece:
+    # The list can grow before it is read. Ranges beyond its end cost next to nothing, and reveal a longer copy.
+    count = value.count_per_step
+    ranges = [("LRANGE", value.key, first, first + count - 1) for first in range(0, value.length * 5 // 4 + 1, count)]
+    return Piece(value.key, ranges, value.cost_bytes, measured_list=value)
+
+
+async def _next_members(scans_by_node: dict[Ask, dict[_Value, Scan]]) -> list[Piece | Unreadable]:
+    """Advance the scans of collections on each node by one step, and remove those that have ended."""
     found: list[Piece | Unreadable] = []
     members: dict[_Value, list[bytes]] = {}
-    for ask, scans in zip(nodes, cursors, strict=True):
-        requests = [(_SCAN_COMMANDS[each.type], each.key, at, "COUNT", each.count + 1) for each, at in scans.items()]
-        for value, reply in zip(list(scans), await ask(requests), strict=True):
+    for ask, scans in scans_by_node.items():
+        requests: list[Request] = []
+        for value, scan in scans.items():
+            # A collection that was small may have grown, so each gets at least its share of a step.
+            count = max(value.count + 1, value.count_per_step // len(scans))
+            requests.append((_SCAN_COMMANDS[value.type], value.key, scan.cursor, "COUNT", count))
+        for (value, scan), reply in zip(list(scans.items()), await ask(requests), strict=True):
             if is_refusal(reply):
                 found.append(Unreadable(value.key, str(reply)))
-            scans[value], page = (b"0", []) if isinstance(reply, ErrorReply) else reply
-            members.setdefault(value, []).extend(page if value.type == b"set" else page[::2])
-            if scans[value] == b"0":
+            cursor, page = (b"0", []) if isinstance(reply, ErrorReply) else reply
+            names = page if value.type == b"set" else page[::2]
+            members.setdefault(value, []).extend(names)
+            scan.advance(cursor, len(names))
+            if scan.is_outpaced:
+                found.append(Unreadable(value.key, "the value grows faster than it can be compared"))
+            if scan.is_complete or scan.is_outpaced:
                 del scans[value]
     for value, names in members.items():
         if distinct := list(dict.fromkeys(names)):
@@ -229,18 +277,19 @@ async def _stream_pieces(value: _Value, primary: Ask) -> list[Piece | Unreadable
     last = as_dict(await ask("XINFO", "STREAM", key)).get(b"last-generated-id", b"0-0")
 
     async def add_ranges(model: Piece, command: Sequence[bytes | str], *limit: str | int) -> None:
+        """`model` has the cost of one entry."""
         start, end = b"-", b""
         while end != last:
             entries = await ask(*command, start, last, *limit)
             end = entries[-1][0] if len(entries) == limit[-1] else last
-            found.append(attrs.evolve(model, requests=[(*command, start, end, *limit)]))
+            cost_bytes = _REQUEST_BYTES + len(entries) * model.cost_bytes
+            found.append(attrs.evolve(model, requests=[(*command, start, end, *limit)], cost_bytes=cost_bytes))
             start = b"(" + end
 
-    await add_ranges(Piece(key, cost_bytes=value.cost_bytes), ("XRANGE", key), "COUNT", value.count)
-    for name, pending, _ in _groups(await ask("XINFO", "GROUPS", key)):
-        count = min(pending + 1, STEP_BYTES // _REQUEST_BYTES)
-        model = attrs.evolve(of_groups, cost_bytes=count * _REQUEST_BYTES, essence=_owners)
-        await add_ranges(model, ("XPENDING", key, name), count)
+    await add_ranges(Piece(key, cost_bytes=value.element_bytes), ("XRANGE", key), "COUNT", value.count_per_step)
+    of_pending = attrs.evolve(of_groups, essence=_owners)
+    for name, _, _ in _groups(await ask("XINFO", "GROUPS", key)):
+        await add_ranges(of_pending, ("XPENDING", key, name), STEP_BYTES // of_pending.cost_bytes)
     return found
 
 

@@ -12,10 +12,18 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.monitoring.comparison.pair import PATIENCE_S, Copy, Interrupted, Mismatch, Pair
-from trivet_deploy.admin.monitoring.comparison.pieces import STEP_BYTES, Piece, Unreadable, keyless_pieces, pieces_of
-from trivet_deploy.admin.monitoring.samples import Comparison, FleetSample, NodeSample, Sample
+from trivet_deploy.admin.monitoring.comparison.pieces import (
+    STEP_BYTES,
+    Piece,
+    Scan,
+    Unreadable,
+    keyless_pieces,
+    pieces_of,
+)
+from trivet_deploy.admin.monitoring.samples import Comparison, FleetSample, NodeSample
 from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, parsing_replies
 from trivet_deploy.admin.queries.connection import ConnectionPool, describe
+from trivet_deploy.admin.queries.key_counts import key_counts
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 
@@ -59,6 +67,10 @@ async def compare_data(
     return list(results.values())
 
 
+async def _key_counts(copy: Copy) -> dict[int, int]:
+    return key_counts(info_fields(await copy.call("INFO", "keyspace")))
+
+
 class _Walk:
     def __init__(self, pair: Pair, advance: Callable[[int], None]) -> None:
         self._pair = pair
@@ -82,33 +94,42 @@ class _Walk:
         return self._result
 
     async def _databases(self) -> list[int]:
-        samples = [Sample(copy.address, info_fields(await copy.call("INFO", "keyspace"))) for copy in self._copies]
-        return sorted({int(number) for sample in samples for number in sample.numbered("db")})
+        return sorted({database for copy in self._copies for database in await _key_counts(copy)})
 
     async def _compare_database(self, database: int) -> None:
         primary, replica = self._copies
         primary.database = replica.database = database
-        for copy in self._copies:
-            cursor = None
-            while cursor != b"0":
-                cursor, keys = await copy.call("SCAN", cursor or 0, "COUNT", _KEYS_PER_STEP)
-                if copy is primary:
-                    await self._compare_keys(keys)
-                    self._result.keys += len(keys)
-                    self._advance(len(keys))
-                else:
-                    counts = await primary.ask([("EXISTS", key) for key in keys])
-                    await self._compare_keys([key for key, count in zip(keys, counts, strict=True) if count != 1])
+        if not (await self._scan(primary) and await self._scan(replica)):
+            reason = f"database {database} grows faster than it can be compared"
+            self._result.obstacle = "; ".join(filter(None, (self._result.obstacle, reason)))
         await self._follow_moving_keys()
+
+    async def _scan(self, copy: Copy) -> bool:
+        """Compare the keys of the primary, or those that only the replica has. Return whether these were all."""
+        primary = self._pair.primary
+        scan = Scan((await _key_counts(copy)).get(copy.database, 0))
+        while not (scan.is_complete or scan.is_outpaced):
+            cursor, keys = await copy.call("SCAN", scan.cursor, "COUNT", _KEYS_PER_STEP)
+            scan.advance(cursor, len(keys))
+            if copy is primary:
+                await self._compare_keys(keys)
+                self._result.keys += len(keys)
+                self._advance(len(keys))
+            else:
+                counts = await primary.ask([("EXISTS", key) for key in keys])
+                await self._compare_keys([key for key, count in zip(keys, counts, strict=True) if count != 1])
+        return scan.is_complete
 
     async def _compare_keys(self, keys: Sequence[bytes]) -> None:
         step: list[Piece] = []
         cost_bytes = 0
         async with aclosing(pieces_of(keys, self._pair.primary.ask, self._pair.replica.ask)) as pieces:
             async for piece in pieces:
+                if self._has_verdict(piece.key):
+                    continue
                 if isinstance(piece, Unreadable):
                     self._note([piece])
-                elif not self._has_verdict(piece.key):
+                else:
                     step.append(piece)
                     cost_bytes += piece.cost_bytes
                 if cost_bytes >= STEP_BYTES:
