@@ -200,7 +200,7 @@ def stop_all(
         if not waiting[0].process.wait(_LOOK_INTERVAL_S):
             for stop in waiting:
                 stop.look()
-    return {stop.name: stop.problem for stop in stops if stop.problem}
+    return {stop.name: stop.problem for stop in stops if stop.problem is not None}
 
 
 class _Stop:
@@ -211,7 +211,7 @@ class _Stop:
     ) -> None:
         self.name = name
         self.process = process
-        self.problem = ""
+        self.problem: str | None = None
         self._show = show
         self._ask = ask
         self._started_s = self._looked_s = self._shown_s = self._progress_s = time.monotonic()
@@ -224,9 +224,9 @@ class _Stop:
         self._rewrite_s = 0.0
 
     def is_over(self) -> bool:
-        if not self.problem and self.process.is_running():
+        if self.problem is None and self.process.is_running():
             return False
-        if not self.problem and any(path.exists() for path in self._files):
+        if self.problem is None and any(path.exists() for path in self._files):
             self.problem = "has died while it saved its data. Writes since its previous save may be lost"
         return True
 
@@ -255,8 +255,8 @@ class _Stop:
             state = progress or ("is busy" if is_busy else "has not ended yet")
             self._show(f"after {now_s - self._started_s:.0f} s: {self.name} {state}")
 
-    def _progress(self, passed_s: float) -> str:
-        """Return what the process has done since the last look; empty if nothing."""
+    def _progress(self, passed_s: float) -> str | None:
+        """Return what the process has done since the last look; None if nothing."""
         before, self._files = self._files, _unfinished_files(self.process.pid) or self._files
         if self._files != before:
             self._refusals = 0
@@ -269,7 +269,7 @@ class _Stop:
         if answer is Answer.SERVES and self._rewrite_s:
             self._rewrite_s = 0
             self.process.send_signal(signal.SIGTERM)
-        return "waits for its replicas" if answer is Answer.WAITS_FOR_REPLICAS else ""
+        return "waits for its replicas" if answer is Answer.WAITS_FOR_REPLICAS else None
 
     def _rewrite_advances(self, passed_s: float) -> bool:
         """Return whether a child has written more than ever before, within the patience. Failed attempts do not."""
