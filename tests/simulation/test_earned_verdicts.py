@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.states import CLUSTER_STATES, STATES, verdict_and_kill
+from tests.support.states import CLUSTER_STATES, STATES, verdict_and_kill, victims
 from trivet_deploy import LocalCluster, LocalSentinels
 
 pytestmark = pytest.mark.long
@@ -51,9 +51,9 @@ def test_the_rules_that_object_to_a_state(system, state, rules):
     [(system, state) for system in SYSTEMS for state in STATES | (CLUSTER_STATES if "cluster" in system else {})],
 )
 def test_after_no_problems_any_server_may_die(system, state):
-    create = SYSTEMS[system]
-    if rules := verdict_and_kill(create(), state, "primary"):
-        assert state not in HARMLESS, rules
-    else:
-        for victim in ("primary", "replica", "voter", "other_voter"):
-            verdict_and_kill(create(), state, victim, is_idle=False)
+    parts = victims(state, is_cluster="cluster" in system, has_sentinels=system != "cluster")
+    for victim, is_idle in [("primary", True), *((part, False) for part in parts)]:
+        if rules := verdict_and_kill(SYSTEMS[system](), state, victim, is_idle):
+            assert state not in HARMLESS, rules
+            # The verdict comes before the kill, so it does not depend on the victim.
+            return

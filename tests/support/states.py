@@ -22,17 +22,31 @@ class Scene:
         self.replica = group.replicas_of(KEY)[0].port if self.is_cluster else by_role["replica"][0]
         sentinels = [server.address.port for server in group.servers if server.is_sentinel]
         *self.voters, self.entry = sentinels or [*sorted(set(by_role["primary"]) - {self.primary}), self.primary]
-        self.voter, self.other_voter = self.voters
+        self.voter = self.voters[0]
+        # One key of each shard, by the port of its primary.
+        self.samples = {group.primary_of(key).port: key for key in self.keys} if self.is_cluster else {}
+        self.samples[self.primary] = KEY
+        # The port of each server, by a name that means the same in each run.
+        self.parts = {"primary": self.primary, "replica": self.replica}
+        self.parts |= {f"sentinel {number}": port for number, port in enumerate(sentinels, 1)}
+        for number, port in enumerate(sorted(set(self.samples) - {self.primary}), 2):
+            self.parts[f"primary {number}"] = port
+            self.parts[f"replica {number}"] = group.replicas_of(self.samples[port])[0].port
 
     def restart(self, *ports):
         for action in (self.group.kill, self.group.restart):
             for port in ports:
                 action(port)
 
-    def write_late_key(self):
-        key = f"{{{KEY}}}:late"
-        if list(replies_of_nodes(self.group, "SET", key, key)):
-            self.keys.append(key)
+    def write_late_keys(self):
+        for key in [f"{{{sample}}}:late" for sample in self.samples.values()]:
+            if list(replies_of_nodes(self.group, "SET", key, key)):
+                self.keys.append(key)
+
+    def add_shard(self):
+        self.group.move_slot(KEY, self.group.add_primary())
+        self.parts["primary 4"] = self.group.primary_of(KEY).port
+        self.parts["replica 4"] = self.group.replicas_of(KEY)[0].port
 
     def after(self, block):
         with block:
@@ -90,15 +104,35 @@ CLUSTER_STATES = {
     "replica refusing CLUSTERDOWN": lambda s: s.group.refusing("CLUSTERDOWN", s.replica),
     "slot moved": lambda s: s.group.move_slot(KEY),
     "slot half moved": lambda s: s.group.slot_half_moved(KEY),
-    "primary added": lambda s: s.group.move_slot(KEY, s.group.add_primary()),
+    "primary added": Scene.add_shard,
 }
+
+
+def victims(state, is_cluster, has_sentinels):
+    """Return a part for each server, but only one for servers that the state treats alike.
+
+    A state concerns KEY's shard, and no voter, the first one, or the first two. So sentinel 2 is always like sentinel 1
+    or 3. Shards 2 and 3 differ only if one of them is the affected voter, or gets a slot.
+    """
+    # The first sentinel leads a planned failover.
+    singles_out_voters = "voter" in state or (has_sentinels and state == "failed over")
+    parts = ["primary", "replica"]
+    if has_sentinels:
+        parts += ["sentinel 1", "sentinel 3"] if singles_out_voters else ["sentinel 1"]
+    if is_cluster:
+        parts += ["primary 2", "replica 2"]
+        if "slot" in state or (singles_out_voters and not has_sentinels):
+            parts += ["primary 3", "replica 3"]
+        if state == "primary added":
+            parts += ["primary 4", "replica 4"]
+    return parts
 
 
 def verdict_and_kill(group, state, victim, is_idle=True):
     """Cause a state and return the rules that object. If none does, kill a server, and assert that all keys are served.
 
     `victim` is the server's part in the Scene. The state lasts until the end. Unless `is_idle`, a client
-    writes one more key in it.
+    writes one more key to each shard in it.
     """
     group.uses_clocks = "hour" in state
     with group, contextlib.ExitStack() as stack:
@@ -106,11 +140,12 @@ def verdict_and_kill(group, state, victim, is_idle=True):
         if hasattr(block := (STATES | CLUSTER_STATES)[state](scene), "__enter__"):
             stack.enter_context(block)
         if not is_idle:
-            scene.write_late_key()
+            scene.write_late_keys()
         verdict = Verdict(scene.entry, "--data")
         if verdict.status:
             return verdict.rules or {"unknown"}
-        group.kill(getattr(scene, victim))
+        assert len(scene.parts) == len(group.servers), "a server has no part, so no test kills it"
+        group.kill(scene.parts[victim])
         # The death of a server that has none of the keys must have had its effects, too.
         time.sleep(2)
         wait_until_served(group, scene.keys)
