@@ -24,6 +24,7 @@ HARMLESS = (
     "failed over",
     "time advanced",
     "slot moved",
+    "primary added",
 )
 
 
@@ -55,5 +56,5 @@ def test_after_no_problems_any_server_may_die(system, state):
     for victim, is_idle in [("primary", True), *((part, False) for part in parts)]:
         if rules := verdict_and_kill(SYSTEMS[system](), state, victim, is_idle):
             assert state not in HARMLESS, rules
-            # The verdict comes before the kill, so it does not depend on the victim.
+            # The check objects to this state, so it promises nothing.
             return

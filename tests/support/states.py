@@ -3,8 +3,10 @@
 import contextlib
 import time
 
+from tests.support.processes import wait_until
 from tests.support.verdicts import Verdict, replies_of_nodes, store_keys, wait_until_served
 from trivet_deploy import LocalCluster
+from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.testing.faults.refusals import ERRORS
 
 KEY = "key:1"
@@ -38,8 +40,11 @@ class Scene:
             for port in ports:
                 action(port)
 
-    def write_late_keys(self):
-        for key in [f"{{{sample}}}:late" for sample in self.samples.values()]:
+    def write_late_keys(self, victim):
+        """Write to KEY's shard, and to that of the victim."""
+        victims_primary = self.parts[victim.replace("replica", "primary")]
+        for sample in sorted({KEY, self.samples.get(victims_primary, KEY)}):
+            key = f"{{{sample}}}:late"
             if list(replies_of_nodes(self.group, "SET", key, key)):
                 self.keys.append(key)
 
@@ -47,6 +52,11 @@ class Scene:
         self.group.move_slot(KEY, self.group.add_primary())
         self.parts["primary 4"] = self.group.primary_of(KEY).port
         self.parts["replica 4"] = self.group.replicas_of(KEY)[0].port
+        wait_until(self._sentinels_know_four_shards, 60, "the sentinels have found the new shard")
+
+    def _sentinels_know_four_shards(self):
+        sentinels = [server for server in self.group.servers if server.is_sentinel]
+        return not any(sentinel_problem(each.call("SENTINEL", "MASTERS"), 4, 1, len(sentinels)) for each in sentinels)
 
     def after(self, block):
         with block:
@@ -132,7 +142,7 @@ def verdict_and_kill(group, state, victim, is_idle=True):
     """Cause a state and return the rules that object. If none does, kill a server, and assert that all keys are served.
 
     `victim` is the server's part in the Scene. The state lasts until the end. Unless `is_idle`, a client
-    writes one more key to each shard in it.
+    writes further keys in it.
     """
     group.uses_clocks = "hour" in state
     with group, contextlib.ExitStack() as stack:
@@ -140,7 +150,7 @@ def verdict_and_kill(group, state, victim, is_idle=True):
         if hasattr(block := (STATES | CLUSTER_STATES)[state](scene), "__enter__"):
             stack.enter_context(block)
         if not is_idle:
-            scene.write_late_keys()
+            scene.write_late_keys(victim)
         verdict = Verdict(scene.entry, "--data")
         if verdict.status:
             return verdict.rules or {"unknown"}

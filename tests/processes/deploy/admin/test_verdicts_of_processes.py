@@ -135,4 +135,4 @@ def test_the_advice_for_split_copies_works():
 )
 def test_after_no_problems_the_primary_may_die(kind, state, rule):
     rules = verdict_and_kill(kind(down_after_ms=2500), state, "primary", is_idle=False)
-    assert rule in rules if rule else not rules
+    assert rule in rules if rule else not rules, rules
