@@ -1,7 +1,7 @@
 """The scenarios of `trivet drill`. The docstring of each one explains it to users, in two lines.
 
 When a scenario returns, the drill waits until all shards take writes and the user's application works. Then it brings
-all processes back. A scenario that repairs a replaced primary by itself must wait for the application first, because
+all processes back. A scenario that brings back a replaced primary by itself waits for the application first, because
 the old primary would redirect an application that cannot find the new one.
 """
 
@@ -240,7 +240,7 @@ async def kill_during_reshard(faults: Faults) -> None:
 
 @_scenario(Ability.REPLICAS, settings={"enable-debug-command": "yes", "rdb-key-save-delay": "200"})
 async def kill_during_full_sync(faults: Faults) -> None:
-    """A primary is killed while its replica copies all data, and returns after 3 seconds.
+    """A primary is killed while its replica copies all data, and returns a little later.
 
     If the replica takes over with its older data, writes are lost.
     """
@@ -254,6 +254,7 @@ async def kill_during_full_sync(faults: Faults) -> None:
     await faults.wait(1)
     await faults.kill(primary)
     await faults.wait(3)
+    await faults.application_recovered()
     await faults.restart(primary)
 
 

@@ -147,7 +147,9 @@ class Watcher:
 
     async def run(self, stop: trio.Event) -> None:
         """Record the gaps of the expected activities until the application ends, or until `stop`."""
-        meter = GapMeter(self.record.gaps, self._drill_time_s(self.record.before.time_s))
+        while (fault_s := self._recorder.recording.fault_s) is None:
+            await trio.sleep(_INTERVAL_S)
+        meter = GapMeter(self.record.gaps, fault_s)
         while not (self._has_exited() or stop.is_set()):
             await trio.sleep(_INTERVAL_S)
             summary, expected = await self._ask(), {each.id for each in self.record.expected}

@@ -29,6 +29,15 @@ _WRAPPED_MIN: Final = 30
 
 def print_findings(console: Console, findings: Findings) -> None:
     """Print the results of one drill."""
+    _print_verdict(console, findings)
+    for table in make_tables(findings, _LOST_WRITES_MAX, _LINES_MAX):
+        _print(console, table)
+    if findings.application_failures:
+        # The tables have pushed it off the screen.
+        _print_verdict(console, findings)
+
+
+def _print_verdict(console: Console, findings: Findings) -> None:
     recording = findings.recording
     color = verdict_color(findings)
     console.print(
@@ -38,8 +47,6 @@ def print_findings(console: Console, findings: Findings) -> None:
         console.print(styled(failure, "red"))
     for line in findings.advice:
         console.print(styled(line, "bold"))
-    for table in make_tables(findings, _LOST_WRITES_MAX, _LINES_MAX):
-        _print(console, table)
 
 
 def print_outcome(console: Console, findings: Findings) -> None:
