@@ -147,11 +147,13 @@ class Watcher:
 
     async def run(self, stop: trio.Event) -> None:
         """Record the gaps of the expected activities until the application ends, or until `stop`."""
-        while (fault_s := self._recorder.recording.fault_s) is None:
-            await trio.sleep(_INTERVAL_S)
-        meter = GapMeter(self.record.gaps, fault_s)
+        meter = None
         while not (self._has_exited() or stop.is_set()):
             await trio.sleep(_INTERVAL_S)
+            if meter is None:
+                if (fault_s := self._recorder.recording.fault_s) is None:
+                    continue
+                meter = GapMeter(self.record.gaps, fault_s)
             summary, expected = await self._ask(), {each.id for each in self.record.expected}
             wait = Wait(summary, self.record.before.time_s, summary.time_s, self._faulty_ports)
             idle = {each.id for each in missing_activities(self.record.expected, wait)}

@@ -128,7 +128,8 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
         return None
     failures, traffic = list(_failures(application, recording.fault_s)), application.traffic
     if traffic is not None and traffic.expected and traffic.wait is not None:
-        return _judge_traffic(application, traffic, failures, unavailable_s(outages, traffic.shard, recording.ended_s))
+        later = [each for each in outages if each.until_s(recording.ended_s) > (recording.fault_s or 0)]
+        return _judge_traffic(application, traffic, failures, unavailable_s(later, traffic.shard, recording.ended_s))
     if failures:
         return Judgement(Result.FAILED, failures)
     if traffic is not None:

@@ -159,7 +159,9 @@ def test_a_fault_in_another_shard_is_no_pass(project):
 def test_an_application_that_crashes_fails(project):
     (project.folder / "app.py").write_text(FRAGILE)
     options = "--run 'python app.py' --check 'echo $REDIS_URL; exit 4' --junit drills.xml --report drills"
-    status, output, case = run(project, f"trivet drill kill-primary --key k --until-exit {options}")
+    status, output, case = run(
+        project, f"trivet drill kill-primary --key k --down-after-ms 5000 --until-exit {options}"
+    )
     assert status == 1, output
     assert case.find("failure").text.splitlines()[1:5] == [
         "the application ended with status 3",
