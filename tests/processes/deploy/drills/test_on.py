@@ -38,7 +38,7 @@ def up(directory, *options):
         patch.setenv("REDISCLI_AUTH", PASSWORD)
         command = [*TRIVET, "up", "--detach", "--dir", directory / "up", "--port", "0", "--password", PASSWORD]
         try:
-            subprocess.run([*command, *options], check=True, timeout=PATIENCE_S)
+            subprocess.run([*command, "--sentinel-port", "0", *options], check=True, timeout=PATIENCE_S)
             yield directory / "up"
         finally:
             run_trivet("down", "--dir", directory / "up")
@@ -198,7 +198,7 @@ def test_a_server_elsewhere_with_the_same_port_and_process_id_is_not_ours(direct
 
 def test_a_plan_for_servers_that_have_been_replaced_is_not_carried_out(proxy):
     system = trio.run(survey, Address(HOST, proxy), Options(password=PASSWORD))
-    system.sample.nodes[0].info["run_id"] = "of an earlier process"
+    system.sample.sentinels[0].info["run_id"] = "of an earlier process"
     with pytest.raises(LocalServerError, match="since the plan"):
         started_target(system)
 
