@@ -1,17 +1,31 @@
-"""The drills of the README, the first of which is also the example of docs/drills.md."""
+"""The drills of the README and of docs/drills.md."""
 
 import re
+import shutil
 
 import pytest
 
-from tests.support.manual import Shell, examples
+from tests.support.manual import ROOT, Shell, examples
 
 ACTIVATION, ASYNCHRONOUS, SYNCHRONOUS = examples("README.md", "sh", "Run a failover drill")[0].splitlines()
 
 
-def test_the_readme_and_the_guide_begin_with_the_same_drill():
+def test_the_readme_and_the_guide_measure_losses_with_the_same_drill():
     assert ACTIVATION.startswith(". .venv/bin/activate ")
-    assert examples("docs/drills.md", "sh") == [ASYNCHRONOUS.partition("#")[0].strip() + "\n"]
+    (block,) = examples("docs/drills.md", "sh", "Measure what the servers lose")
+    assert block.strip() == ASYNCHRONOUS.partition("#")[0].strip()
+
+
+@pytest.mark.release
+@pytest.mark.needs("ruby-redis")
+def test_the_broken_application_gets_the_verdict_that_the_guide_shows(tmp_path):
+    (commands,) = examples("docs/drills.md", "sh", "Your own application")
+    (verdict,) = examples("docs/drills.md", "text", "Your own application")
+    shutil.copytree(ROOT / "examples/gallery", tmp_path / "examples/gallery")
+    with Shell(tmp_path) as shell:
+        output = shell.run(commands, check=False)
+    assert " ".join(verdict.split()) in " ".join(output.split())
+    assert "dead node" in (tmp_path / "examples/gallery/fixed-address/drills/index.html").read_text()
 
 
 @pytest.mark.release

@@ -19,6 +19,7 @@ NOT_EXAMPLES = {"text", "mermaid", "pyi"}
 # The sections with blocks that no test can run, and what runs their commands instead.
 RUN_ELSEWHERE = {
     ("docs/tour.md", "Set up"): "`make test-all` makes the same installation",
+    ("docs/drills.md", "Drill your own servers"): "docker/test_drill_on.py runs it in examples/compose/drill.sh",
 }
 # What `trivet node` and `trivet sentinel` take beside settings.
 SERVER_FLAGS = {"--help", "--version", "--sentinel", "--include", "--user", "--rename-command"}

@@ -14,4 +14,6 @@ def test_the_table_lists_each_pair():
 
 @pytest.mark.parametrize("name", ["fixed-address", "double-count"])
 def test_the_broken_application_fails_and_its_twin_passes(name, tmp_path):
-    check_pair(PAIRS[name], 1, tmp_path)
+    pair = PAIRS[name]
+    # Other tests run meanwhile, and a primary that stalls must not be replaced before the fault.
+    check_pair(pair._replace(options=f"{pair.options} --down-after-ms 4000"), 1, tmp_path)
