@@ -100,6 +100,18 @@ def test_a_container_with_rm_can_only_be_paused(start):
     assert state_of(container).startswith("running")
 
 
+@pytest.mark.release
+def test_a_redis_that_gives_up_root_as_in_its_official_image(start):
+    port = free_port()
+    # In Debian, this tool and the server are one program, which looks at its own name.
+    server = ("bash", "-c", "exec -a redis-server redis-check-rdb --protected-mode no")
+    user = ("--reuid", "trivet", "--regid", "trivet", "--clear-groups")
+    container = start(
+        "--publish", f"{HOST}:{port}:6379", "--user", "0", "--entrypoint", "setpriv", IMAGE, *user, *server
+    )
+    assert control_at(port).id == container
+
+
 def run(command, variables, status=0):
     done = subprocess.run(command, env=os.environ | variables, capture_output=True, text=True, check=False)
     # pytest prints this if the test fails.

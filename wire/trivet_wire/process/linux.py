@@ -46,6 +46,8 @@ HOLD_FILE: Final = os.O_RDONLY | os.O_NONBLOCK if IS_PORTABLE else os.O_PATH
 KEEPALIVE_IDLE: Final[int] = getattr(socket, "TCP_KEEPALIVE", None) or socket.TCP_KEEPIDLE
 # With this event, epoll reports a descriptor only once.
 REPORT_ONCE: Final[int] = getattr(select, "EPOLLONESHOT", 0)
+# Only for commands that run inside a container, which has Linux on every host.
+CONTAINER_PROC: Final = "/proc"
 
 # The C library of this process. Each object of this class belongs to a cycle, so there is only one.
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)

@@ -28,6 +28,7 @@ from trivet_deploy.local.launcher.known import known_clusters
 from trivet_deploy.local.supervisor.processes import ProcessId
 from trivet_deploy.network import LOOPBACK
 from trivet_wire.addresses import Address
+from trivet_wire.process.linux import CONTAINER_PROC
 
 # These programs start one child, pass signals on to it, and end with it.
 _INITS: Final = ("docker-init", "tini", "dumb-init", "catatonit")
@@ -249,13 +250,13 @@ def _runs(container_id: str, server: Fingerprint) -> bool:
     """
 
     def read(*paths: str) -> str:
-        return _ask_docker("exec", container_id, "cat", *paths)
+        return _ask_docker("exec", container_id, "cat", *(f"{CONTAINER_PROC}/{path}" for path in paths))
 
     if server.pid != 1:
-        family = read("/proc/1/comm", "/proc/1/task/1/children").split()
+        family = read("1/comm", "1/task/1/children").split()
         if family not in ([init, str(server.pid)] for init in _INITS):
             return False
-    text = read(f"/proc/{server.pid}/status", "/proc/net/tcp6" if ":" in server.local.host else "/proc/net/tcp")
+    text = read(f"{server.pid}/status", "net/tcp6" if ":" in server.local.host else "net/tcp")
     # The tenth column of a connection is the inode of its socket.
     inodes = re.findall(rf":{server.local.port:04X} \w+:{server.peer_port:04X}(?: +\S+){{6}} +(\d+)", text)
     if not inodes:
@@ -263,7 +264,7 @@ def _runs(container_id: str, server: Fingerprint) -> bool:
     # Containers can share a network, so the process must hold the socket. Only its own user may see that.
     user = ":".join(re.findall(r"(?m)^[UG]id:\s+(\d+)", text))
     # The command fails if the server closes another connection meanwhile.
-    listing = ["docker", "exec", "--user", user, container_id, "ls", "-l", f"/proc/{server.pid}/fd"]
+    listing = ["docker", "exec", "--user", user, container_id, "ls", "-l", f"{CONTAINER_PROC}/{server.pid}/fd"]
     descriptors = _run(listing, _QUESTION_TIMEOUT_S, check=False)
     return any(f"socket:[{inode}]" in descriptors for inode in inodes)
 
