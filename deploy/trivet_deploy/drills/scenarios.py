@@ -247,7 +247,9 @@ async def kill_during_full_sync(faults: Faults) -> None:
     primary = await faults.primary()
     # With the hash tag, the keys are in a slot of this primary, so that the drill can delete them.
     tag = next(keys_between("filler", faults.target.shards[faults.shard]))
-    await faults.ask(primary, "DEBUG", "POPULATE", 20_000, f"{faults.target.key_prefix}{{{tag}}}", 100)
+    # On a busy machine, one long command would cause a failover before the fault.
+    for part in range(40):
+        await faults.ask(primary, "DEBUG", "POPULATE", 500, f"{faults.target.key_prefix}{{{tag}}}:{part}", 100)
     # The replica connects again, and cannot continue the stream.
     await faults.ask(primary, "DEBUG", "CHANGE-REPL-ID")
     await faults.ask(primary, "CLIENT", "KILL", "TYPE", "replica")
