@@ -21,10 +21,8 @@ import hiredis
 from trivet_deploy.testing.faults.numbering import MARKER_PREFIX, Numbering, is_acknowledgement
 from trivet_deploy.testing.faults.rules import Rule
 from trivet_wire import errors
-from trivet_wire.replies import encode_command
 
 _MARKER = MARKER_PREFIX + secrets.token_hex(8).encode()
-_MARKER_REQUEST = encode_command([_MARKER])
 _COUNT = re.compile(rb"\*(\d{1,9})\r\n")
 _LENGTH = re.compile(rb"[$=!](\d{1,9})\r\n")
 _LINE_MAX_BYTES = 64 * 1024
@@ -231,7 +229,7 @@ class Conversation:
         self._markers.append(
             lambda: self._last_lines not in aborted and any(self._loses(rule, each) for rule, each in matches)
         )
-        return raw + self._numbering.from_client([_MARKER], _MARKER_REQUEST)
+        return raw + self._numbering.marker(_MARKER)
 
     def _running(self, request: list[bytes]) -> list[list[bytes]]:
         """Follow the state of the connection. Return the requests that run now, if a marker can follow them."""

@@ -6,6 +6,9 @@ before that request shows where the count begins.
 
 A marker that replaces a refused request has the number of that request, and so it goes to the server. It carries the
 refusal, which takes the place of its receipt in the answer to a RESUME.
+
+In a drill, a request passes the relay twice: before the proxy and behind it. The proxy numbers a marker of the first
+passage like any request, so the second passage must send that marker to the server.
 """
 
 import re
@@ -19,6 +22,7 @@ from trivet_deploy.testing.faults.replies import Replies
 from trivet_wire.replies import encode_command
 
 MARKER_PREFIX: Final = b"trivet-marker-"
+TAP_MARKER_PREFIX: Final = MARKER_PREFIX + b"tap-"
 _START: Final = MARKER_PREFIX + b"start-" + secrets.token_hex(8).encode()
 _RECEIPT_OF_REFUSAL: Final = re.compile(
     rb"\$\d+\r\n-ERR unknown command '" + MARKER_PREFIX + rb"\w+', with args beginning with: '([^\r]*)' \r\n\r\n"
@@ -52,12 +56,18 @@ class Numbering:
             if not self.is_counting:
                 self.is_counting = self._awaits_start = True
                 return encode_command([_START]) + raw
-        elif self.is_counting and request[0].startswith(MARKER_PREFIX):
-            self._awaited.append(b"-ERR unknown command '%b'\r\n" % request[0])
-            return b""
+        elif request[0].startswith(TAP_MARKER_PREFIX):
+            return self.marker(request[0])
         elif self.is_counting and has_reply:
             self._awaited.append(_Awaited.REPLY)
         return raw
+
+    def marker(self, marker: bytes) -> bytes:
+        """Return what the server receives for a marker that the relay has added to this connection."""
+        if not self.is_counting:
+            return encode_command([marker])
+        self._awaited.append(b"-ERR unknown command '%b'\r\n" % marker)
+        return b""
 
     def refusal(self, marker: bytes, error: str) -> bytes:
         """Return what the server receives in the place of a refused request."""

@@ -15,11 +15,11 @@ import attrs
 
 from trivet_deploy.testing.faults.conversation import Conversation, Requests, database_after, ends_pairs
 from trivet_deploy.testing.faults.exchanges import REPLY_MAX_BYTES, Exchange, Observer, Verdict
-from trivet_deploy.testing.faults.numbering import MARKER_PREFIX, is_acknowledgement
+from trivet_deploy.testing.faults.numbering import TAP_MARKER_PREFIX, is_acknowledgement
 from trivet_deploy.testing.faults.replies import Replies
 from trivet_wire.replies import encode_command
 
-_MARKER: Final = MARKER_PREFIX + b"tap-" + secrets.token_hex(8).encode()
+_MARKER: Final = TAP_MARKER_PREFIX + secrets.token_hex(8).encode()
 # What clients send by themselves, to log in and to find nodes. It passes unseen, and so do the passwords in it.
 _UNSEEN: Final = frozenset(
     b"acl asking auth client cluster command config echo hello info ping quit readonly readwrite receipts role script "
