@@ -12,6 +12,7 @@ ziplist.py zipmap.py           packed collections of older Redis versions
 snapshots.py                   save points, and the state of the last snapshots
 aof.py aof_rewrites.py         when to write, sync and rewrite the append-only file
 aof_manifest.py                the list of its files
+aof_history.py aof_marks.py    its earlier generations; the times and events in its files
 aof_tail.py                    whether a crash has cut off its end
 aof_reader.py aof_writer.py    a keyspace as commands
 aof_streams.py                 a stream as commands

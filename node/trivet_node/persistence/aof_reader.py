@@ -7,6 +7,7 @@ raise MalformedAof. Lines that begin with `#` are annotations, such as the time.
 from collections.abc import Callable
 from typing import Final, final
 
+from trivet_node.persistence.aof_marks import MARK_PREFIXES, MarkDecoder
 from trivet_node.persistence.aux_fields import (
     is_final_annotation,
     is_history_annotation,
@@ -58,6 +59,11 @@ class AofReader:
         self.checksum: bytes = b""
         self.earlier_files: bytes = b""
         self.checked_bytes: int = 0
+        # The times of aof_marks.py, and the offset of the last mark.
+        self.times: MarkDecoder = MarkDecoder()
+        self.marked_bytes: int = 0
+        # If the caller sets a list, next() appends each mark that it passes, with the offset of its last line.
+        self.marks: list[tuple[int, object]] | None = None
         self._has_offset_gap: bool = False
         # The bytes that the parser has got last, and their offset.
         self._piece: bytes = head
@@ -116,6 +122,11 @@ class AofReader:
             self.checked_bytes = begin
         elif is_history_annotation(mark):
             self._note_point(b" ".join(words))
+        elif mark.startswith(MARK_PREFIXES):
+            self.marked_bytes = begin
+            decoded = self.times.decode(mark)
+            if decoded is not None and self.marks is not None:
+                self.marks.append((begin, decoded))
         elif mark.startswith(SIZE_MARK):
             self.announced_end = self.offset + (parse_integer(mark.removeprefix(SIZE_MARK)) or 0)
         elif mark.startswith(EARLIER_FILES_MARK):
