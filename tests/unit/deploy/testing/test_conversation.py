@@ -131,3 +131,12 @@ def test_skimming_follows_a_connection_as_parsing_does():
                 quick.note_reply()
                 exact.from_server(b"+OK\r\n")
     assert skimmed > 300
+
+
+@pytest.mark.parametrize("words", [b"GET k", b"RECEIPTS OPEN"])
+def test_a_marker_that_a_proxy_has_numbered_reaches_the_server(words):
+    before, behind = conversation_with(Rule("lose", [1], commands=["get"], times=1)), conversation_with()
+    behind.from_client(encode_command([b"RECEIPTS", b"OPEN"]))
+    request = encode_command(words.split())
+    marker = before.from_client(request).replace(request, b"")
+    assert marker and behind.from_client(marker) == marker
