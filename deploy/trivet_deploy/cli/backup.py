@@ -1,5 +1,6 @@
 """The command lines of `trivet backup` and `trivet restore`."""
 
+import os
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
@@ -11,10 +12,10 @@ import trio
 from rich.filesize import decimal
 from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn
 
-from trivet_deploy.admin.backup.contents import Contents
+from trivet_deploy.admin.backup.contents import Contents, Existing
 from trivet_deploy.admin.backup.layout import Servers
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
-from trivet_deploy.admin.backup.restoring import Restore, verify_sources
+from trivet_deploy.admin.backup.restoring import Restore, Restored, verify_sources
 from trivet_deploy.admin.backup.saving import back_up
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.signals import until_signal
@@ -55,16 +56,20 @@ def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **co
 @click.command()
 @click.argument("sources", metavar="SOURCE...", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
 @click.argument("address")
+@click.option("--match", multiple=True, metavar="PATTERN", help="Restore only such keys, as in KEYS. Repeatable.")
+@click.option("--missing", is_flag=True, help="Add only what the target lacks. Applications may write meanwhile.")
 @click.option("--flush", is_flag=True, help="Delete all keys and functions of the target first.")
 @click.option("--replace", is_flag=True, help="Overwrite the keys and functions that the backup has. Keep the others.")
 @click.option("--ignore-limits", is_flag=True, help="Begin even if the data seem too large for the target.")
-@click.option("--dry-run", is_flag=True, help="Only verify the files and check the target.")
+@click.option("--dry-run", is_flag=True, help="Make all checks, and show what would change.")
 @_timeout_option
 @connection_options
 def restore(
     *,
     sources: tuple[Path, ...],
     address: str,
+    match: tuple[str, ...],
+    missing: bool,
     flush: bool,
     replace: bool,
     ignore_limits: bool,
@@ -77,32 +82,35 @@ def restore(
     SOURCE is a folder of `trivet backup`, or RDB files. ADDRESS is HOST:PORT of any node. After an interruption, run
     the same command again.
     """
-    if flush and replace:
-        raise click.UsageError("give either --flush or --replace")
+    if flush + replace + missing > 1:
+        raise click.UsageError("give only one of --flush, --replace and --missing")
+    if flush and match:
+        raise click.UsageError("--flush would also delete the keys that --match leaves out; use --replace or --missing")
+    existing: Existing = "flush" if flush else "replace" if replace else "missing" if missing else "refuse"
+    patterns = [os.fsencode(pattern) for pattern in match]
 
     async def work(servers: Servers, reporter: Reporter) -> str:
-        files = await verify_sources(sources, reporter)
-        job = Restore(
-            servers,
-            files,
-            reporter,
-            "flush" if flush else "replace" if replace else "refuse",
-            checks_limits=not ignore_limits,
-        )
+        files = await verify_sources(sources, reporter, patterns)
+        job = Restore(servers, files, reporter, existing, checks_limits=not ignore_limits)
         if dry_run:
-            await servers.retry(job.check, timeout, reporter)
-            return f"Verified {_summary(files)}. The target was not changed."
+            changes = await servers.retry(job.preview, timeout, reporter)
+            return "\n".join([*changes, f"Verified {_summary(files)}. The target was not changed."])
         try:
             done = await servers.retry(job.attempt, timeout, reporter)
         except BaseException:
             if job.has_begun:
                 reporter.notify("The target has only a part of the data. Run the command again to complete it.")
             raise
-        expired = f" Left out {done.expired_keys:,} expired keys." if done.expired_keys else ""
-        indexes = f" Created {done.indexes} search indexes." if done.indexes else ""
-        return f"Restored {done.keys:,} keys and {done.libraries} function libraries.{indexes}{expired}"
+        return _result(done)
 
     _run(work, Servers(address_of(address), client_options(**connection)))
+
+
+def _result(done: Restored) -> str:
+    indexes = f" Created {done.indexes} search indexes." if done.indexes else ""
+    kept = f" Kept {done.kept_keys:,} keys that the target had already." if done.kept_keys else ""
+    expired = f" Left out {done.expired_keys:,} expired keys." if done.expired_keys else ""
+    return f"Restored {done.keys:,} keys and {done.libraries} function libraries.{indexes}{kept}{expired}"
 
 
 def _summary(files: list[Contents]) -> str:

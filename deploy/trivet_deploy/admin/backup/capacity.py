@@ -6,14 +6,13 @@ takes a further pass over the files, which a target without limits does not need
 """
 
 import contextlib
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 import trio
 from librt.strings import BytesWriter
 from rich.filesize import decimal
 
-from trivet_deploy.admin.backup.contents import Contents, batches_by_owner, merged_catalog
+from trivet_deploy.admin.backup.contents import Contents, Existing, batches_by_owner, merged_catalog
 from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, quoted_key
 from trivet_node.keyspace.entries import entry_bytes, new_entry, packed_entry
@@ -26,7 +25,6 @@ from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.sizes import memory_bytes
 from trivet_node.values.value import Value
-from trivet_wire.connection import Argument
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
@@ -48,10 +46,10 @@ _SAMPLED_DOCUMENTS: Final = 5000
 
 
 async def check_capacity(
-    servers: Servers, layout: list[Primary], files: list[Contents], reporter: Reporter, *, flushes: bool
+    servers: Servers, layout: list[Primary], files: list[Contents], reporter: Reporter, existing: Existing
 ) -> None:
     """Raise BackupError if the files exceed `maxmemory` or `proto-max-bulk-len` of a primary. Raises OSError, too."""
-    shards = [_Shard(primary, await _bulk_max_bytes(servers, primary), files, flushes) for primary in layout]
+    shards = [_Shard(primary, await _bulk_max_bytes(servers, primary), files, existing) for primary in layout]
     largest_bytes = max((contents.largest_value_bytes for contents in files), default=0)
     if not any(shard.limit_bytes or shard.may_refuse(largest_bytes) for shard in shards):
         return
@@ -80,12 +78,14 @@ async def _bulk_max_bytes(servers: Servers, primary: Primary) -> int:
 class _Shard:
     """The memory of one primary during the restore."""
 
-    def __init__(self, primary: Primary, bulk_max_bytes: int, files: list[Contents], flushes: bool) -> None:
+    def __init__(self, primary: Primary, bulk_max_bytes: int, files: list[Contents], existing: Existing) -> None:
+        flushes = existing == "flush"
         self.primary = primary
         self.limit_bytes = self._field("maxmemory")
         self._bulk_max_bytes = bulk_max_bytes
         self._is_trivet = "trivet_version" in primary.info
-        self._keeps_keys = not flushes and any(name.removeprefix("db").isdigit() for name in primary.info)
+        self._overwrites = existing in ("refuse", "replace") and bool(primary.key_counts())
+        self._skips_existing = existing == "missing"
         self._indexes = _sampled_indexes(files) if self.limit_bytes else []
         self._writer = BytesWriter()
         self._old_index_bytes = 0 if flushes else self._field("mem_search_indexes")
@@ -114,15 +114,19 @@ class _Shard:
 
     async def add(self, servers: Servers, records: list[Record]) -> None:
         """Count keys that the primary will get. Raises BackupError for one that it would refuse."""
-        for database, key, value, expires_at_ms in records:
+        kept = [0] * len(records)
+        if self._skips_existing:
+            kept = await servers.call_for_keys(self.primary.address, records, "EXISTS")
+        for (database, key, value, expires_at_ms), exists in zip(records, kept, strict=True):
             self._check_length(key, value)
             size_bytes = self._key_bytes(key, value, expires_at_ms != NO_EXPIRY)
-            self._used_bytes += size_bytes
-            self._sent_bytes += size_bytes
+            if exists != 1:
+                self._used_bytes += size_bytes
+                self._sent_bytes += size_bytes
             self._largest_bytes = max(self._largest_bytes, size_bytes)
             for index in self._indexes if database == 0 else ():
                 index.add(key, value)
-        if self._keeps_keys and self.limit_bytes:
+        if self._overwrites and self.limit_bytes:
             self._used_bytes -= await self._overwritten_bytes(servers, records)
         self._peak_bytes = max(self._peak_bytes, self._used_bytes)
 
@@ -147,11 +151,7 @@ class _Shard:
 
     async def _overwritten_bytes(self, servers: Servers, records: list[Record]) -> int:
         """Return the memory that the primary now uses for these keys. A key counts as 0 if the server does not tell."""
-        requests: list[Sequence[Argument]] = []
-        for database in sorted({record[0] for record in records}):
-            requests.append(("SELECT", database))
-            requests += [("MEMORY", "USAGE", record[1]) for record in records if record[0] == database]
-        replies = await servers.call_all(self.primary.address, [*requests, ("SELECT", 0)])
+        replies = await servers.call_for_keys(self.primary.address, records, "MEMORY", "USAGE")
         return sum(reply + _TABLE_BYTES for reply in replies if isinstance(reply, int))
 
 

@@ -2,9 +2,9 @@
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 import attrs
 import trio
@@ -18,8 +18,11 @@ from trivet_node.search.catalog import SEARCH_MARK, Catalog, Entry, decode_entri
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.sizes import memory_bytes
+from trivet_wire.glob import glob_match
 from trivet_wire.slots import key_slot
 
+# What a restore does if the target has data. With "missing", it adds only what the target lacks.
+Existing = Literal["refuse", "replace", "flush", "missing"]
 # A batch ends after this many bytes of the file.
 _BATCH_BYTES: Final = 64 * 1024
 
@@ -69,12 +72,17 @@ class RdbFile:
 
 @attrs.define
 class Contents:
-    """What a file has in `slots`. `keys` has their number for each database; `foreign_keys` are in other slots."""
+    """What a file has in `slots`. `keys` has their number for each database; `foreign_keys` are in other slots.
+
+    With `patterns`, the keys that match none of them count only in `unmatched_keys`.
+    """
 
     path: Path
     slots: int
     size_bytes: int
+    patterns: Sequence[bytes] = ()
     sha256: str = ""
+    unmatched_keys: Counter[int] = attrs.Factory(Counter)
     keys: Counter[int] = attrs.Factory(Counter)
     foreign_keys: int = 0
     used_slots: set[int] = attrs.Factory(set)
@@ -83,6 +91,12 @@ class Contents:
     # The classes of the values.
     classes: set[type] = attrs.Factory(set)
     largest_value_bytes: int = 0
+
+    def matching(self, records: list[Record]) -> list[Record]:
+        # As for KEYS, `*` also stands for the empty key.
+        if not self.patterns or b"*" in self.patterns:
+            return records
+        return [record for record in records if any(glob_match(pattern, record[1]) for pattern in self.patterns)]
 
 
 def merged_catalog(files: list[Contents]) -> Catalog:
@@ -98,14 +112,15 @@ def batches_by_owner(
 ) -> Iterator[list[list[Record]]]:
     """Yield the keys that a restore writes: for each batch, one list for each set of slots in `owners`.
 
-    Foreign and expired keys are left out, but each pass has the same number of batches. Raises BackupError and OSError.
+    Foreign, unmatched and expired keys are left out, but each pass has the same number of batches.
+    Raises BackupError and OSError.
     """
     for contents in files:
         by_slot = {slot: number for number, slots in enumerate(owners) for slot in slots_in(slots & contents.slots)}
         file = RdbFile(contents.path, reporter)
         for batch in file.batches():
             parts: list[list[Record]] = [[] for _ in owners]
-            for record in batch:
+            for record in contents.matching(batch):
                 owner, expires_at_ms = by_slot.get(key_slot(record[1])), record[3]
                 if owner is not None and (expires_at_ms == NO_EXPIRY or expires_at_ms >= now_ms):
                     parts[owner].append(record)
@@ -114,9 +129,9 @@ def batches_by_owner(
             raise BackupError(f"{contents.path} has changed since it was verified")
 
 
-async def verify(files: list[tuple[Path, int]], reporter: Reporter) -> list[Contents]:
+async def verify(files: list[tuple[Path, int]], reporter: Reporter, patterns: Sequence[bytes] = ()) -> list[Contents]:
     """Decode all values of files, which come with their slots. Raises BackupError and OSError."""
-    found = [Contents(path, slots, path.stat().st_size) for path, slots in files]
+    found = [Contents(path, slots, path.stat().st_size, patterns) for path, slots in files]
     reporter.begin("Verifying", sum(contents.size_bytes for contents in found))
     for contents in found:
         file = RdbFile(contents.path, reporter)
@@ -136,6 +151,10 @@ def _count(contents: Contents, batch: list[Record], flags: bytes) -> None:
     own = [record for record, slot in zip(batch, slots, strict=True) if flags[slot]]
     contents.foreign_keys += len(batch) - len(own)
     contents.used_slots.update(slot for slot in set(slots) if flags[slot])
+    if contents.patterns:
+        contents.unmatched_keys.update(record[0] for record in own)
+        own = contents.matching(own)
+        contents.unmatched_keys.subtract(record[0] for record in own)
     contents.keys.update([record[0] for record in own])
     contents.largest_value_bytes = max([contents.largest_value_bytes, *(memory_bytes(record[2]) for record in own)])
     contents.classes.update({type(record[2]) for record in own})

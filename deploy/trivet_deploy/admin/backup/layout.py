@@ -4,6 +4,7 @@ If two layouts are equal, no slot has changed its owner between them and no prim
 slot back has a new epoch, and a restarted one has a new run ID.
 """
 
+import itertools
 import math
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
@@ -12,13 +13,14 @@ import attrs
 import trio
 
 from trivet_client import Options
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of, is_temporary
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_deploy.admin.queries.connection import ConnectionPool
 from trivet_node.cluster.slots import parse_slots, range_of_slots
+from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply
-from trivet_wire.reply_parsing import info_fields
+from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.slots import SLOT_COUNT
 from trivet_wire.units import MS_PER_S
 
@@ -40,6 +42,11 @@ class Primary:
     epoch: int
     run_id: str
     info: dict[str, str] = attrs.field(eq=False)
+
+    def key_counts(self) -> dict[int, int]:
+        """Return the number of keys in each database that has some."""
+        lines = {name.removeprefix("db"): text for name, text in self.info.items()}
+        return {int(number): int(entry_fields(text)["keys"]) for number, text in lines.items() if number.isdigit()}
 
 
 def has_each_slot_once(parts: Iterable[int]) -> bool:
@@ -71,6 +78,16 @@ class Servers:
         """Return the replies, errors included."""
         with errors_of(address):
             return await self._connections.get(address).call_all(requests)
+
+    async def call_for_keys(self, address: Address, records: list[Record], *command: Argument) -> list[Reply]:
+        """Return the reply to a command for each key in its database. Errors are included, except temporary ones."""
+        replies: list[Reply] = []
+        for database, group in itertools.groupby(records, key=lambda record: record[0]):
+            requests = [(*command, record[1]) for record in group]
+            replies += (await self.call_all(address, [("SELECT", database), *requests, ("SELECT", 0)]))[1:-1]
+        if (error := next(filter(is_temporary, replies), None)) is not None:
+            raise TemporaryError(f"{address} replied: {error}")
+        return replies
 
     async def now_ms(self, address: Address) -> int:
         """Return the Unix time of a server. The clock of the target decides which keys have expired."""

@@ -3,6 +3,9 @@
 A connection can end at any time. For example, a server with a `timeout` closes it while the files of other shards are
 read. Each new connection therefore begins with the last batch again. That brings the keys whose replies were lost, and
 gives WAIT a write to wait for.
+
+With `keeps_existing`, the server itself refuses a key that it has, so no write of an application is overwritten. An
+answered batch is not sent again then: a queue that a worker has emptied in the meantime would come back.
 """
 
 from collections.abc import Awaitable, Callable
@@ -21,8 +24,9 @@ from trivet_wire.reply_reader import checked
 
 _LIMITS: Final = EncodingLimits()
 REPLICAS_TIMEOUT_MS: Final = 30_000
-_SET: Final = b"*3\r\n$3\r\nSET\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n"
-_SET_EXPIRING: Final = b"*5" + _SET[2:] + b"$4\r\nPXAT\r\n$%d\r\n%b\r\n"
+_SET: Final = b"*%d\r\n$3\r\nSET\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n%b"
+_PXAT: Final = b"$4\r\nPXAT\r\n$%d\r\n%b\r\n"
+_NX: Final = b"$2\r\nNX\r\n"
 # For one batch. More would not help if the server closes the connection because of the batch.
 _CONNECTIONS_MAX: Final = 3
 
@@ -35,9 +39,11 @@ class Loader:
     After an error and close(), the caller can continue with the batch `next_batch`.
     """
 
-    def __init__(self, primary: Primary, options: Options) -> None:
+    def __init__(self, primary: Primary, options: Options, *, keeps_existing: bool = False) -> None:
         self.primary = primary
         self.next_batch = 0
+        self.kept_keys = 0
+        self._keeps_existing = keeps_existing
         self._options = options
         self._connection: Connection | None = None
         # The requests that are not sent yet, the key of each, and the database of the last one.
@@ -54,7 +60,7 @@ class Loader:
             self._database = database
             self._requests.append(encode_request(["SELECT", database]))
             self._keys.append(key)
-        self._requests.append(_request(key, value, expires_at_ms))
+        self._requests.append(_request(key, value, expires_at_ms, self._keeps_existing))
         self._keys.append(key)
 
     async def send(self) -> None:
@@ -86,11 +92,17 @@ class Loader:
         self._requests, self._keys, self._database = [], [], None
 
     async def _check_replies(self, connection: Connection) -> None:
+        kept_keys = 0
         for key in [] if self._is_answered else self._sent_keys:
             reply = await connection.receive()
-            if isinstance(reply, ErrorReply):
+            if reply is None or (isinstance(reply, ErrorReply) and reply.code == "BUSYKEY"):
+                kept_keys += 1
+            elif isinstance(reply, ErrorReply):
                 raise refusal(f"{connection.address} refused the key {quoted_key(key)}", reply)
         self._is_answered = True
+        if self._keeps_existing:
+            self.kept_keys += kept_keys
+            self._sent, self._sent_keys = b"", []
 
     async def _on_connection(self, action: Callable[[Connection], Awaitable[T]]) -> T:
         """Return the result of `action`. If the connection ends, repeat it on a new one."""
@@ -116,15 +128,17 @@ class Loader:
             self._connection = None
 
 
-def _request(key: bytes, value: object, expires_at_ms: int) -> bytes:
-    """Return a request that replaces the key. Payloads have the oldest RDB version that can hold their value."""
+def _request(key: bytes, value: object, expires_at_ms: int, keeps_existing: bool) -> bytes:
+    """Return a request that writes the key. Payloads have the oldest RDB version that can hold their value."""
     if isinstance(value, int):
         value = b"%d" % value
     if not isinstance(value, bytes):
         payload = dump_value(value, _LIMITS, False)
         expiry = 0 if expires_at_ms == NO_EXPIRY else expires_at_ms
-        return encode_request([b"RESTORE", key, expiry, payload, b"REPLACE", b"ABSTTL"])
-    if expires_at_ms == NO_EXPIRY:
-        return _SET % (len(key), key, len(value), value)
-    digits = b"%d" % expires_at_ms
-    return _SET_EXPIRING % (len(key), key, len(value), value, len(digits), digits)
+        replace = () if keeps_existing else (b"REPLACE",)
+        return encode_request([b"RESTORE", key, expiry, payload, *replace, b"ABSTTL"])
+    words, options = (4, _NX) if keeps_existing else (3, b"")
+    if expires_at_ms != NO_EXPIRY:
+        digits = b"%d" % expires_at_ms
+        words, options = words + 2, options + _PXAT % (len(digits), digits)
+    return _SET % (words, len(key), key, len(value), value, options)

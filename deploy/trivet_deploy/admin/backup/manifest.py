@@ -1,6 +1,7 @@
 """The manifest of a backup. It is written last, so a directory without one is not a complete backup."""
 
 import json
+from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -25,7 +26,7 @@ def write_manifest(directory: Path, shards: list[Contents], taken_at: datetime, 
     replace_file(directory / MANIFEST, [json.dumps(document, indent=2).encode(), b"\n"])
 
 
-async def verify_backup(directory: Path, reporter: Reporter) -> list[Contents]:
+async def verify_backup(directory: Path, reporter: Reporter, patterns: Sequence[bytes] = ()) -> list[Contents]:
     """Compare all files of a backup with its manifest. Raises BackupError and OSError."""
     path = directory / MANIFEST
     if not path.exists():
@@ -40,7 +41,7 @@ async def verify_backup(directory: Path, reporter: Reporter) -> list[Contents]:
         raise BackupError(f"{path} is damaged: {type(error).__name__}: {error}") from error
     if not has_each_slot_once(slots for _, slots in files):
         raise BackupError(f"{path} is damaged: it does not list each slot exactly once")
-    shards = await verify(files, reporter)
+    shards = await verify(files, reporter, patterns)
     for entry, contents in zip(entries, shards, strict=True):
         if differing := [name for name, value in _entry(contents).items() if entry.get(name) != value]:
             raise BackupError(f"{contents.path} differs from {MANIFEST} in: {', '.join(differing)}")
@@ -48,11 +49,12 @@ async def verify_backup(directory: Path, reporter: Reporter) -> list[Contents]:
 
 
 def _entry(contents: Contents) -> dict[str, Any]:
+    keys = contents.keys + contents.unmatched_keys
     return {
         "file": contents.path.name,
         "slots": format_slots(contents.slots),
-        "keys": contents.keys.total(),
-        "databases": {str(database): count for database, count in sorted(contents.keys.items())},
+        "keys": keys.total(),
+        "databases": {str(database): count for database, count in sorted(keys.items())},
         "libraries": len(contents.libraries),
         "bytes": contents.size_bytes,
         "sha256": contents.sha256,

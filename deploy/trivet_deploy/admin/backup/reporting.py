@@ -4,14 +4,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final, Protocol
 
+import attrs
+
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
-from trivet_deploy.tables import key_text
+from trivet_deploy.tables import key_text, printable
 from trivet_node.replication.snapshot_parser import SnapshotError
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 
 _QUOTED_KEY_MAX: Final = 128
+_EXAMPLES_MAX: Final = 10
 _TEMPORARY_CODES: Final = frozenset(
     (
         "MOVED",
@@ -47,6 +50,24 @@ class Reporter(Protocol):
         """Show a sentence that stays visible."""
 
 
+@attrs.define
+class Tally:
+    """A number of keys, and the names of the first ones."""
+
+    count: int = 0
+    _names: list[str] = attrs.field(factory=list, init=False)
+
+    def add(self, key: bytes, database: int = 0) -> None:
+        self.count += 1
+        if len(self._names) < _EXAMPLES_MAX:
+            self._names.append(quoted_key(key) + (f" (database {database})" if database else ""))
+
+    def examples(self) -> str:
+        """Return the end of a sentence that has named the count, such as `: 'a', 'b' and 5 more`."""
+        more = f" and {self.count - len(self._names):,} more" if self.count > len(self._names) else ""
+        return f": {', '.join(self._names)}{more}" if self._names else ""
+
+
 @contextmanager
 def errors_of(address: Address) -> Iterator[None]:
     """Turn the errors of a server and of its connection into a BackupError that names the server."""
@@ -62,9 +83,13 @@ def errors_of(address: Address) -> Iterator[None]:
 
 def quoted_key(key: bytes) -> str:
     """Return the beginning of a key, for a message."""
-    return f"'{key_text(key[:_QUOTED_KEY_MAX])}'"
+    return f"'{printable(key_text(key[:_QUOTED_KEY_MAX]))}'"
+
+
+def is_temporary(reply: object) -> bool:
+    return isinstance(reply, ErrorReply) and reply.code in _TEMPORARY_CODES
 
 
 def refusal(subject: str, error: ErrorReply) -> BackupError:
     """Return the exception for an error reply."""
-    return (TemporaryError if error.code in _TEMPORARY_CODES else BackupError)(f"{subject}: {error}")
+    return (TemporaryError if is_temporary(error) else BackupError)(f"{subject}: {error}")

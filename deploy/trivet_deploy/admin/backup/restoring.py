@@ -6,27 +6,27 @@
 4. Wait for the replicas. If the layout has changed, a failover may have lost keys: repeat from step 2.
 5. Delete the marker.
 
-Each request replaces a whole key, so a repetition does no harm. A repetition leaves out the keys that a primary has
+Each request writes a whole key, so a repetition does no harm. A repetition leaves out the keys that a primary has
 already, unless it has restarted, or its slots or its replication history have changed.
 """
 
 import hashlib
-import re
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final
 
 import attrs
 import trio
 
 from trivet_deploy.admin.backup import loading, rights
 from trivet_deploy.admin.backup.capacity import check_capacity
-from trivet_deploy.admin.backup.contents import Contents, batches_by_owner, merged_catalog, verify
+from trivet_deploy.admin.backup.contents import Contents, Existing, batches_by_owner, verify
+from trivet_deploy.admin.backup.definitions import Definitions
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
 from trivet_deploy.admin.backup.manifest import verify_backup
+from trivet_deploy.admin.backup.preview import Preview
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError
-from trivet_deploy.tables import key_text
 from trivet_node.persistence.dump import dump_value
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
@@ -38,9 +38,6 @@ from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.slots import key_slot
 from trivet_wire.units import MS_PER_S
 
-# What happens if the target has data.
-Existing = Literal["refuse", "replace", "flush"]
-_LIBRARY_NAME: Final = re.compile(rb"name=\W?(\w+)", re.IGNORECASE)
 _POLL_S: Final = 0.1
 
 
@@ -50,15 +47,17 @@ class Restored:
     expired_keys: int = 0
     libraries: int = 0
     indexes: int = 0
+    # The target had them already.
+    kept_keys: int = 0
 
 
-async def verify_sources(sources: Sequence[Path], reporter: Reporter) -> list[Contents]:
+async def verify_sources(sources: Sequence[Path], reporter: Reporter, patterns: Sequence[bytes] = ()) -> list[Contents]:
     """Verify the directory of a backup, or RDB files. Raises BackupError and OSError."""
     if len(sources) == 1 and sources[0].is_dir():
-        return await verify_backup(sources[0], reporter)
+        return await verify_backup(sources[0], reporter, patterns)
     if not all(path.is_file() for path in sources):
-        raise BackupError("give either one directory of a backup, or RDB files")
-    files = await verify([(path, ALL_SLOTS) for path in sources], reporter)
+        raise BackupError("give either one directory of a backup, or RDB files. The directories of nodes need --until")
+    files = await verify([(path, ALL_SLOTS) for path in sources], reporter, patterns)
     seen: set[int] = set()
     for contents in files:
         if seen & contents.used_slots:
@@ -83,14 +82,20 @@ class Restore:
     ) -> None:
         self.has_begun = False
         self._servers = servers
-        self._files = files
+        if any(contents.patterns for contents in files):
+            files = _only_keys(files, reporter)
+        # Of two equal keys, that of the later file shall stay.
+        self._files = files[::-1] if existing == "missing" else files
         self._reporter = reporter
         self._existing = existing
         self._checks_limits = checks_limits
-        self._libraries = _merged_libraries(files, reporter)
+        self._definitions = Definitions(servers, files, reporter, existing)
         # One for each primary of the latest attempt.
         self._loaders: list[Loader] = []
         digest = hashlib.sha256("".join(contents.sha256 for contents in files).encode())
+        if existing == "missing" or any(contents.patterns for contents in files):
+            # Its marker must not permit a restore that overwrites more.
+            digest.update(repr((existing == "missing", [contents.patterns for contents in files])).encode())
         self._marker = f"trivet:restoring:{digest.hexdigest()[:16]}".encode()
 
     async def check(self, layout: list[Primary]) -> None:
@@ -103,6 +108,8 @@ class Restore:
             await self._require(f"database {last_database}", primary.address, "SELECT", last_database)
             await self._servers.call(primary.address, "SELECT", 0)
             await rights.check_commands(self._servers, primary, self._files, self._marker, flushes=flushes)
+            trials = await self._definitions.trials(primary.address, rights.probe_key(self._marker).decode())
+            await rights.check_trials(self._servers, primary, trials)
         for name, sample in _newer_values().items():
             if any(type(sample) in contents.classes for contents in self._files):
                 # This key has expired, so the server only decodes its value.
@@ -112,19 +119,26 @@ class Restore:
             await self._require_empty(layout)
         await rights.check_keys(self._servers, layout, self._files, self._reporter)
         if self._checks_limits:
-            await check_capacity(self._servers, layout, self._files, self._reporter, flushes=flushes)
+            await check_capacity(self._servers, layout, self._files, self._reporter, self._existing)
+
+    async def preview(self, layout: list[Primary]) -> list[str]:
+        """Check the target, and return sentences that tell what would change. For Servers.retry()."""
+        await self.check(layout)
+        preview = Preview(self._servers, layout, self._existing)
+        return await preview.lines(self._files, self._definitions, self._reporter)
 
     async def _require_empty(self, layout: list[Primary]) -> None:
         """The data of an interrupted restore of the same files are permitted."""
         if await self._servers.call(_owner(layout, self._marker), "EXISTS", self._marker):
             return
         for primary in layout:
-            keys = sum(int(entry["keys"]) for entry in _numbered(primary.info, "db"))
+            keys = sum(primary.key_counts().values())
             libraries = len(await self._servers.call(primary.address, "FUNCTION", "LIST"))
             if keys or libraries:
                 raise BackupError(
                     f"the target is not empty: {primary.address} has {keys:,} keys and {libraries} function libraries. "
-                    "--flush deletes all its data first; --replace overwrites only what the backup has."
+                    "--missing adds only what it lacks; --replace also overwrites what the files have; --flush deletes "
+                    "all its data first."
                 )
 
     async def attempt(self, layout: list[Primary]) -> Restored:
@@ -141,9 +155,8 @@ class Restore:
                 loader.close()
         for loader, after in zip(self._loaders, await self._servers.confirm(layout), strict=True):
             if (evicted := int(after.info["evicted_keys"]) - int(loader.primary.info["evicted_keys"])) > 0:
-                raise BackupError(
-                    f"{after.address} has evicted {evicted:,} keys; raise its maxmemory, and add --replace"
-                )
+                advice = "raise its maxmemory" + (", and add --replace" if self._existing == "refuse" else "")
+                raise BackupError(f"{after.address} has evicted {evicted:,} keys; {advice}")
         await self._servers.call(_owner(layout, self._marker), "DEL", self._marker)
         return restored
 
@@ -152,7 +165,7 @@ class Restore:
         for loader in self._loaders:
             if loader.primary == primary and loader.primary.info["master_replid"] == primary.info["master_replid"]:
                 return loader
-        return Loader(primary, self._servers.options)
+        return Loader(primary, self._servers.options, keeps_existing=self._existing == "missing")
 
     async def _require(self, feature: str, address: Address, *request: Argument) -> None:
         try:
@@ -170,27 +183,27 @@ class Restore:
         await self._servers.call(
             _owner(layout, self._marker), "SET", self._marker, "unfinished: run trivet restore again"
         )
-        for primary in layout:
-            for code in self._libraries:
-                await self._servers.call(primary.address, "FUNCTION", "LOAD", "REPLACE", code)
+        await self._definitions.load_libraries(layout)
 
     async def _send_keys(self, layout: list[Primary]) -> Restored:
         keys = await self._send_files(layout)
-        expired_keys = sum(contents.keys.total() for contents in self._files) - keys
-        restored = Restored(keys, expired_keys, len(self._libraries))
-        await self._create_indexes(layout[0].address, restored)
+        await self._definitions.create_indexes(layout[0].address)
+        libraries, indexes = len(self._definitions.loaded_libraries), len(self._definitions.created_indexes)
+        needs_offset = indexes or self._existing == "missing"
         for primary, loader in zip(layout, self._loaders, strict=True):
             replicas = sum(entry["state"] == "online" for entry in _numbered(primary.info, "slave"))
-            if not await loader.finish(replicas):
-                self._reporter.notify(f"A replica of {primary.address} lags. A failover now would lose keys.")
-            elif restored.indexes and not await self._wait_for_offset(primary.address, replicas):
-                self._reporter.notify(f"A replica of {primary.address} lags. A failover now could lose search indexes.")
-        return restored
+            is_copied = await loader.finish(replicas)
+            if not is_copied or (needs_offset and not await self._wait_for_offset(primary.address, replicas)):
+                self._reporter.notify(f"A replica of {primary.address} lags. A failover now could lose restored data.")
+        expired_keys = sum(contents.keys.total() for contents in self._files) - keys
+        kept_keys = sum(loader.kept_keys for loader in self._loaders)
+        return Restored(keys - kept_keys, expired_keys, libraries, indexes, kept_keys)
 
     async def _wait_for_offset(self, address: Address, replicas: int) -> bool:
         """Return whether so many replicas have acknowledged in time all that the primary has written until now.
 
-        WAIT covers only the writes of its own connection, and a shard gets the indexes over the cluster bus.
+        WAIT covers only the writes of its own connection. A shard gets the indexes over the cluster bus, and a loader
+        that keeps existing keys may have written nothing on its latest connection.
         """
         deadline_s = trio.current_time() + loading.REPLICAS_TIMEOUT_MS / MS_PER_S
         info = info_fields(await self._servers.call(address, "INFO", "replication"))
@@ -201,22 +214,6 @@ class Restore:
             await trio.sleep(_POLL_S)
             info = info_fields(await self._servers.call(address, "INFO", "replication"))
         return True
-
-    async def _create_indexes(self, address: Address, restored: Restored) -> None:
-        """In a cluster, one node tells all shards. A target without search still gets the keys."""
-        for request in merged_catalog(self._files).requests():
-            is_index = request[0] == b"FT.CREATE"
-            try:
-                if is_index and request[1] in await self._servers.call(address, "FT._LIST"):
-                    await self._servers.call(address, "FT.DROPINDEX", request[1])
-                await self._servers.call(address, *request)
-            except TemporaryError:
-                raise
-            except BackupError as error:
-                kind = "search index" if is_index else "alias"
-                self._reporter.notify(f"The {kind} {key_text(request[1])} is not restored: {error}")
-            else:
-                restored.indexes += is_index
 
     async def _send_files(self, layout: list[Primary]) -> int:
         """Return the number of keys, with those that an earlier attempt has sent."""
@@ -241,19 +238,18 @@ def _owner(layout: list[Primary], key: bytes) -> Address:
 
 
 def _numbered(info: dict[str, str], prefix: str) -> list[dict[str, str]]:
-    """Return the parts of the fields of INFO that have names such as `db0` and `db1`."""
+    """Return the parts of the fields of INFO that have names such as `slave0` and `slave1`."""
     return [entry_fields(text) for name, text in info.items() if name.removeprefix(prefix).isdigit()]
 
 
-def _merged_libraries(files: list[Contents], reporter: Reporter) -> list[bytes]:
-    codes: dict[bytes, bytes] = {}
-    for contents in files:
-        for code in contents.libraries:
-            name = match[1] if (match := _LIBRARY_NAME.search(code)) else code
-            if codes.get(name, code) != code:
-                reporter.notify(f"The library {key_text(name)} of {contents.path} replaces a different, earlier one.")
-            codes[name] = code
-    return list(codes.values())
+def _only_keys(files: list[Contents], reporter: Reporter) -> list[Contents]:
+    """Return the files without functions and indexes, for --match. Raises BackupError if no key matches."""
+    if not any(contents.keys for contents in files):
+        unmatched = sum(contents.unmatched_keys.total() for contents in files)
+        raise BackupError(f"--match chooses none of the {unmatched:,} keys. Nothing was changed.")
+    if any(contents.libraries or contents.search_entries for contents in files):
+        reporter.notify("With --match, the functions and search indexes of the target stay as they are.")
+    return [attrs.evolve(contents, libraries=[], search_entries=[]) for contents in files]
 
 
 def _newer_values() -> dict[str, object]:

@@ -39,10 +39,8 @@ async def check_commands(
         trials.append(_write(marker, is_string=False))
     if flushes:
         trials += [("FLUSHALL", "SYNC", "NEVER"), ("FUNCTION", "FLUSH", "NEVER")]
-    if any(contents.libraries for contents in files):
-        trials.append(("FUNCTION", "LOAD", ""))
     trials += [("SELECT", database) for database in sorted({each for contents in files for each in contents.keys})]
-    await _try(servers, primary, trials)
+    await check_trials(servers, primary, trials)
 
 
 async def check_keys(servers: Servers, layout: list[Primary], files: list[Contents], reporter: Reporter) -> None:
@@ -55,7 +53,7 @@ async def check_keys(servers: Servers, layout: list[Primary], files: list[Conten
     for parts in batches_by_owner(files, [primary.slots for primary in doubtful], now_ms, reporter):
         for primary, records in zip(doubtful, parts, strict=True):
             if records:
-                await _try(servers, primary, _writes(records))
+                await check_trials(servers, primary, _writes(records))
         await trio.lowlevel.checkpoint()
 
 
@@ -84,7 +82,8 @@ def _writes(records: list[Record]) -> list[Request]:
     return trials
 
 
-async def _try(servers: Servers, primary: Primary, trials: Sequence[Request]) -> None:
+async def check_trials(servers: Servers, primary: Primary, trials: Sequence[Request]) -> None:
+    """Raise BackupError if the reply to a trial shows that the primary would refuse the real request."""
     *replies, _ = await servers.call_all(primary.address, [*trials, ("SELECT", 0)])
     for (command, *arguments), reply in zip(trials, replies, strict=True):
         if str(reply).startswith(_REFUSALS):

@@ -7,7 +7,8 @@ from trivet_wire.addresses import Address
 from trivet_wire.replaced_files import Replaced, kind_of
 
 ADVICE: Final = (
-    "Load such a file into an empty server with `trivet restore`, and copy the keys that you need. Then delete it."
+    "`trivet restore FILE ADDRESS --missing --dry-run` shows what only such a file has. Take what you need, and "
+    "delete it."
 )
 _CONTENTS: Final = {
     Replaced.MOVED: "the keys of its former shard",

@@ -1,0 +1,175 @@
+"""`trivet restore` with --match, --missing and --dry-run."""
+
+import pytest
+import redis
+import trio
+
+from tests.support.commands import run_trivet
+from tests.support.processes import HOST, start_redis_server, start_trivet_node
+from trivet_client import Options
+from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary
+from trivet_deploy.admin.backup.loading import Loader
+from trivet_node.values.expiry_times import NO_EXPIRY
+from trivet_wire.addresses import Address
+from trivet_wire.reply_parsing import info_fields
+
+LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function() return {1} end)"
+LATER_MS = 2**42
+only_trivet = pytest.mark.parametrize("running", [start_trivet_node], indirect=True)
+
+
+@pytest.fixture(scope="module", params=[start_trivet_node, start_redis_server])
+def running(request, tmp_path_factory):
+    with request.param(tmp_path_factory.mktemp("server")) as server:
+        yield server
+
+
+@pytest.fixture
+def server(running):
+    send(running, "ACL SETUSER default +@all", "CONFIG SET maxmemory 0", "FLUSHALL", "FUNCTION FLUSH")
+    return running
+
+
+def send(server, *commands):
+    replies = [server.call(*command.split()) for command in commands]
+    assert not any(isinstance(reply, Exception) for reply in replies), replies
+    return replies
+
+
+def save(server, name="saved.rdb"):
+    server.call("SAVE")
+    return (server.directory / "dump.rdb").rename(server.directory / name)
+
+
+def restore(server, *arguments, status=0):
+    done = run_trivet("restore", *arguments, f"{HOST}:{server.port}")
+    assert done.returncode == status, done.stderr
+    return done.stderr if status else done.stdout
+
+
+def test_missing_keeps_even_what_is_written_just_before_a_batch(server, monkeypatch):
+    send(server, "MSET text old late old", f"SET expiring old PXAT {LATER_MS}", "RPUSH list old", "RPUSH queue old")
+    for name in ("kept", "lost"):
+        server.call("FUNCTION", "LOAD", LIBRARY.format(name, 1))
+    file = save(server)
+    send(server, "FLUSHALL", "FUNCTION FLUSH", "SADD text new")
+    server.call("FUNCTION", "LOAD", LIBRARY.format("kept", 2))
+    send_batch, writes = Loader.send, ["SET late new", "RPUSH queue new"]
+
+    async def write_first(loader):
+        send(server, *writes)
+        writes.clear()
+        await send_batch(loader)
+
+    monkeypatch.setattr(Loader, "send", write_first)
+    assert "Restored 2 keys and 1 function libraries. Kept 3 keys" in restore(server, file, "--missing")
+    assert send(server, "SMEMBERS text", "MGET late", "LRANGE queue 0 -1") == [[b"new"]] * 3
+    assert send(server, "LPOP list", "PEXPIRETIME expiring", "FCALL kept 0", "FCALL lost 0") == [b"old", LATER_MS, 2, 1]
+
+
+def test_missing_brings_no_deleted_key_back_with_a_new_connection(server):
+    async def load():
+        primary = Primary(Address(HOST, server.port), ALL_SLOTS, 0, "", {})
+        loader = Loader(primary, Options(protocol=2), keeps_existing=True)
+        for key in (b"first", b"second"):
+            loader.add(0, key, b"job", NO_EXPIRY)
+            await loader.send()
+            await loader.finish(0)
+            loader.close()
+            assert server.call("GETDEL", key) == b"job"
+
+    trio.run(load)
+    assert server.call("KEYS", "*") == []
+
+
+def test_the_later_file_wins_also_with_missing(server):
+    files = []
+    for value in ("earlier", "later"):
+        server.call("SET", "key", value)
+        files.append(save(server, value))
+    server.call("DEL", "key")
+    restore(server, *files, "--missing")
+    assert server.call("GET", "key") == b"later"
+
+
+@only_trivet
+def test_match_chooses_keys_of_a_backup_and_nothing_else(server, tmp_path):
+    send(server, "MSET user:1 old user:2 old cart:1 old other old")
+    server.call("FUNCTION", "LOAD", LIBRARY.format("version", 1))
+    assert run_trivet("backup", f"{HOST}:{server.port}", tmp_path).returncode == 0
+    send(server, "FLUSHALL", "MSET user:1 new other new")
+    server.call("FUNCTION", "LOAD", "REPLACE", LIBRARY.format("version", 2))
+    assert "none of the 4 keys" in restore(server, tmp_path, "--match", "users:*", "--replace", status=1)
+    assert "not empty" in restore(server, tmp_path, "--match", "user:*", status=1)
+    assert "leaves out" in restore(server, tmp_path, "--match", "user:*", "--flush", status=2)
+    assert "only one of" in restore(server, tmp_path, "--missing", "--flush", status=2)
+    assert restore(server, tmp_path, "--match", "user:*", "--missing").startswith("Restored 1 keys")
+    assert send(server, "MGET user:1 user:2 cart:1") == [[b"new", b"old", None]]
+    restore(server, tmp_path, "--match", "user:[01]", "--match", "cart:?", "--replace")
+    assert send(server, "MGET user:1 cart:1 other", "FCALL version 0") == [[b"old", b"old", b"new"], 2]
+
+
+@only_trivet
+def test_only_the_keys_that_are_written_must_fit(server):
+    server.call("EVAL", "for i = 1, 300 do redis.call('SET', 'large:' .. i, string.rep('a', 10000)) end", 0)
+    server.call("SET", "small", 1)
+    file = save(server)
+    server.call("EVAL", "for i = 1, 300 do redis.call('SET', 'large:' .. i, 'new') end", 0)
+    server.call("CONFIG", "SET", "maxmemory", int(info_fields(server.call("INFO"))["used_memory"]) + 10**6)
+    assert "does not fit" in restore(server, file, "--replace", status=1)
+    assert "Restored 1 keys" in restore(server, file, "--replace", "--match", "small")
+    assert "Kept 301 keys" in restore(server, file, "--missing")
+    server.call("FLUSHALL")
+    assert "does not fit" in restore(server, file, "--missing", status=1)
+
+
+def test_a_dry_run_names_the_changes_and_makes_none(server):
+    members = [f"member:{number}" for number in range(600)]
+    send(server, "MSET same 1 expiring 1", "XADD stream 1 a b", f"SADD set {' '.join(members)}")
+    with redis.Redis(HOST, server.port, 3) as client:
+        client.set("gone\n\x1b", 1)
+        file = save(server)
+        client.flushdb()
+    send(server, "DEL set", f"SADD set {' '.join(reversed(members))}", "SET new 1")
+    send(server, f"PEXPIREAT expiring {LATER_MS}", "XGROUP CREATE stream group 0")
+    server.call("FUNCTION", "LOAD", LIBRARY.format("today", 1))
+    server.call("SAVE")
+
+    def changes(option):
+        output = restore(server, file, option, "--dry-run")
+        added, *lines, same, _ = output.replace("'stream', 'expiring'", "'expiring', 'stream'").splitlines()
+        assert added == r"Would add 1 keys: 'gone\n\x1b' (database 3)."
+        assert same == "The target has the same version of 2 keys."
+        return lines
+
+    assert changes("--missing") == ["Would keep the target's different version of 2 keys: 'expiring', 'stream'."]
+    assert changes("--replace") == ["Would overwrite 2 keys: 'expiring', 'stream'."]
+    assert changes("--flush")[1:] == ["Would delete 1 keys: 'new'.", "Would delete 1 function libraries: 'today'."]
+    send(server, "ACL SETUSER default -dump")
+    assert "does not let you read 4 keys" in restore(server, file, "--replace", "--dry-run")
+    assert info_fields(server.call("INFO", "persistence"))["rdb_changes_since_last_save"] == "0"
+
+
+@only_trivet
+def test_missing_keeps_newer_indexes_and_aliases(server):
+    send(server, "FT.CREATE kept SCHEMA old TAG", "FT.CREATE lost SCHEMA old TAG", "FT.ALIASADD alias lost")
+    file = save(server)
+    send(server, "FLUSHALL", "FT.CREATE kept SCHEMA new TAG", "FT.ALIASADD alias kept")
+    newer = server.call("FT._DUMP")
+    assert "Would add 1 search indexes: 'lost'." in restore(server, file, "--missing", "--dry-run")
+    assert "Created 1 search indexes." in restore(server, file, "--missing")
+    kept, lost, alias = server.call("FT._DUMP")
+    assert ([kept, alias], lost[1]) == (newer, b"lost")
+
+
+@only_trivet
+def test_a_missing_right_for_indexes_changes_nothing(server):
+    send(server, "FT.CREATE docs SCHEMA tag TAG", "FT.ALIASADD alias docs", "SET key old")
+    file, indexes = save(server), server.call("FT._DUMP")
+    server.call("SET", "key", "today")
+    for command in ("FT.CREATE", "FT._LIST", "FT.ALIASUPDATE", "FT.DROPINDEX"):
+        send(server, f"ACL SETUSER default +@all -{command}")
+        option = "--replace" if command == "FT.DROPINDEX" else "--flush"
+        assert f"a restore needs {command}" in restore(server, file, option, status=1)
+        assert send(server, "GET key", "FT._DUMP") == [b"today", indexes]
+    assert "Created 1 search indexes." in restore(server, file, "--flush")
