@@ -167,6 +167,7 @@ def _review(sentinel: Sentinel, group: Group) -> None:
     record.discover_members(sentinel, group)
     detection.check_objectively_down(sentinel, group)
     expiry.remove_stale(sentinel, group)
+    voters.replace_lost(sentinel, group)
     failover.promote_member_early(sentinel, group)
     failover.start_if_due(sentinel, group)
     failover.run(sentinel, group)

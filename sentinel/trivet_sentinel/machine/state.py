@@ -293,6 +293,7 @@ class Settings:
     # 0: they never expire.
     forget_replicas_after_ms: int = 0
     forget_sentinels_after_ms: int = 0
+    replaces_lost_voters: bool = False
     auth_user: str = ""
     auth_pass: str = ""
     notification_script: str = ""

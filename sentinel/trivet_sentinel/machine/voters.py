@@ -1,4 +1,4 @@
-"""The voters of a record: which of them can vote now, and their changes by an operator.
+"""The voters of a record: which of them can vote now, and their changes by an operator or `replace-lost-voters`.
 
 The primary proposes a change like any other, and the present voters decide it. Only reset() needs no majority.
 """
@@ -92,6 +92,24 @@ def request(sentinel: Sentinel, group: Group, _present: Record, voters: tuple[st
     assert len(voters) >= VOTERS_MIN and group.wanted_voters in ((), voters)
     group.wanted_voters = voters
     sentinel.request_review(group)
+
+
+def replace_lost(sentinel: Sentinel, group: Group) -> None:
+    """With `replace-lost-voters`, ask that sentinels which have returned without their files become voters again.
+
+    Such a sentinel has displaced the peer that had its address. So all known sentinels are available, and they are as
+    many as the voters, but have other names. A voter that is only down stays a known peer, and is not replaced.
+    A newcomer has never heard of that peer, so only voters ask.
+    """
+    present = record.active(sentinel, group) if group.settings.replaces_lost_voters else None
+    if present is None or group.wanted_voters or record.voter(sentinel) not in present.voters:
+        return
+    wanted = tuple(available(sentinel, group))
+    is_complete = len(wanted) == len(present.voters) == 1 + len(group.peers)
+    if is_complete and set(wanted) != set(present.voters) and not majority_problem(sentinel, group, present.voters):
+        lost = ", ".join(sentinel_id(name) for name in present.voters if name not in wanted)
+        sentinel.log(f"Asking the primary of '{group.name}' to replace the voter {lost}, which has lost its file")
+        request(sentinel, group, present, wanted)
 
 
 def reset(sentinel: Sentinel, group: Group, present: Record, voters: tuple[str, ...]) -> None:

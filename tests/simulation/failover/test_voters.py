@@ -5,7 +5,10 @@ import errno
 from tests.simulation.operating import KEY, between, demand, run_until_info, send
 from tests.support.documented_rules import documented_rules
 from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.simulation.servers import SimulatedSentinel
 from trivet_wire.reply_parsing import as_dict
+
+REPLACING = (f"sentinel replace-lost-voters {GROUP} yes",)
 
 
 def field_at(system, sentinel, name):
@@ -52,8 +55,19 @@ def test_a_sentinel_without_its_file_votes_after_its_replacement(simulate):
     check_failover(system)
 
 
+def test_a_voter_that_is_only_down_is_not_replaced_by_a_further_sentinel(simulate):
+    system = simulate(Deployment(sentinel_lines=REPLACING))
+    first, _, third = system.sentinels
+    my_id = system.call(third, "SENTINEL", "MYID").decode()
+    third.kill()
+    SimulatedSentinel(system.world, "sentinel4", "127.2.0.4", first.lines).start()
+    run_until_count(system, first, "non-voters", 1)
+    system.world.run(5000)
+    assert field_at(system, first, "missing-voters") == [my_id]
+
+
 def test_a_lost_majority_needs_a_reset(simulate):
-    system = simulate(Deployment())
+    system = simulate(Deployment(sentinel_lines=REPLACING))
     first, *others = system.sentinels
     for sentinel in others:
         lose_file(sentinel)
