@@ -27,6 +27,7 @@ OWN_SETTINGS: Final = {
     *("max-new-connections-per-cycle", "max-new-tls-connections-per-cycle", "cluster-announce-human-nodename"),
     *("set-max-listpack-entries", "set-max-listpack-value"),
     "advertised-version",
+    *("aof-history-max-size", "aof-history-seconds"),
     "availability-zone",
     "busy-failover-timeout",
     "cluster-databases",

@@ -14,7 +14,7 @@ from random import Random
 from typing import Any, BinaryIO, Final, cast
 
 from trivet_deploy.simulation.errors import os_error
-from trivet_wire.host.disk import Disk, temporary_path
+from trivet_wire.host.disk import Disk, Space, temporary_path
 
 HOME: Final = Path("/data")
 
@@ -68,7 +68,7 @@ class Storage:
     """The disk of a machine, as a test or a fault sees it. Paths are relative to the directory of its processes.
 
     While `write_error` or `sync_error` is an errno, such as ENOSPC or EIO, these calls fail. A sync takes `sync_ms`.
-    `directory_error` is only for the syncs of directories.
+    `directory_error` is only for the syncs of directories. With `capacity_bytes`, a write that does not fit fails.
     """
 
     def __init__(self) -> None:
@@ -76,6 +76,7 @@ class Storage:
         self.sync_error = 0
         self.directory_error = 0
         self.sync_ms = 0.0
+        self.capacity_bytes: int | None = None
         self._numbers = itertools.count(1)
         self._home = self.new_directory()
 
@@ -102,6 +103,11 @@ class Storage:
                 else:
                     found[prefix + name] = bytes(entry.data)
         return found
+
+    def space(self) -> Space | None:
+        if self.capacity_bytes is None:
+            return None
+        return Space(max(0, self.capacity_bytes - sum(map(len, self.files().values()))), self.capacity_bytes)
 
     def put(self, path: str, data: bytes) -> None:
         """Store a file durably, and create its directories."""
@@ -152,6 +158,8 @@ class _File(io.RawIOBase):
         stored = self.contents.data
         offset = len(stored) if self.appends else self._offset
         number = self._disk.storage.write_error
+        if (space := self._disk.storage.space()) is not None and offset + len(data) - len(stored) > space.free_bytes:
+            number = errno.ENOSPC
         if number == errno.ENOSPC:
             # The last block may have room for a part.
             data = data[: -offset % 64 if offset + len(data) > len(stored) else len(data)]
@@ -264,6 +272,9 @@ class SimulatedDisk(Disk):
 
     def size(self, file: Path | BinaryIO) -> int:
         return len(self._contents(file).data)
+
+    def space(self, directory: Path) -> Space | None:
+        return self.storage.space()
 
     def is_same(self, file: Path | BinaryIO, path: Path) -> bool:
         return self._contents(file) is self._find(path)

@@ -247,6 +247,8 @@ class Config:
     aof_timestamp_enabled: bool = setting(_YES_NO, False)
     aof_rewrite_incremental_fsync: bool = setting(_YES_NO, True)
     aof_disable_auto_gc: bool = setting(_YES_NO, False)
+    aof_history_seconds: int = setting(_NATURAL, 0)
+    aof_history_max_size: int = setting(_BYTES, 1024 * _MB)
 
     # Memory.
     maxmemory: int = setting(Memory(0, ULONG_MAX), 0)

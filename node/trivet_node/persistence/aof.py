@@ -22,6 +22,8 @@ from mypy_extensions import i64
 from trivet_node.changes import Changes
 from trivet_node.config.settings import Config
 from trivet_node.metrics.clock import is_wait_over
+from trivet_node.persistence.aof_history import AofHistory
+from trivet_node.persistence.aof_marks import TIME_LINE
 from trivet_node.persistence.aof_rewrites import Rewrites
 from trivet_node.persistence.aof_tail import join_entries
 from trivet_node.persistence.aux_fields import NO_POINT
@@ -115,6 +117,11 @@ class AofMachine:
         self.delayed_syncs: int = 0
         self.is_rewriting: bool = False
         self.rewrites: Rewrites = Rewrites()
+        self.history: AofHistory = AofHistory()
+        # Whether entries get times, the last time in the file, and how many entries of the buffer have theirs.
+        self.is_timed: bool = False
+        self.stamped_ms: i64 = 0
+        self._stamped_entries: i64 = 0
         self._is_rewrite_requested: bool = False
         self._file: _OpenFile = _OpenFile()
         self._config: Config = config
@@ -187,6 +194,7 @@ class AofMachine:
 
     def reset_stats(self) -> None:
         self.delayed_syncs = 0
+        self.history.early_deletions = 0
         self.rewrites.count = 0
         self.rewrites.failures = 0
 
@@ -201,6 +209,28 @@ class AofMachine:
         if now_s > self._file.annotated_s and self.is_recording():
             self._file.annotated_s = now_s
             self.append(time_annotation(now_ms))
+
+    def begin_times(self) -> None:
+        """Let stamp() write a time before the next entry, even if it is the last time again."""
+        if not self.is_timed:
+            self._stamped_entries = len(self.buffer)
+        self.is_timed = True
+        self.stamped_ms = 0
+
+    def end_times(self) -> None:
+        self.is_timed = False
+
+    def lacks_time(self) -> bool:
+        return len(self.buffer) > self._stamped_entries
+
+    def stamp(self, now_ms: i64) -> None:
+        """Put the time before the entries that were appended since the last call."""
+        if now_ms != self.stamped_ms:
+            self.stamped_ms = now_ms
+            line = TIME_LINE % int(now_ms)
+            self.buffer.insert(int(self._stamped_entries), line)
+            self.buffer_bytes += len(line)
+        self._stamped_entries = len(self.buffer)
 
     def record_point(self, point: bytes) -> None:
         """Add a result of history_annotation(), unless it is the last one again."""
@@ -424,10 +454,12 @@ class AofMachine:
         self._drop_buffer()
         self._set_errors("", "")
         self._file = _OpenFile()
+        self.end_times()
         return [AofEffect(CLOSE)]
 
     def _drop_buffer(self) -> None:
         self.buffer = []
+        self._stamped_entries = 0
         self.buffer_bytes = 0
 
 

@@ -67,6 +67,8 @@ class Manifest:
         self.is_repaired: bool = False
         self._base_number: int = 0
         self._increment_number: int = 0
+        # The highest number of a base in the earlier generations.
+        self._taken_base_number: int = 0
 
     def copy(self) -> "Manifest":
         """Return a copy. Change it and write it to disk, then use it instead of this one."""
@@ -77,7 +79,13 @@ class Manifest:
         other.is_repaired = self.is_repaired
         other._base_number = self._base_number
         other._increment_number = self._increment_number
+        other._taken_base_number = self._taken_base_number
         return other
+
+    def avoid_names_of(self, other: "Manifest") -> None:
+        """Give later files higher numbers than those of `other`. Without files for commands, they would begin at 1."""
+        self._taken_base_number = max(self._taken_base_number, other._base_number)
+        self._increment_number = max(self._increment_number, other._increment_number)
 
     def files(self) -> list[AofFile]:
         """Return the files with the data, in their order."""
@@ -88,7 +96,10 @@ class Manifest:
 
     def next_base_name(self, extension: str) -> str:
         """Return the name that the next base file gets. The extension is `rdb` or `aof`."""
-        return f"{self.name}.{self._base_number + 1}.base.{extension}"
+        return f"{self.name}.{self._next_base_number()}.base.{extension}"
+
+    def _next_base_number(self) -> int:
+        return max(self._base_number, self._taken_base_number) + 1
 
     def replace_base(self, name: str, kept_increments: int) -> None:
         """Make `name` the base. The files that it replaces become history: all but the last `kept_increments`."""
@@ -97,7 +108,7 @@ class Manifest:
         replaced = self.increments[:count] + ([self.base] if self.base is not None else [])
         self.history = [AofFile(file.name, file.number, HISTORY) for file in replaced] + self.history
         self.increments = self.increments[count:]
-        self._base_number += 1
+        self._base_number = self._next_base_number()
         self.base = AofFile(name, self._base_number, BASE)
 
     def add_increment(self) -> str:

@@ -49,7 +49,7 @@ class Begin(NamedTuple):
 
 
 class NodeState(NamedTuple):
-    """Outside a cluster, the fields from `node_id` on are empty or 0. A set of slots has a bit for each slot."""
+    """Outside a cluster, the fields from `node_id` to `assigned` are empty or 0. A set of slots has a bit for each."""
 
     is_primary: bool
     port: int
@@ -71,6 +71,12 @@ class NodeState(NamedTuple):
     importing: int
     # The slots that have any owner.
     assigned: int
+    # A primary does not serve while it recovers, hands over, lacks its lease, or finds its claim or cluster in doubt.
+    is_serving: bool
+    # A replica has moved to this shard, and still has the data of another one.
+    has_foreign_data: bool
+    # The replication offset at this mark. It is the last field, because its growth causes no new mark.
+    offset: int
 
 
 class Flush(NamedTuple):
@@ -98,6 +104,10 @@ class End(NamedTuple):
     cause: str
 
 
+def has_changed(earlier: NodeState, later: NodeState) -> bool:
+    return list(earlier)[:-1] != list(later)[:-1]
+
+
 def encode_begin(mark: Begin) -> bytes:
     return _encode(b"begin", {"cause": mark.cause, "alive": mark.alive_ms})
 
@@ -119,6 +129,9 @@ def encode_node(mark: NodeState) -> bytes:
         "migrating": format_slots(mark.migrating),
         "importing": format_slots(mark.importing),
         "assigned": format_slots(mark.assigned),
+        "serving": int(mark.is_serving),
+        "foreign": int(mark.has_foreign_data),
+        "offset": mark.offset,
     }
     return _encode(b"node", fields)
 
@@ -159,7 +172,8 @@ class MarkDecoder:
     def __init__(self) -> None:
         # The time of the next command; None if it has none.
         self.at_ms: int | None = None
-        # The last time in the file, or 0.
+        # The first and the last time in the file, or 0.
+        self.first_ms: int = 0
         self.last_ms: int = 0
         self._parts: bytes = b""
 
@@ -176,6 +190,7 @@ class MarkDecoder:
         try:
             if name == b"#ms":
                 self.last_ms = int(text)
+                self.first_ms = self.first_ms or self.last_ms
                 self.at_ms = self.last_ms
                 return Time(self.last_ms)
             if name == b"#end":
@@ -220,4 +235,7 @@ def _decode(name: bytes, fields: dict[str, str]) -> object:
         parse_slots(fields.get("migrating", "")),
         parse_slots(fields.get("importing", "")),
         parse_slots(fields.get("assigned", "")),
+        fields["serving"] == "1",
+        fields["foreign"] == "1",
+        int(fields["offset"]),
     )

@@ -57,6 +57,7 @@ def _derive(server: Server) -> None:
     server.keyspace.report_expired = has_receivers
     _update_expire_mode(server)
     _replicate_expiry(server)
+    server.aof.history.may_have_new_state = True
 
 
 def _replicate_expiry(server: Server) -> None:

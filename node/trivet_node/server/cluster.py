@@ -59,6 +59,7 @@ from trivet_node.server.connections import pause
 from trivet_node.server.connections.pubsub import close_shard_channel, deliver, deliver_to_shard
 from trivet_node.server.failover import promotion, roles
 from trivet_node.server.monitoring import metrics
+from trivet_node.server.persistence import aof_history
 from trivet_node.server.propagation import propagate
 from trivet_node.server.replication import replaced_data
 from trivet_node.server.slot_migration import claims, exports, fencing, imports
@@ -559,6 +560,7 @@ def _apply_state(server: Server, state: ClusterState) -> None:
     """Update which slots are served and whether writes must wait. Remove the statistics of the slots that are lost."""
     server.served_slots = state.served_slots
     _hold_writes(server, state.must_hold_writes())
+    aof_history.record_state(server)
     stats = server.monitoring.slot_stats
     if stats is not None:
         slots = state.shard_slots()

@@ -256,6 +256,12 @@ class AofControl:
         """Delete the files that a rewrite has replaced."""
         raise NotImplementedError
 
+    def limit_generations(self) -> None:
+        """Delete the earlier generations that the settings or the free space no longer permit."""
+
+    def write_alive(self) -> None:
+        """Record beside the files that they have all writes up to now."""
+
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class SocketControl:

@@ -9,7 +9,7 @@ witnesses   The first write during a long absence of the replicas waits in the s
 
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, REPLICA, WITHHELD, Client
 from trivet_node.server.cluster import holds_writes, owns_slots, send_publication
-from trivet_node.server.persistence import aof
+from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.replication import bookmarks, witnesses
 from trivet_node.server.state import Server
 from trivet_node.server.synchronous.output_commit import end_burst, sort_output
@@ -19,6 +19,8 @@ def prepare(server: Server) -> None:
     """Store the writes, and add the clients whose output may leave now to Server.pending."""
     if server.bookmarks.clients:
         bookmarks.end_burst(server)
+    if server.aof.is_timed:
+        aof_history.stamp(server)
     if server.aof.buffer:
         aof.flush(server)
     if server.replication.stated_write >= 0:

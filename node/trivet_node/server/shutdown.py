@@ -163,6 +163,7 @@ def _finish(server: Server) -> bool:
     snapshots.stop_background_save(server)
     if not aof.finish(server, FORCE in server.shutdown.options) or not _save_if_needed(server):
         server.log.warning("Errors trying to shut down the server. Check the logs for more information.")
+        aof.continue_after_finish(server)
         _cancel(server)
         return False
     state_file.save(server, is_final=True)

@@ -1,8 +1,8 @@
 """The files of the append-only file: loading at the start, writing, syncing, and the switch to new files.
 
 A rewrite first opens a new file for commands, and then writes the new base file beside the clients. At its end, the
-manifest names the new files, and the old ones are deleted. The manifest is replaced as a whole, so that a restart
-always finds complete files. (Redis 7.0: aof.c.)
+manifest names the new files, and the old ones are deleted, unless aof_history.py keeps them. The manifest is replaced
+as a whole, so that a restart always finds complete files. (Redis 7.0: aof.c.)
 """
 
 import contextlib
@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from trivet_node.persistence.aof import ON, WAITS_FOR_BASE, time_annotation
+from trivet_node.persistence.aof_history import LoadedTimes
 from trivet_node.persistence.aof_manifest import Manifest, ManifestError, decode_manifest
 from trivet_node.persistence.aof_writer import AofWriter
 from trivet_node.persistence.aux_fields import HistoryPoint
@@ -24,6 +25,7 @@ from trivet_node.server.persistence.aof_loading import AofError
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import Server
 from trivet_node.shell.aof_checksums import Checksums, file_checksum, snapshot_checksum
+from trivet_node.shell.aof_history import HistoryFiles
 from trivet_node.shell.aof_loading import FileLoading, Repair
 from trivet_node.shell.large_files import write_in_steps
 from trivet_node.shell.reactor import Reactor
@@ -60,6 +62,8 @@ class AofFiles(AofControl):
         # The folder stays the same if `dir` changes later.
         self._directory = Path()
         self._manifest = Manifest("")
+        self._generations = HistoryFiles(host, server, self._directory, "")
+        self._loaded_times = LoadedTimes()
         # The file for commands, its name and its size. None: it is not open.
         self._file: BinaryIO | None = None
         self._file_name = ""
@@ -101,6 +105,8 @@ class AofFiles(AofControl):
                 await self._host.sleep(0)
         self._manifest, self._checksums, self.history_point = loading.manifest, loading.checksums, loading.point
         self.was_edited, self.was_repaired = bool(loading.edit), loading.manifest.is_repaired
+        self._loaded_times = loading.times
+        loading.times.is_changed |= self.was_edited or self.was_repaired
         if loading.edit:
             result = "This replica copies its primary" if server.role.is_replica else "Replicas copy these data"
             server.log.warning(
@@ -109,7 +115,7 @@ class AofFiles(AofControl):
         return True
 
     def finish_start(self) -> None:
-        """Remove the manifest's comments, because the node has drawn its conclusions. Raises OSError."""
+        """Remove the manifest's comments, which have served their purpose, and resume the history. Raises OSError."""
         if self.was_edited:
             aof.withdraw_point(self._server)
             if reason := self._server.aof.data_at_risk():
@@ -123,6 +129,8 @@ class AofFiles(AofControl):
                 # An ending that was true stays true while the file grows, so a full disk need not fail the start.
                 if self.was_edited or self.was_repaired:
                     raise
+        self._generations.resume(self._loaded_times)
+        aof.record_alive(self._server)
 
     def reload(self) -> bool:
         try:
@@ -142,6 +150,7 @@ class AofFiles(AofControl):
 
         `snapshot` is the path of the node's snapshots.
         """
+        self._server.aof.history.is_starting = True
         unfinished = [name for name in self._disk.names(self._directory) if name.startswith(_TEMPORARY)]
         self._disk.delete_in_background(*[self._directory / name for name in unfinished])
         if self._manifest.base is not None:
@@ -159,17 +168,20 @@ class AofFiles(AofControl):
         self.delete_history()
 
     def write(self, data: bytes) -> None:
-        if self._is_torn:
-            self._remove_torn_write()
         server = self._server
         lines, checksum = self._checksums.lines_after(data, has_history=server.replication.backlog is not None)
-        try:
-            self._disk.write_all(self._open_file(), [data + lines] if len(data) < _COPY_BYTES else [data, lines])
-        except OSError:
-            self._is_torn = True
-            with contextlib.suppress(OSError):
-                self._remove_torn_write()
-            raise
+        while True:
+            try:
+                if self._is_torn:
+                    self._remove_torn_write()
+                self._disk.write_all(self._open_file(), [data + lines] if len(data) < _COPY_BYTES else [data, lines])
+                break
+            except OSError as error:
+                self._is_torn = True
+                with contextlib.suppress(OSError):
+                    self._remove_torn_write()
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not self._generations.make_room():
+                    raise
         self._size += len(data) + len(lines)
         self._checksums.written(lines, checksum)
         server.aof.count_annotations(len(lines))
@@ -231,6 +243,7 @@ class AofFiles(AofControl):
         if self._file is None:
             return
         file, self._file = self._file, None
+        self._server.aof.history.file_closed()
         waiting = self._directory / self._waiting_name()
         with self._disk.freed_in_background(file):
             file.close()
@@ -246,14 +259,22 @@ class AofFiles(AofControl):
         self._disk.rename(Path(snapshot), self._directory / name)
         self._checksums.earlier[name] = snapshot_checksum(self._disk, self._directory / name)
         self._create_manifest(name)
-        manifest.replace_base(name, kept_increments=0)
         self._open_increment(manifest.add_increment(), is_new=True)
         self._disk.sync_directory(self._directory)
-        self._save(manifest)
+        self._save_with_base(manifest, name, kept_increments=1)
         aof.started(self._server, self._total_bytes(), self._size_of(name))
         self.delete_history()
 
+    def limit_generations(self) -> None:
+        self._generations.limit()
+
+    def write_alive(self) -> None:
+        for file in self._manifest.increments:
+            if file.name == self._file_name:
+                self._generations.write_alive(file.number, self._size)
+
     def delete_history(self) -> None:
+        self._generations.limit()
         history = self._manifest.history
         if not history or self._server.config.aof_disable_auto_gc:
             return
@@ -280,6 +301,8 @@ class AofFiles(AofControl):
         if directory != self._directory and self._disk.claim_shared(path):
             raise AofError(f"Another node uses the append-only file {path}. Set another dir or appenddirname.")
         self._directory = directory
+        self._generations = HistoryFiles(self._host, self._server, directory, config.appendfilename)
+        self._server.aof.history.generations = []
         self._manifest = Manifest(config.appendfilename)
         if self._disk.is_file(path):
             try:
@@ -291,6 +314,7 @@ class AofFiles(AofControl):
                 f"The AOF manifest {path} is missing, but {orphans[0]} is there. Restore the manifest, or move "
                 "the files away to start without them."
             )
+        self._generations.find(self._manifest)
 
     def _take_over_old_file(self) -> None:
         """Move the single file of Redis before 7.0 into the folder, as its base. Raises OSError.
@@ -381,6 +405,7 @@ class AofFiles(AofControl):
             # The file was synced before, so this error tells nothing new.
             with contextlib.suppress(OSError):
                 self._file.close()
+            self._server.aof.history.file_closed()
         self._file, self._file_name = file, name
         self._size = self._disk.size(file)
         if self._size == 0:
@@ -455,8 +480,21 @@ class AofFiles(AofControl):
             self._disk.rename(self._directory / self._waiting_name(), self._directory / self._file_name)
         # The manifest must not name a file before it is there.
         self._disk.sync_directory(self._directory)
-        manifest.replace_base(name, kept_increments=0 if self._file is None else 1)
+        self._save_with_base(manifest, name, kept_increments=0 if self._file is None else 1)
+
+    def _save_with_base(self, manifest: Manifest, name: str, *, kept_increments: int) -> None:
+        """Save the manifest with a new base. The history keeps the replaced files, or delete_history() gets them."""
+        replaced = manifest.copy()
+        del replaced.increments[len(replaced.increments) - kept_increments :]
+        manifest.replace_base(name, kept_increments)
+        if self._generations.keep(replaced):
+            manifest.history = replaced.history
         self._save(manifest)
+        # Only now can no restart need the replaced files, so that the limits of the history may delete them.
+        self._server.aof.history.from_ms = 0
+        self._generations.find(manifest)
+        for file in replaced.files():
+            self._checksums.earlier.pop(file.name, None)
 
     async def _sync_beside(self, file: BinaryIO) -> None:
         await self._host.wait_for_disk(lambda: self._sync_and_close(file))

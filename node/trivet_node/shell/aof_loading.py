@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from trivet_node.keyspace.databases import new_staging_keyspace, replace_databases
+from trivet_node.persistence.aof_history import LoadedTimes
 from trivet_node.persistence.aof_manifest import Manifest
 from trivet_node.persistence.aof_tail import ends_with_commands, holds_commands
 from trivet_node.persistence.aux_fields import HistoryPoint
@@ -62,6 +63,7 @@ class FileLoading:
         # What shows that files with such a point were edited; None if nothing does.
         self.edit: str | None = None
         self.checksums = Checksums()
+        self.times = LoadedTimes()
         # The directory with the files as they were before a repair.
         self.originals: Path | None = None
         self._host = host
@@ -83,6 +85,8 @@ class FileLoading:
                 loader = AofLoader(server, path.name, file.read, has_omissions)
                 damage = yield from self._load(loader, count, sum(sizes[:index]), is_last=not any(sizes[index + 1 :]))
             has_omissions = loader.has_omissions()
+            if (commands := loader.commands()) is not None:
+                self.times.add_file(self.manifest.files()[index].number, commands, loader.valid_bytes)
             if damage is not None:
                 yield from self._cut_at_damage(path, loader.intact_bytes(), damage, paths[index + 1 :])
             is_end = damage is not None or path == paths[-1]
@@ -94,6 +98,7 @@ class FileLoading:
                 if (yield from self._cut_at_hole(loader, path)):
                     return
             if is_cut_off:
+                self.times.is_changed = True
                 _cut_off(self._disk, server, path, loader)
             server.log.notice(f"DB loaded from {path.name}: {host.monotonic_s() - started_s:.3f} seconds")
             if is_end:

@@ -59,7 +59,7 @@ zset-max-ziplist-value hide-user-data-from-log
 advertised-version busy-failover-timeout cluster-secret cluster-secret-previous cluster-secret-required
 cluster-databases cluster-forget-failed-after cluster-isolation-timeout cluster-slot-migration-log-max-len
 cluster-slot-stats-enabled huge-pages lua-memory-limit replica-recovery-wait replica-replaced-files
-receipts-max-age receipts-max-memory receipts-max-sessions
+aof-history-max-size aof-history-seconds receipts-max-age receipts-max-memory receipts-max-sessions
 replication-mode availability-zone host-id search-default-dialect search-timeout
 enable-test-clock test-clock-offset-ms
 """

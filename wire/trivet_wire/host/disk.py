@@ -10,7 +10,12 @@ import glob
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
+
+
+class Space(NamedTuple):
+    free_bytes: int
+    total_bytes: int
 
 
 class Disk(ABC):
@@ -91,6 +96,10 @@ class Disk(ABC):
     def freed_in_background(self, *files: Path | BinaryIO) -> contextlib.AbstractContextManager[None]:
         """Return a context that can delete, replace or close these files without waiting until they are freed."""
         return contextlib.nullcontext()
+
+    def space(self, directory: Path) -> Space | None:
+        """Return the space of the file system with this directory; None if it has no known size."""
+        return None
 
     def is_executable(self, path: Path) -> bool:
         return self.is_file(path)

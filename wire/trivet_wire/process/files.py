@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Final, cast
 
-from trivet_wire.host.disk import Disk, temporary_path
+from trivet_wire.host.disk import Disk, Space, temporary_path
 from trivet_wire.process import linux
 from trivet_wire.process.imports import enter_data_directory
 
@@ -74,6 +74,10 @@ class SystemDisk(Disk):
             return os.path.samestat(_status(file), path.stat())
         except FileNotFoundError:
             return False
+
+    def space(self, directory: Path) -> Space | None:
+        status = os.statvfs(directory)
+        return Space(status.f_bavail * status.f_frsize, status.f_blocks * status.f_frsize) if status.f_blocks else None
 
     def is_executable(self, path: Path) -> bool:
         return os.access(path, os.X_OK)

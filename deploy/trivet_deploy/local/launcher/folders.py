@@ -52,7 +52,7 @@ def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> 
             replace_file(path, [to_bytes(text)])
         return
     if isinstance(server, NodePlan):
-        text = node_config(server, plan, path.parent) + config_lines(*_bus_secrets(folder, plan).items())
+        text = node_config(server, plan, path.parent) + config_lines(*_inherited_settings(folder, plan).items())
         text += _mode_line(saved_mode(folder, plan))
     elif isinstance(server, ProxyPlan):
         text = proxy_config(server, path.parent)
@@ -98,15 +98,17 @@ def edited(path: Path, edit: Callable[[list[str]], list[str]]) -> str:
     return "\n".join(lines)
 
 
-def _bus_secrets(folder: Path, plan: ClusterPlan) -> dict[str, str]:
-    """Return the settings for the secret of the bus: those of the other nodes, or new ones for the first node.
+def _inherited_settings(folder: Path, plan: ClusterPlan) -> dict[str, str]:
+    """Return the secret of the bus and the limits of the history: those of the other nodes, or new ones for the first.
 
-    They are in the file and not on the command line, so that CONFIG REWRITE can save another secret.
+    They are in the file and not on the command line, so that CONFIG REWRITE can save other values. A cluster of an
+    earlier release has no history, and gets none.
     """
     for node in plan.nodes:
         if saved := _saved_settings(folder, node):
-            return {name: value for name, value in saved.items() if name.startswith(_SECRET)}
-    return {_SECRET: secrets.token_hex(32)} if plan.shape.is_cluster and plan.options.password else {}
+            return {name: value for name, value in saved.items() if name.startswith((_SECRET, "aof-history-"))}
+    secret = {_SECRET: secrets.token_hex(32)} if plan.shape.is_cluster and plan.options.password else {}
+    return secret | ({"aof-history-seconds": "3600"} if plan.shape.persistent else {})
 
 
 def _saved_settings(folder: Path, server: ServerPlan) -> dict[str, str]:

@@ -2,14 +2,17 @@
 
 from typing import Final
 
-from trivet_node.clients.client import Client
+from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import FAST, LOADING, READONLY, STALE, WRITE, Command, CommandError
 from trivet_node.commands.arguments import option, parse_database, require_several_databases, small_integer
 from trivet_node.keyspace.databases import flush_all, flush_database, swap_databases
+from trivet_node.persistence.aof_marks import Flush, encode_flush
 from trivet_node.server.persistence import snapshots
+from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.search import sharing as search
 from trivet_node.server.state import Server
 from trivet_wire import errors
+from trivet_wire.config_text import quoted
 
 
 def select(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -29,6 +32,7 @@ def dbsize(server: Server, client: Client, arguments: list[bytes]) -> None:
 def flushdb(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FLUSHDB [ASYNC | SYNC]. As in Redis, it is propagated even if there are no keys."""
     _check_mode(arguments)
+    report_flush(server, client, "FLUSHDB", int(client.database.size))
     flush_database(client.database)
     search.flush(server)
     server.propagation.rewrite_as([arguments])
@@ -38,6 +42,7 @@ def flushdb(server: Server, client: Client, arguments: list[bytes]) -> None:
 def flushall(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FLUSHALL [ASYNC | SYNC]. As in Redis, it is propagated even if there are no keys."""
     _check_mode(arguments)
+    report_flush(server, client, "FLUSHALL", int(server.keyspace.size()))
     flush_all(server.keyspace)
     search.flush(server)
     snapshots.schedule_replacement(server)
@@ -45,6 +50,26 @@ def flushall(server: Server, client: Client, arguments: list[bytes]) -> None:
     server.keyspace.dirty += 1
     server.propagation.rewrite_as([arguments])
     client.reply.ok()
+
+
+def report_flush(server: Server, client: Client, command: str, deleted: int, unit: str = "keys") -> None:
+    """Name the sender of a flush in the log, and in the history of the append-only file."""
+    script_caller = gateway_of(server).caller if server.scripts.is_running() else None
+    sender = client if script_caller is None else script_caller
+    if sender.id == 0:
+        # The node replays a file, or the writes of a slot migration.
+        return
+    via = "script" if script_caller is not None else "transaction" if server.call_depth > 1 else ""
+    if sender.flags & PRIMARY != 0:
+        via = "primary"
+    name = sender.name.decode(errors="replace")
+    user = "" if sender.user is None else sender.user.name.decode(errors="replace")
+    database = int(client.database.index)
+    if server.aof.is_timed:
+        server.aof.append(encode_flush(Flush(command, database, deleted, sender.id, sender.address, name, user, via)))
+    names = "" if server.config.hide_user_data_from_log else f" name={quoted(name)} user={quoted(user)}"
+    origin = f"id={sender.id} addr={sender.address}{names} db={database}" + (f" via={via}" if via else "")
+    server.log.notice(f"{command} deletes {deleted} {unit} (request from {origin})")
 
 
 def _check_mode(arguments: list[bytes]) -> None:

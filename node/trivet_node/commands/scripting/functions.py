@@ -19,6 +19,7 @@ from trivet_node.command import (
 )
 from trivet_node.commands.arguments import option
 from trivet_node.commands.documentation import help_
+from trivet_node.commands.keys.databases import report_flush
 from trivet_node.commands.scripting.eval import FLAGS, check_key_count
 from trivet_node.commands.scripting.scripts import kill_running
 from trivet_node.persistence.dump import dump_libraries, is_intact, restore_libraries
@@ -95,6 +96,7 @@ def flush(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise CommandError(errors.subcommand_syntax("function", arguments[1]))
     if len(arguments) == 3 and option(arguments[2]) not in (b"ASYNC", b"SYNC"):
         raise CommandError(b"ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
+    report_flush(server, client, "FUNCTION FLUSH", len(server.scripts.libraries.libraries), "libraries")
     server.keyspace.lazyfree.freed_bytes += server.scripts.flush_libraries()
     server.keyspace.dirty += 1
     client.reply.ok()

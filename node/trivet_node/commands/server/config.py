@@ -13,7 +13,7 @@ from trivet_node.config.settings import SETTINGS
 from trivet_node.metrics.counters import Stats
 from trivet_node.server.config import apply_settings
 from trivet_node.server.connections import shared_events
-from trivet_node.server.persistence import aof
+from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.server.synchronous import driver as synchronous
 from trivet_wire import errors
@@ -137,6 +137,8 @@ def _apply(server: Server, values: dict[str, Any], before: dict[str, Any]) -> tu
     if failure is not None:
         _assign(server, before, changed)
         server.drivers.config.apply(changed)
+    elif "aof_history_seconds" in changed or "aof_history_max_size" in changed:
+        aof_history.apply_settings(server)
     return failure
 
 

@@ -45,6 +45,7 @@ def persistence_info(server: Server) -> Fields:
         ("aof_last_cow_size", str(aof.rewrites.last_copied_bytes)),
         *zero_fields("module_fork_in_progress module_fork_last_cow_size"),
         *_aof_fields(server),
+        *_history_fields(server),
         *_loading_fields(server),
     ]
 
@@ -61,6 +62,20 @@ def _aof_fields(server: Server) -> Fields:
         ("aof_buffer_length", str(aof.buffer_bytes)),
         ("aof_pending_bio_fsync", flag(aof.is_syncing)),
         ("aof_delayed_fsync", str(aof.delayed_syncs)),
+    ]
+
+
+def _history_fields(server: Server) -> Fields:
+    """Return the fields that exist only with `aof-history-seconds`."""
+    history = server.aof.history
+    if server.config.aof_history_seconds == 0:
+        return []
+    return [
+        ("aof_history_enabled", flag(server.aof.is_timed)),
+        ("aof_history_since_ms", str(history.since_ms())),
+        ("aof_history_generations", str(len(history.generations))),
+        ("aof_history_size", str(history.size_bytes())),
+        ("aof_history_early_deletions", str(history.early_deletions)),
     ]
 
 

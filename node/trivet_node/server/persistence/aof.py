@@ -20,6 +20,8 @@ from typing import Final
 
 from trivet_node.keyspace.databases import new_staging_keyspace, replace_databases
 from trivet_node.metrics import latency
+from trivet_node.metrics.clock import is_wait_over
+from trivet_node.persistence import aof_marks
 from trivet_node.persistence.aof import (
     ALWAYS,
     BEGIN_FILE,
@@ -38,13 +40,15 @@ from trivet_node.persistence.aof import (
     WRITE,
     AofEffect,
 )
+from trivet_node.persistence.aof_history import ALIVE_EVERY_MS
 from trivet_node.persistence.aux_fields import NO_POINT, offset_annotation
 from trivet_node.scripting.libraries import LibrarySet
 from trivet_node.server.checks import set_check
+from trivet_node.server.persistence import aof_history
 from trivet_node.server.propagation import aof_point
 from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_wire.host.steps import declare_step
-from trivet_wire.units import US_PER_S
+from trivet_wire.units import MS_PER_S, US_PER_S
 
 _REWRITE_STARTED: Final = declare_step("rewrite: commands go to a new file, and the new base is incomplete")
 _REWRITE_ENDED: Final = declare_step("rewrite: the new base is in use")
@@ -89,6 +93,7 @@ def _perform(server: Server, effect: AofEffect) -> None:
         files.close()
     elif kind == BEGIN_FILE:
         server.propagation.selected = -1
+        aof_history.begin_file(server)
         record_point(server)
         flush(server)
     elif kind == EXIT:
@@ -127,6 +132,7 @@ def record_point(server: Server, is_final: bool = False) -> None:
     """
     if server.aof.is_recording():
         server.aof.record_point(aof_point(server, is_final))
+        server.aof.history.may_have_new_state = True
 
 
 def withdraw_point(server: Server) -> None:
@@ -149,6 +155,26 @@ def tick(server: Server) -> None:
         if not aof.is_rewrite_scheduled():
             server.log.notice(f"Starting automatic rewriting of AOF on {aof.growth()}% growth")
         start_rewrite(server)
+    _tend_history(server)
+
+
+def _tend_history(server: Server) -> None:
+    aof, history, now_ms = server.aof, server.aof.history, _now_ms(server)
+    if history.generations and is_wait_over(history.next_limit_ms, MS_PER_S, now_ms):
+        history.next_limit_ms = now_ms + MS_PER_S
+        server.drivers.aof.limit_generations()
+    if aof.is_timed and is_wait_over(history.next_alive_ms, ALIVE_EVERY_MS, now_ms):
+        aof_history.record_state(server)
+        record_alive(server)
+
+
+def record_alive(server: Server) -> None:
+    """Record that the file has all writes up to now, if it has. During a sync, that write could block the node."""
+    aof = server.aof
+    if aof.is_timed and aof.has_everything(False) and not aof.is_syncing:
+        aof.history.next_alive_ms = _now_ms(server) + ALIVE_EVERY_MS
+        aof.begin_times()
+        server.drivers.aof.write_alive()
 
 
 def must_postpone_rewrite(server: Server) -> bool:
@@ -206,6 +232,7 @@ def switch_off(server: Server) -> None:
     """End the append-only file: CONFIG SET appendonly no. The files stay."""
     if server.aof.state == OFF:
         return
+    aof_history.end(server, aof_marks.SETTING)
     flush_and_sync(server)
     _carry_out(server, server.aof.close())
     if server.replication.backlog is not None:
@@ -216,6 +243,13 @@ def switch_off(server: Server) -> None:
 def close_unchanged(server: Server) -> None:
     """Close the files without writing the buffer, because the start has failed."""
     _carry_out(server, server.aof.close())
+
+
+def prepare_restart(server: Server) -> None:
+    """Complete the files for the history. Call this while the data and the replication offset are the old ones."""
+    if server.aof.is_timed:
+        aof_history.end(server, aof_marks.SYNCHRONIZATION)
+        flush_and_sync(server)
 
 
 def restart(server: Server, snapshot: str) -> None:
@@ -283,6 +317,7 @@ def finish(server: Server, is_forced: bool) -> bool:
         return False
     if aof.state == ON:
         server.log.notice("Calling fsync() on the AOF file.")
+        aof_history.end(server, aof_marks.SHUTDOWN)
         record_point(server, is_final=True)
         flush_and_sync(server)
         if aof.data_at_risk() and not is_forced:
@@ -291,6 +326,12 @@ def finish(server: Server, is_forced: bool) -> bool:
             return False
     _carry_out(server, aof.stop_rewrite())
     return True
+
+
+def continue_after_finish(server: Server) -> None:
+    """Call this if the node does not end after finish()."""
+    if not server.aof.is_timed:
+        aof_history.begin(server, aof_marks.START, _now_ms(server))
 
 
 def _now_ms(server: Server) -> int:
@@ -312,6 +353,8 @@ def _write(server: Server) -> None:
     aof = server.aof
     if server.debug.aof_flush_sleep_us:
         server.drivers.process.sleep(server.debug.aof_flush_sleep_us / US_PER_S)
+    if aof.is_timed:
+        aof_history.stamp(server)
     if aof.has_point() and server.role.is_replica and server.replication.can_resume:
         # The file has the effects of the primary's stream, not its bytes. So their end must be recorded.
         aof.append(offset_annotation(server.replication))

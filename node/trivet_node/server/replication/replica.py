@@ -61,6 +61,7 @@ def replace_dataset(
     """
     libraries = load_libraries(server, reader)
     server.log.notice("MASTER <-> REPLICA sync: Flushing old data")
+    aof.prepare_restart(server)
     replace_databases(server.keyspace, keyspace)
     server.scripts.libraries = libraries
     receipts.load(server, reader.aux_fields)
