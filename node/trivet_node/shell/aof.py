@@ -296,7 +296,9 @@ class AofFiles(AofControl):
         """Create the folder if it is missing, and read its manifest. Raises OSError and AofError."""
         config = self._server.config
         directory = self._disk.absolute(config.appenddirname)
-        self._disk.make_directory(directory)
+        if not self._disk.is_directory(directory):
+            self._disk.make_directory(directory)
+            self._disk.sync_directory(directory.parent)
         path = directory / f"{config.appendfilename}.manifest"
         if directory != self._directory and self._disk.claim_shared(path):
             raise AofError(f"Another node uses the append-only file {path}. Set another dir or appenddirname.")

@@ -217,3 +217,10 @@ def test_a_snapshot_that_only_records_the_history_gives_way_to_save(simulate):
     assert system.call(primary, "SAVE") == b"OK"
     system.expect(lambda: not primary.server.snapshots.in_progress, "its end")
     assert not primary.server.snapshots.lacks_history
+
+
+def test_a_new_directory_survives_a_power_failure(world):
+    node = world.start(appendfsync="always")
+    node.run("SET a 1")
+    node.lose_power(loses_all_unsynced=True)
+    assert node.restart().call("DBSIZE") == 1
