@@ -81,6 +81,28 @@ def test_redis_server_and_a_node_use_the_same_folder(tmp_path: Path, preamble: s
         assert node.call("DEBUG", "DIGEST") == digest
 
 
+def test_redis_server_reads_each_generation_of_a_history(tmp_path: Path) -> None:
+    require_redis_server()
+    with start_trivet_node(tmp_path, *OPTIONS, "--aof-history-seconds", "3600") as node:
+        write_values(node, 1)
+        earlier = node.call("DEBUG", "DIGEST")
+        rewrite(node)
+        with socket.create_connection(node.address, 10) as connection:
+            # The name needs an annotation of several lines.
+            send_requests(connection, [[b"CLIENT", b"SETNAME", b"\"'*" * 500], [b"FLUSHALL"]])
+        write_values(node, 2)
+        current = node.call("DEBUG", "DIGEST")
+        node.stop()
+        check_folder(node)
+        files = node.directory / "appendonlydir"
+        for digest in (current, earlier):
+            with start_redis_server(tmp_path, *OPTIONS, "--dir", str(node.directory)) as redis:
+                assert redis.call("DEBUG", "DIGEST") == digest
+            shutil.copy(files / "appendonly.aof.1.history", files / "appendonly.aof.manifest")
+        node.start()
+        assert node.call("DEBUG", "DIGEST") == earlier
+
+
 class Writer(threading.Thread):
     """Writes numbered keys, and records the last number that the node has acknowledged."""
 

@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, running, server_of, upgrade
-from tests.releases.versions import RELEASES, cases, install
+from tests.releases.versions import CHECKOUT, RELEASES, cases, install
 from tests.support.manual import Shell, examples
 from tests.support.processes import call, wait_until
 from tests.support.servers import info
@@ -81,6 +81,25 @@ def test_an_append_only_file_and_users(name, tmp_path):
         node.kill()
         upgrade(node)
         assert replies(node.port, reads) == before
+
+
+def test_the_last_release_starts_with_a_history(tmp_path):
+    node = server_of(CHECKOUT, "node", tmp_path, "appendonly yes")
+    new = node.command = [*node.command, "--aof-history-seconds", "3600"]
+    old = [*install(RELEASES[-1]).trivet, *new[-4:-2]]
+    reads = []
+    with running(node):
+        for tag, command in (("new", old), ("old", new)):
+            node.call("BGREWRITEAOF")
+            wait_until(lambda: info(node, "persistence")["aof_rewrite_in_progress"] == "0", TIMEOUT_S, "the rewrite")
+            node.call("FUNCTION", "FLUSH")
+            reads += fill(node.port, tag)
+            before = replies(node.port, reads)
+            node.stop()
+            node.command = command
+            node.start()
+            assert replies(node.port, reads) == before
+        assert info(node, "persistence")["aof_history_generations"] == "1"
 
 
 def test_the_folder_of_trivet_up(release, tmp_path):

@@ -189,3 +189,12 @@ def _publishing_cases(scale: float) -> list[Case]:
         for subscribers, deep, shallow in _SUBSCRIBERS
         for pipeline, requests in ((16, deep), (1, shallow))
     ]
+
+
+def history_cases(scale: float) -> list[Case]:
+    """Return writes to a cluster node with an append-only file. Its history costs most if each burst has one write."""
+    words = tuple(_STRINGS["SET"].split())
+    return [
+        Case("SET", words, clients, pipeline, int(requests * scale), "nothing", setup="cluster")
+        for clients, pipeline, requests in ((1, 1, 30_000), (50, 1, 100_000), (50, 16, 800_000))
+    ]

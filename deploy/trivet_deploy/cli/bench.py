@@ -18,7 +18,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from trivet_deploy.bench import proxy_crowd
-from trivet_deploy.bench.cases import FULL_CACHE, Case, leading_cases, standard_cases
+from trivet_deploy.bench.cases import FULL_CACHE, Case, history_cases, leading_cases, standard_cases
 from trivet_deploy.bench.clients import bench_clients
 from trivet_deploy.bench.delays import WORKS, Work, measure_delays
 from trivet_deploy.bench.documents import QUICK_SIZES, SIZES, bench_documents
@@ -83,6 +83,7 @@ class _Program:
 @click.option("--delays", is_flag=True, help="Compare how long large requests and snapshots delay other clients.")
 @click.option("--sync", is_flag=True, help="Compare synchronous replication with asynchronous, and with WAIT on peers.")
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
+@click.option("--history", is_flag=True, help="Compare writes with and without the history of the append-only file.")
 @click.option("--clients", is_flag=True, help="Compare the CPU time of trivet_client with other client libraries.")
 @click.option("--embedded", is_flag=True, help="Measure the start and the commands of embedded servers, and fakeredis.")
 @click.option(
@@ -141,6 +142,7 @@ def bench(
     peaks: bool = False,
     delays: bool = False,
     receipts: bool = False,
+    history: bool = False,
     large: bool = False,
     nodes: str = REAL_SIZES,
     simulated_nodes: str = SIMULATED_SIZES,
@@ -172,7 +174,7 @@ def bench(
         elif clients:
             figures = bench_clients(rounds, only, quick, console)
         else:
-            programs = _programs(python, () if silence or peaks else peers, interpreted)
+            programs = _programs(python, () if silence or peaks or history else peers, interpreted)
             builds = {program.name: program.build for program in programs}
             wanted = {
                 _bench_libraries: libraries,
@@ -182,6 +184,7 @@ def bench(
                 _bench_delays: delays,
                 _bench_replication: sync,
                 _bench_receipts: receipts,
+                _bench_history: history,
                 _bench_hit_rates: hit_rates,
                 _bench_memory: memory,
                 _bench_proxy: proxy,
@@ -255,6 +258,20 @@ def _bench_replication(options: Options, programs: list[_Program], console: Cons
 
 def _bench_receipts(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
     return bench_receipts(options.python, options.rounds, _QUICK_SCALE if options.quick else 1.0, options.only, console)
+
+
+def _bench_history(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    cases = [case for case in history_cases(_QUICK_SCALE if options.quick else 1.0) if options.only in case.name]
+    _require(cases, options.only)
+    node = programs[0]
+    nodes = [
+        attrs.evolve(node, name=name, command=[*node.command, "--aof-history-seconds", seconds])
+        for name, seconds in (("history", "3600"), ("no history", "0"))
+    ]
+    samples = _run_group(cases, nodes, options.rounds, console)
+    summaries = summarize(samples, *[each.name for each in nodes])
+    console.print(speed_table(summaries, f"{node.build} node with and without history, {options.rounds} rounds"))
+    return {"summary": [attrs.asdict(row) for row in summaries], "samples": [attrs.asdict(each) for each in samples]}
 
 
 def _bench_libraries(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:

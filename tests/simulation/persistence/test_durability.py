@@ -108,6 +108,7 @@ class History:
             "appendfsync": self.rng.choice(("everysec", "no")),
             "aof_use_rdb_preamble": "yes" if self.rng.random() < 0.6 else "no",
             "aof_timestamp_enabled": "yes" if self.rng.random() < 0.3 else "no",
+            "aof_history_seconds": 5 * (self.world.seed % 2),
             "replica_recovery_wait": 0,
             "rdbcompression": "no",
         }

@@ -55,8 +55,8 @@ class Launcher:
         return self.folder / f"node-{self.port + number}"
 
     def commands_file(self, number):
-        (path,) = self.home(number).glob("appendonlydir/*.incr.aof")
-        return path
+        manifest = self.home(number) / "appendonlydir/appendonly.aof.manifest"
+        return manifest.with_name(manifest.read_text().splitlines()[-1].split()[1])
 
 
 def checked(done, status):

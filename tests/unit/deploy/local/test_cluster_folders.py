@@ -8,7 +8,7 @@ import pytest
 
 from trivet_deploy.local.launcher import known, members, renames
 from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.folders import write_configuration
+from trivet_deploy.local.launcher.folders import config_path, write_configuration
 from trivet_deploy.local.launcher.plan import Options, PlanError, Shape, check_ports, make_plan, on_ports
 from trivet_deploy.local.launcher.reconfiguration import reconfigure
 
@@ -104,3 +104,15 @@ def test_a_moved_cluster_is_found_by_its_new_port_only(folder: Path) -> None:
 def test_ports_for_tls_must_not_overlap_others() -> None:
     with pytest.raises(PlanError, match="TLS of node-7000 and sentinel-7100 both need port 7100"):
         check_ports(make_plan(PLAN.shape, ALL, [7100], Options(tls=True)))
+
+
+def test_only_new_clusters_get_a_history(folder: Path) -> None:
+    line = "aof-history-seconds 3600\n"
+    paths = [config_path(folder, node) for node in PLAN.nodes]
+    for path in paths:
+        assert line in path.read_text()
+        path.write_text(path.read_text().replace(line, ""))
+    paths[0].unlink()
+    for node, path in zip(PLAN.nodes, paths, strict=True):
+        write_configuration(folder, node, PLAN)
+        assert "aof-history" not in path.read_text()
