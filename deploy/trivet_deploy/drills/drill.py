@@ -19,7 +19,7 @@ from trivet_deploy.drills.replicated_store import ReplicatedStore
 from trivet_deploy.drills.rivals import watch_rivals
 from trivet_deploy.drills.roles import RoleObserver
 from trivet_deploy.drills.scenarios import Scenario
-from trivet_deploy.drills.targets.target import Target
+from trivet_deploy.drills.targets.target import GroupTarget, Target
 from trivet_deploy.drills.workers.load import run_workers
 from trivet_deploy.drills.workers.store import ClientStore
 from trivet_deploy.errors import LocalServerError
@@ -129,9 +129,11 @@ async def _read_state(faults: Faults, recorder: Recorder) -> None:
 
 
 async def _read(target: Target, recording: Recording) -> None:
+    # 16,384 writes take seconds. They would keep the user's own node down, and delay an application's requests.
+    tries_each_slot = target.is_cluster and isinstance(target, GroupTarget) and recording.application is None
     # A new client knows no connection that a fault has broken.
     async with target.client(_NAMED) as client:
-        await read_final_state(client, recording, _READ_TIMEOUT_S, target.is_cluster)
+        await read_final_state(client, recording, _READ_TIMEOUT_S, tries_each_slot)
 
 
 async def _remove_own_keys(target: Target) -> None:

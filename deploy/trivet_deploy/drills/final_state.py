@@ -1,11 +1,12 @@
 """Reads the state of the servers after a drill, and removes the drill's keys."""
 
 from collections.abc import Callable, Sequence
+from itertools import pairwise, starmap
 
 import trio
 
 from trivet_client import BaseClient
-from trivet_deploy.drills.keys import one_key_per_slot
+from trivet_deploy.drills.keys import one_key_per_range
 from trivet_deploy.drills.recording import Recording, Value
 from trivet_deploy.histories.operations import Kind
 from trivet_wire.connection import Reply
@@ -15,24 +16,24 @@ _BATCH = 1000
 
 
 async def read_final_state(
-    client: BaseClient[bytes], recording: Recording, timeout_s: float, is_cluster: bool = True
+    client: BaseClient[bytes], recording: Recording, timeout_s: float, tries_each_slot: bool = True
 ) -> None:
     """Fill in the final values and the unserved slots of a recording.
 
     After `timeout_s` seconds without a success, the other slots count as unserved, and the other keys as unreadable.
-    Without a cluster, one write stands for all slots.
+    Unless it `tries_each_slot`, one write stands for each range of slots that has one owner, or none.
     """
     recording.unserved_slots = list(range(SLOT_COUNT))
+    first_slots = tuple(range(SLOT_COUNT) if tries_each_slot else (first for first, _ in client.topology.ranges))
+    ranges = starmap(range, pairwise((*first_slots, SLOT_COUNT)))
     # On a busy machine this takes long, so it comes before the time limit.
-    keys = one_key_per_slot(recording.key_prefix) if is_cluster else [f"{recording.key_prefix}slot:0"]
+    keys = list(zip(one_key_per_range(recording.key_prefix, first_slots), ranges, strict=True))
     with trio.move_on_after(timeout_s) as limit:
 
         def extend_limit() -> None:
             limit.deadline = trio.current_time() + timeout_s
 
         await _check_slots(client, recording, keys, extend_limit)
-        if not is_cluster and 0 not in recording.unserved_slots:
-            recording.unserved_slots = []
         await _read_values(client, recording, extend_limit)
 
 
@@ -48,15 +49,16 @@ async def remove_keys(client: BaseClient[bytes], prefix: str) -> None:
 
 
 async def _check_slots(
-    client: BaseClient[bytes], recording: Recording, keys: Sequence[str], on_success: Callable[[], None]
+    client: BaseClient[bytes], recording: Recording, keys: Sequence[tuple[str, range]], on_success: Callable[[], None]
 ) -> None:
-    """Write `keys`, one in each slot. Leave only the slots with an error in `unserved_slots`."""
+    """Write `keys`, each of which stands for some slots. Leave only the slots with an error in `unserved_slots`."""
     for start in range(0, len(keys), _BATCH):
+        batch = keys[start : start + _BATCH]
         async with client.pipeline() as pipeline:
-            for key in keys[start : start + _BATCH]:
+            for key, _ in batch:
                 pipeline.set(key, b"served", ex=60)
             results = await pipeline.execute(raise_on_error=False)
-        served = {slot for slot, result in enumerate(results, start) if result is True}
+        served = {slot for (_, slots), result in zip(batch, results, strict=True) if result is True for slot in slots}
         recording.unserved_slots = [slot for slot in recording.unserved_slots if slot not in served]
         if served:
             on_success()

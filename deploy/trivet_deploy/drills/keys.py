@@ -1,10 +1,11 @@
 """Names of keys in chosen slots."""
 
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import count
 
-from trivet_wire.slots import SLOT_COUNT, key_slot
+from trivet_wire.slots import key_slot
 
 
 def keys_between(prefix: str, slots: tuple[int, int]) -> Iterator[str]:
@@ -17,11 +18,11 @@ def keys_between(prefix: str, slots: tuple[int, int]) -> Iterator[str]:
 
 
 @cache
-def one_key_per_slot(prefix: str = "") -> Sequence[str]:
-    """Return a key for each slot, in the order of the slots. The first call takes almost a second."""
+def one_key_per_range(prefix: str, first_slots: tuple[int, ...]) -> Sequence[str]:
+    """Return a key for each range of slots. `first_slots` ascend from 0. With all slots, this takes a second."""
     keys: dict[int, str] = {}
     numbers = count()
-    while len(keys) < SLOT_COUNT:
+    while len(keys) < len(first_slots):
         key = f"{prefix}slot:{next(numbers)}"
-        keys.setdefault(int(key_slot(key.encode())), key)
-    return tuple(keys[slot] for slot in range(SLOT_COUNT))
+        keys.setdefault(bisect_right(first_slots, key_slot(key.encode())), key)
+    return tuple(key for _, key in sorted(keys.items()))

@@ -5,8 +5,11 @@ from contextlib import nullcontext
 import pytest
 import trio
 
+from trivet_client.topology import Shard, Topology
 from trivet_deploy.drills.final_state import read_final_state
 from trivet_deploy.drills.recording import Recording
+from trivet_wire.addresses import Address
+from trivet_wire.slots import key_slot
 
 
 class SlowClient:
@@ -30,3 +33,16 @@ async def test_the_timeout_begins_again_with_each_success(autojump_clock, delay_
     recording = Recording("kill-primary", "processes", 1, [(0, 16383)])
     await read_final_state(SlowClient(delay_s), recording, timeout_s=20)
     assert len(recording.unserved_slots) == unserved
+
+
+async def test_one_write_for_each_range_finds_slots_without_an_owner():
+    class ClientWithGap(SlowClient):
+        shard = Shard(Address("node", 1))
+        topology = Topology((shard,) * 100 + (None,) * 2 + (shard,) * 16282)
+
+        def set(self, key, *_arguments, **_options):
+            self._replies.append(self.topology.owners[key_slot(key.encode())] is not None)
+
+    client, recording = ClientWithGap(0), Recording("kill-primary", "processes", 1, [(0, 16383)])
+    await read_final_state(client, recording, timeout_s=600, tries_each_slot=False)
+    assert (client._replies, recording.unserved_slots) == ([True, False, True], [100, 101])

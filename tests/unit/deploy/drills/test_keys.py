@@ -2,7 +2,7 @@
 
 from itertools import islice
 
-from trivet_deploy.drills.keys import keys_between, one_key_per_slot
+from trivet_deploy.drills.keys import keys_between, one_key_per_range
 from trivet_wire.slots import key_slot
 
 
@@ -13,4 +13,4 @@ def test_keys_for_a_range_of_slots_stay_inside_it_and_differ() -> None:
 
 
 def test_there_is_one_key_for_each_slot() -> None:
-    assert [key_slot(key.encode()) for key in one_key_per_slot()] == list(range(16384))
+    assert [key_slot(key.encode()) for key in one_key_per_range("", tuple(range(16384)))] == list(range(16384))
