@@ -17,7 +17,7 @@ _CLIENTS = {
     "redigo": ("go run {}.go", ["redigo"]),
     "redis-py": ("python {}.py", []),
 }
-# A broken application never recovers, so its drill waits for the whole limit. A twin has time for a stalled machine.
+# If an application never recovers, its drill waits for the whole limit. A twin has time for a stalled machine.
 _LIMITS = {"broken": "--recovery-timeout 5", "mended": "--probe-timeout 60"}
 _ROW = re.compile(r"^\| `(.+?)` \| (.+?) \| .+? \| `(.+?)` \| `(.+?)` \|$", re.MULTILINE)
 
@@ -57,7 +57,9 @@ def check_pair(pair, seed, tmp_path):
 def _drill(pair, twin, seed, directory):
     directory.mkdir()
     options = ["--run", _CLIENTS[pair.client][0].format(twin), "--seed", str(seed), "--report", str(directory)]
-    command = f"trivet drill {pair.options} {_LIMITS[twin]} {shlex.join(options)}; echo $?"
+    # The drill ends by itself if the application exits, or if it recovers and only its check fails.
+    limit = "" if pair.cause in ("exited", "repeated-write") else _LIMITS[twin]
+    command = f"trivet drill {pair.options} {limit} {shlex.join(options)}; echo $?"
     # SIGTERM keeps `go run` from removing its temporary files.
     output = run_block(command, GALLERY / pair.directory, check=False, GOTMPDIR=directory, **GO_VARIABLES)
     (directory / "drill.log").write_text(output)

@@ -167,7 +167,9 @@ class Watcher:
         wait = self.record.wait
         if wait is not None and wait.faulty_ports and (missing := missing_activities(self.record.expected, wait)):
             # If the application comes to the node that has returned, that tells the cause of its failure.
-            await self._until(lambda now: needs_faulty_node(missing[0], wait, now), _RETURN_S)
+            has_come = partial(needs_faulty_node, missing[0], wait)
+            if not await self._until(has_come, _RETURN_S) and not missing[0].stuck_at:
+                await self._until(lambda now: has_come(now) or missing[0].id not in _unanswered(now), self._timeout_s)
         self.record.final = await self._ask()
 
     def _expect(self, ports: Collection[int | None]) -> None:
@@ -202,14 +204,18 @@ class Watcher:
         active = partial(_active, since_s=first.time_s, with_pings=with_pings)
         await self._until(lambda now: bool(active(now)), self._timeout_s)
         await self._until(lambda now: active(now).keys() >= awaited, _PATIENCE_S)
+        # If a server is slow to reply, the application has not paused.
+        await self._until(lambda now: active(now).keys() >= _unanswered(now), self._timeout_s)
         return active(self._summary)
 
     async def _until(self, holds: Callable[[Summary], bool], timeout_s: float) -> bool:
-        deadline = trio.current_time() + timeout_s
+        """Only the planned pauses count as time, because the application cannot act while the machine stalls."""
+        waited_s = 0.0
         while not holds(await self._ask()):
-            if self._has_exited() or trio.current_time() > deadline:
+            if self._has_exited() or waited_s > timeout_s:
                 return False
             await trio.sleep(_INTERVAL_S)
+            waited_s += _INTERVAL_S
         return True
 
     async def _ask(self, order: Callable[[], Summary] | None = None) -> Summary:
@@ -269,6 +275,11 @@ def _active(summary: Summary, since_s: float, with_pings: bool = False) -> dict[
     ]
     with_data = [each for each in found if each.work is not Work.PINGS]
     return {each.id: each for each in with_data or (found if with_pings else [])}
+
+
+def _unanswered(summary: Summary) -> set[ActivityId]:
+    """Return the activities to which a server owes a reply."""
+    return {each.id for each in summary.activities if each.stuck_at and each.work is not Work.PINGS}
 
 
 def _uses(activity: Activity, ports: Collection[int | None]) -> bool:

@@ -70,11 +70,17 @@ def consume():
     while True:
         client.blpop("jobs", 1)
 
-for part in (listen, consume):
-    threading.Thread(target=retried, args=[part], daemon=True).start()
-subscribed.wait()
+# The drill does not wait for a part that starts late, so the part that decides the verdict comes first.
+writer = client
+if mode == "plain":
+    writer = client.client()
+    writer.rpush("orders", "first")
+threading.Thread(target=retried, args=[listen], daemon=True).start()
+if mode != "plain":
+    subscribed.wait()
+threading.Thread(target=retried, args=[consume], daemon=True).start()
 for number in itertools.count():
-    retried(lambda: client.rpush("orders", number))
+    retried(lambda: writer.rpush("orders", number))
     time.sleep(0.05)
 """
 
@@ -94,14 +100,18 @@ def test_the_shop_passes_the_drill_of_the_documentation(project):
     (block,) = examples("docs/testing.md", "sh", "Drill your application")
     directory, command = block.removeprefix("cd ").split("\n", 1)
     shutil.copytree(ROOT / directory, project.folder, dirs_exist_ok=True)
-    status, output, case = run(project, f"{command.strip()} --probe-timeout 60")
+    status, output, case = run(project, f"{command.strip()} --probe-timeout 60 --down-after-ms 4000")
     assert status == 0, output
     assert [each.tag for each in case] == ["system-out"]
     findings = json.loads(next(project.folder.glob("drills/*.json")).read_text())
     application = findings["recording"]["application"]
     assert application["check"]["status"] == 0
     assert max(each["ended_s"] - each["started_s"] for each in application["probes"]) > 0.3, "no probe met the fault"
-    returned_s = findings["recording"]["roles"][-1]["time_s"]
+    (killed,) = [each for each in findings["recording"]["events"] if each["text"] == "killed"]
+    roles = [each for each in findings["recording"]["roles"] if each["process"] == killed["source"]]
+    returned_s = next(
+        each["time_s"] for each in roles if each["role"] == "replica" and each["time_s"] > killed["time_s"]
+    )
     assert application["probes"][-1]["ended_s"] > returned_s > findings["recording"]["ended_s"]
     assert findings["double_primaries"] == []
     assert "GET /carts/ada" in (project.folder / "drills/index.html").read_text()

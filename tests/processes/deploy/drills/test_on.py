@@ -46,7 +46,7 @@ def up(directory, *options):
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory):
-    with up(tmp_path_factory.mktemp("on"), "--no-cluster", "--proxy", "--sync", "--down-after-ms", "3000") as started:
+    with up(tmp_path_factory.mktemp("on"), "--no-cluster", "--proxy", "--sync", "--down-after-ms", "5000") as started:
         with client_of(find(None, started).state.plan.proxies[0].port) as client:
             client.mset(DATA)
         yield started
@@ -137,7 +137,7 @@ def test_a_wrong_password(proxy):
 
 def test_a_running_application_that_stays_with_the_old_primary_fails(proxy):
     with client_of(proxy) as client, service(client.info("server")["tcp_port"]) as url:
-        output = drill(proxy, "kill-primary", "--yes", "--probe", url, "--timeout", "5", status=1)
+        output = drill(proxy, "kill-primary", "--yes", "--probe", url, "--recovery-timeout", "2", status=1)
     assert "probes failed" in output
 
 

@@ -254,12 +254,29 @@ def test_the_usual_pause_of_an_activity_is_no_outage():
     assert gaps == [Gap("reads", 1, 4, is_over=True), Gap("reads", 4, 6)]
 
 
+async def without_thread(function):
+    return function()
+
+
+async def test_an_activity_that_waits_for_a_slow_server_is_lasting(autojump_clock, nursery, monkeypatch):
+    async def writer():
+        while True:
+            watch = drill.connect(OLD, ("SET b 1", None))
+            await trio.sleep(9)
+            drill.talk(watch, ("", "+OK"))
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", without_thread)
+    drill = Drill(trio.current_time)
+    drill.connect(OLD, SUBSCRIBE)
+    nursery.start_soon(writer)
+    watcher = Watcher(drill, LAYOUT, Recorder(findings_of().recording), 60, lambda: False)
+    await watcher.choose_shard([OLD, OTHER], None, random.Random(1))
+    assert {each.work for each in watcher.record.expected} == {"writes", "subscription"}
+
+
 @pytest.mark.parametrize("period_s", [0.05, 7])
 @pytest.mark.parametrize("seed", range(3))
 async def test_the_drill_aims_at_what_the_application_keeps_doing(autojump_clock, nursery, monkeypatch, seed, period_s):
-    async def without_thread(function):
-        return function()
-
     async def application():
         drill.connect(OLD, SET, GET)
         while True:
