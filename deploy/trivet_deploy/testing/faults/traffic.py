@@ -345,6 +345,8 @@ class Watch:
         if name in _SUBSCRIBING or name in _UNSUBSCRIBING:
             channel = _subscription(words[1]) if name in _SUBSCRIBING and len(words) > 1 else None
             return _Request(name, now_s, channel, confirmations=len(words) - 1)
+        if name == b"receipts":
+            return _Request(b" ".join(words[:2]).lower(), now_s)
         place, flags = _FACTS.get(name, (None, []))
         if (work := _work_of(name, words, flags)) is None:
             return _Request(name, now_s)
@@ -402,7 +404,7 @@ class Watch:
         request = self._pending[0]
         if reply.startswith((b"-", b"!")):
             self._failed(request, reply)
-        elif request.command == b"receipts":
+        elif request.command in (b"receipts open", b"receipts resume"):
             self._has_session = True
         elif request.command == b"reset":
             self._channels.clear()

@@ -198,11 +198,12 @@ def test_a_write_that_is_sent_again_fails_only_with_the_check(drill):
     assert drill.findings(check=CommandRecord("false", 1, 9)).application.cause == "repeated-write"
 
 
-def test_writes_with_receipts_are_not_counted_as_sent_again(drill):
-    watch = drill.connect(OLD, ("RECEIPTS OPEN", "+id"), ("RECEIPTS ACK 0", None), SET, ("INCR b", None))
+@pytest.mark.parametrize(("words", "resent"), [("OPEN", {}), ("BOOKMARKS BUSY", {"INCR b": 1})])
+def test_only_writes_without_receipts_count_as_sent_again(drill, words, resent):
+    watch = drill.connect(OLD, (f"RECEIPTS {words}", "+id"), ("RECEIPTS ACK 0", None), SET, ("INCR b", None))
     watch.ended(by_client=False)
     drill.connect(NEW, ("INCR b", ":1"))
-    assert (drill.summary().unanswered, drill.summary().resent) == (1, {})
+    assert (drill.summary().unanswered, drill.summary().resent) == (1, resent)
 
 
 def test_only_the_application_counts(drill):
