@@ -12,6 +12,7 @@ All methods block, and raise LocalServerError.
 import json
 import re
 import shlex
+import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -287,6 +288,9 @@ def _run(command: Sequence[str], timeout_s: float = 2 * _GRACE_S, *, check: bool
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise LocalServerError(f"`{shlex.join(command)}` has failed: {error}") from error
+    if -done.returncode in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        # A signal to our process group also hits a child that has not yet got its session.
+        return _run(command, timeout_s, check=check)
     if check and done.returncode:
         raise LocalServerError(f"`{shlex.join(command)}` has failed: {done.stderr.strip()}")
     return done.stdout
