@@ -46,6 +46,15 @@ def interrupt_delayed() -> Iterator[None]:
             signal.raise_signal(arrived[0])
 
 
+def start_without_signals(thread: threading.Thread) -> None:
+    """Start a thread that blocks all signals, so that it cannot take those that `trivet run` passes on."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    try:
+        thread.start()
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
 async def _call_on_each(signals: AsyncIterator[int], react: Callable[[], None]) -> None:
     async for _ in signals:
         react()

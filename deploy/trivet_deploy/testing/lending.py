@@ -9,7 +9,6 @@ import contextlib
 import json
 import os
 import secrets
-import signal
 import socket
 import threading
 from typing import Final, Self
@@ -21,6 +20,7 @@ from trivet_deploy.local.launcher import temporary
 from trivet_deploy.local.launcher.state import ClusterState
 from trivet_deploy.local.supervisor.processes import ProcessId
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.signals import start_without_signals
 from trivet_deploy.testing.group import ServerGroup, plan_of, processes_of
 from trivet_deploy.testing.standalone import LocalSentinels
 
@@ -48,12 +48,7 @@ class Lender:
     def __enter__(self) -> Self:
         listener = socket.create_server((LOOPBACK, 0))
         self._port = listener.getsockname()[1]
-        # Threads inherit the mask. Without it, they would get the signals that `trivet run` passes on to its command.
-        mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-        try:
-            threading.Thread(target=self._accept, args=(listener,), name="trivet-lender", daemon=True).start()
-        finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        start_without_signals(threading.Thread(target=self._accept, args=[listener], name="trivet-lender", daemon=True))
         return self
 
     def __exit__(self, *_: object) -> None:

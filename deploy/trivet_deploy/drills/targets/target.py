@@ -30,7 +30,6 @@ class Ability(Flag):
     LINKS       links between single processes that can be cut or slow, also in one direction
     DISK        a disk that can be full for one process
     CLOCK       a clock for each process
-    SYNC        synchronous replication
     REPLICAS    a replica for each primary
     FAILOVER    replicas, and enough sentinels or other primaries to vote for one
     MAJORITY    so many sentinels that a majority remains without one of them
@@ -44,7 +43,6 @@ class Ability(Flag):
     LINKS = auto()
     DISK = auto()
     CLOCK = auto()
-    SYNC = auto()
     REPLICAS = auto()
     FAILOVER = auto()
     MAJORITY = auto()

@@ -10,7 +10,6 @@ import contextlib
 import json
 import logging
 import secrets
-import signal
 import threading
 from collections.abc import Iterator
 from http import HTTPStatus
@@ -22,6 +21,7 @@ import msgspec
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.signals import start_without_signals
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.remote.control import Control, Json
 from trivet_deploy.testing.remote.gateway import Gateway, Published
@@ -51,12 +51,7 @@ def faults_served(group: BreakableGroup, address: Address, token: str) -> Iterat
     control = Control(group)
     site = _Site(control, address, token)
     thread = threading.Thread(target=lambda: asyncio.run(site.serve()), name="trivet-faults-http", daemon=True)
-    # The thread inherits the mask. Otherwise it would take signals that `trivet run` must pass on to its command.
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-    try:
-        thread.start()
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    start_without_signals(thread)
     try:
         yield f"http://{LOOPBACK if address.host == '0.0.0.0' else address.host}:{site.port.result()}/{token}"
     finally:
