@@ -18,7 +18,7 @@ from tests.support.tools import newer_server
 from trivet_client import Options
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 from trivet_deploy.drills.targets import running
-from trivet_deploy.drills.targets.controls import Fingerprint, find_up_server
+from trivet_deploy.drills.targets.controls import Fingerprint, _run, find_up_server
 from trivet_deploy.drills.targets.running import NotRestored, RunningTarget
 from trivet_deploy.drills.targets.survey import survey
 from trivet_deploy.errors import LocalServerError
@@ -293,3 +293,8 @@ def test_a_cluster_with_tls(tmp_path):
         tls = ("--tls", "--cacert", next(started.rglob("ca.crt")))
         assert "killed" in drill(plan.link_port(plan.nodes[0]), "kill-primary", "--yes", "--wait", *tls)
         assert not broken(started)
+
+
+def test_a_repair_that_a_signal_has_hit_runs_again(tmp_path):
+    script = 'if [ -e "$0" ]; then echo repaired; else : > "$0"; kill -TERM $$; fi'
+    assert _run(["sh", "-c", script, str(tmp_path / "tried")]) == "repaired\n"

@@ -11,7 +11,7 @@ from trivet_deploy.cli.drill_on import aimed_keys
 from trivet_deploy.drills.application.runner import Application
 from trivet_deploy.drills.drill import DrillOptions
 from trivet_deploy.drills.scenarios import SCENARIOS
-from trivet_deploy.drills.targets.controls import Container, Fingerprint, UpServer, _run, restart_obstacle
+from trivet_deploy.drills.targets.controls import Container, Fingerprint, UpServer, restart_obstacle
 from trivet_deploy.drills.targets.running import RunningKind, RunningTarget
 from trivet_deploy.drills.targets.safety import health_problems, lack_of_room, obstacle
 from trivet_deploy.drills.targets.survey import System
@@ -144,8 +144,3 @@ def test_options_that_do_not_fit(options, message):
     done = run_trivet("drill", "kill-primary", *options.split())
     assert done.returncode == 2
     assert message in done.stderr.lower()
-
-
-def test_a_repair_that_a_signal_has_hit_runs_again(tmp_path):
-    script = 'if [ -e "$0" ]; then echo repaired; else : > "$0"; kill -TERM $$; fi'
-    assert _run(["sh", "-c", script, str(tmp_path / "tried")]) == "repaired\n"
