@@ -4,8 +4,14 @@ import errno
 
 from tests.simulation.operating import KEY, between, demand, run_until_info, send
 from tests.support.documented_rules import documented_rules
+from trivet_deploy.admin.monitoring.health.quorum import lost_voter
+from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.admin.monitoring.sampling import sample_sentinel
+from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.selftest.tools import SimulatedRuntime
 from trivet_deploy.simulation.servers import SimulatedSentinel
+from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import as_dict
 
 REPLACING = (f"sentinel replace-lost-voters {GROUP} yes",)
@@ -19,6 +25,12 @@ def field_at(system, sentinel, name):
 
 def run_until_count(system, sentinel, name, count):
     assert system.world.run_until(lambda: len(field_at(system, sentinel, name)) == count, 10_000, 100), name
+
+
+def lost_voters(system, sentinel):
+    """Return what the health rule `lost-voter` finds on one sentinel."""
+    server = ServerConnection("", Address(sentinel.address, sentinel.port), runtime=SimulatedRuntime(system.operator))
+    return list(lost_voter(FleetSample(0, [], [system.operator.complete(sample_sentinel(server))])))
 
 
 def lose_file(sentinel, *lines):
@@ -46,8 +58,10 @@ def test_a_sentinel_without_its_file_votes_after_its_replacement(simulate):
     run_until_count(system, first, "non-voters", 1)
     run_until_count(system, first, "usable-voters", 2)
     assert field_at(system, first, "missing-voters") == [my_id]
+    assert my_id in lost_voters(system, first)[0]
     demand(system, first, "SENTINEL", "VOTERS", GROUP, "REPLACE", my_id, my_id)
     run_until_count(system, third, "usable-voters", 3)
+    assert lost_voters(system, third) == []
     first.kill()
     second.kill()
     second.start()

@@ -100,6 +100,8 @@ class SentinelSample(Sample):
 
     groups: Sequence[Mapping[str, str]] = ()
     without_quorum: Sequence[str] = ()
+    # SENTINEL RECORD of each group that is or was synchronous.
+    records: Sequence[Mapping[str, str]] = ()
 
 
 @attrs.define

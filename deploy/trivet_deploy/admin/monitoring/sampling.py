@@ -140,8 +140,9 @@ async def _ask_sentinel(server: ServerConnection) -> SentinelSample:
     names = [group["name"] for group in groups]
     replies = {
         asked: await server.call_all([("SENTINEL", asked, name) for name in names])
-        for asked in ("CKQUORUM", "REPLICAS", "SENTINELS", "TIMELINE")
+        for asked in ("CKQUORUM", "REPLICAS", "SENTINELS", "TIMELINE", "RECORD")
     }
+    records = [pairs(reply) for reply in replies.pop("RECORD") if reply and not isinstance(reply, ErrorReply)]
     timelines = [reply for reply in replies.pop("TIMELINE") if not isinstance(reply, ErrorReply)]
     lists = [reply for reply in (*replies["REPLICAS"], *replies["SENTINELS"]) if not isinstance(reply, ErrorReply)]
     return SentinelSample(
@@ -156,6 +157,7 @@ async def _ask_sentinel(server: ServerConnection) -> SentinelSample:
             if "s_down" in watched["flags"] or int(watched.get("last-ping-sent", 0)) > SILENCE_MAX_MS
         ),
         groups=groups,
+        records=records,
         without_quorum=[
             name for name, reply in zip(names, replies["CKQUORUM"], strict=True) if _is_error(reply, "NOQUORUM")
         ],

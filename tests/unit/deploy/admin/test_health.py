@@ -49,6 +49,7 @@ WEST, EAST = {"availability_zone": "west"}, {"availability_zone": "east"}
 WAITS = {"waits_for": "a:0", "wait_reason": "b:3 has an old copy", "wait_command": "CLUSTER FAILOVER FORCE"}
 WAITING_GROUP = {"name": "shard", "quorum": "2", "flags": "master,s_down", "waits-for": "a:0", "wait-reason": "why"}
 EXPIRY, SERIAL = "tls_{}_cert_expires_in_seconds".format, "tls_{}_cert_serial".format
+LOST_VOTER = {"members": "a:0", "missing-voters": "old", "non-voters": "new"}
 CANNOT_WRITE = {"sentinel_last_save_status": "err"}
 
 
@@ -92,6 +93,7 @@ FAULTS = [
     ("sync-starting", fleet(node(0, info={"sync_state": "starting", "sync_reason": "why"})), "on a:0: why"),
     ("one-copy", fleet(node(0, info=ACTIVE | {"sync_members": "1"})), "only a:0"),
     ("no-member", fleet(node(0, info=ACTIVE)), "b:3 is no member"),
+    ("lost-voter", fleet(sentinels="abc", records=[LOST_VOTER] * 3), "old is missing, and the sentinel new has"),
     ("open-bus", fleet(node(0, has_open_bus=True)), "bus of a:0"),
     ("no-primary", fleet(dead(1)), "slots 100-199"),
     ("no-primary", fleet(*map(dead, range(6))), "no primary"),
@@ -136,6 +138,8 @@ HARMLESS = {
     "valid certificates": fleet(node(0, info={EXPIRY("server"): "2000000", EXPIRY("ca"): "0", SERIAL("ca"): "none"})),
     "sentinels start failovers": fleet(node(3, flag="nofailover"), sentinels="abc"),
     "synchronous": fleet(node(0, info=ACTIVE), node(3, info=ACTIVE), sentinels="abc"),
+    "a spare sentinel": fleet(sentinels="abcd", records=[LOST_VOTER | {"missing-voters": ""}]),
+    "voters of an ended mode": fleet(sentinels="abc", records=[LOST_VOTER | {"members": ""}]),
     "only one zone": fleet(*(node(number, info=WEST) for number in range(6))),
     "two hosts behind one address": fleet(node(0, info={"host_id": "x"}), node(3, host="a", info={"host_id": "y"})),
     "a full cache": fleet(node(0, info=FULL | {"maxmemory_policy": "allkeys-lru"})),

@@ -24,6 +24,17 @@ def no_quorum(sample: FleetSample) -> Iterator[str]:
             yield f"sentinel {sentinel.address} reaches too few others for {', '.join(sentinel.without_quorum)}"
 
 
+def lost_voter(sample: FleetSample) -> Iterator[str]:
+    # A voter that is only down has no successor, and server_down() reports it.
+    found = {
+        f"the voter {record['missing-voters']} is missing, and the sentinel {record['non-voters']} has no vote"
+        for sentinel in sample.sentinels
+        for record in sentinel.records
+        if all(record.get(field) for field in ("members", "missing-voters", "non-voters"))
+    }
+    yield from sorted(found)
+
+
 def no_failover(sample: FleetSample) -> Iterator[str]:
     for primary in sample.owners:
         obstacles = [_obstacle(sample, replica) for replica in sample.replicas_of(primary)]

@@ -137,6 +137,12 @@ RULES: Final = (
         "If it lasts, check that the replica has replication-mode sync, and that most sentinels run.",
     ),
     Rule(
+        "lost-voter",
+        WARNING,
+        quorum.lost_voter,
+        "If the voter is gone or has lost its file, send one sentinel SENTINEL VOTERS NAME REPLACE OLD-ID NEW-ID.",
+    ),
+    Rule(
         "no-failover",
         WARNING,
         quorum.no_failover,
