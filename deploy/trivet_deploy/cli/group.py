@@ -28,16 +28,20 @@ _COMMANDS = {
     "pause": ("trivet_deploy.cli.control:pause", "Stop a server without closing its connections."),
     "resume": ("trivet_deploy.cli.control:resume", "Let a paused server continue."),
     "restart": ("trivet_deploy.cli.control:restart", "Start a server that has died, or again."),
+    "configure": ("trivet_deploy.cli.configure:configure", "Write the configuration files for one of three hosts."),
     "form": ("trivet_deploy.cli.form:form_command", "Form a cluster of running nodes on any hosts."),
     "cluster": ("trivet_deploy.cli.cluster:cluster", "Check a cluster, move slots, and add, replace or remove nodes."),
     "backup": ("trivet_deploy.cli.backup:backup", "Save all data of a cluster in a folder."),
-    "restore": ("trivet_deploy.cli.backup:restore", "Write a backup or RDB files into a cluster of any size."),
+    "restore": (
+        "trivet_deploy.cli.backup:restore",
+        "Write a backup, or the data of an earlier moment, into a cluster.",
+    ),
     "demo": ("trivet_deploy.cli.drill:demo", "Kill a primary of a cluster under load and watch the failover."),
     "drill": ("trivet_deploy.cli.drill:drill", "Break servers on purpose, and see what an application notices."),
     "simulate": ("trivet_deploy.cli.simulate:simulate", "Break simulated clusters with faults from seeds."),
     "hotkeys": ("trivet_deploy.cli.hotkeys:hotkeys", "Show the most used keys of a node or cluster."),
     "rdb": ("trivet_deploy.cli.files:rdb", "Check a snapshot, and show its largest keys."),
-    "aof": ("trivet_deploy.cli.files:aof", "Check an append-only file, and show its largest keys."),
+    "aof": ("trivet_deploy.cli.files:aof", "Check an append-only file, and show its largest keys or history."),
     "bench": ("trivet_deploy.cli.bench:bench", "Compare the speed of a node with redis-server."),
 }
 # main() handles these. They are here for `trivet --help`.

@@ -1,0 +1,176 @@
+"""docs/production.md in both forms, with Docker and with systemd. Hosts fail while an application writes."""
+
+import contextlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import time
+import uuid
+from pathlib import Path
+
+import pytest
+
+from tests.support.containers import IMAGE, docker, require_docker
+from tests.support.hosts import FORMS, PASSWORD, DockerHost, SystemdHost, build_systemd_image
+from tests.support.manual import ROOT, examples
+from tests.support.processes import wait_until
+from tests.support.promtool import find_promtool
+
+pytestmark = [pytest.mark.release, pytest.mark.docker, pytest.mark.timeout(1800)]
+
+CHECK, BACK_UP, RESTORE = examples("docs/production.md", "sh", "Check the system", "Back up", "Restore a backup")
+APPLICATION = Path(__file__).with_name("production_application.py").read_text()
+LIMIT_S = 180
+
+
+def note(text):
+    sys.stdout.write(f"{time.strftime('%X')} {text}\n")
+
+
+class System:
+    def __init__(self, form, hosts, application):
+        self.form, self.hosts, self._application = form, hosts, application
+
+    def call(self, *request):
+        """Call a method of the application. Raises ConnectionError, which wait_until() takes for "not yet"."""
+        self._application.stdin.write(json.dumps(request) + "\n")
+        self._application.stdin.flush()
+        answer = json.loads(self._application.stdout.readline())
+        if "error" in answer:
+            raise ConnectionError(answer["error"])
+        return answer["result"]
+
+    def primaries_on(self, host):
+        ports = (7001, 7002) if self.form == "cluster" else (7001,)
+        return sum(self.call("ask", host.name, port, "ROLE")[0] == "master" for port in ports)
+
+    def busiest_host(self):
+        return wait_until(lambda: max(self.hosts, key=self.primaries_on), LIMIT_S, "all nodes answer")
+
+    def wait_until_checked(self, host):
+        def is_ok():
+            output = host.run(f"{CHECK.strip()} --ignore replaced-data; echo passed", check=False)
+            note(output)
+            return "passed" in output.splitlines()
+
+        wait_until(is_ok, LIMIT_S, "the check passes")
+
+    def expect_service(self, without=None):
+        """Wait until all shards acknowledge new writes through each working host, and check all earlier writes."""
+        names = [host.name for host in self.hosts if host is not without]
+        before = self.call("counts", *names)
+
+        def has_advanced():
+            return all(now > then + 3 for then, now in zip(before, self.call("counts", *names), strict=True))
+
+        wait_until(has_advanced, LIMIT_S, "new writes")
+        assert self.damage(names[0]) == [0, 0]
+        note(f"served without {without and without.name}, after {sum(before)} writes")
+
+    def damage(self, name):
+        return wait_until(lambda: self.call("damage", name), LIMIT_S, "the data")
+
+    def expect_metric(self, host, pattern):
+        wait_until(lambda: re.search(pattern, self.call("metrics", host.name)), LIMIT_S, pattern)
+
+
+@pytest.fixture
+def system(form, kind, tmp_path):
+    require_docker()
+    if kind is SystemdHost:
+        build_systemd_image()
+    elif os.geteuid() != 0:
+        pytest.skip("the guide's commands need root")
+    network = f"trivet-{uuid.uuid4().hex[:8]}"
+    hosts = [kind(network, letter, tmp_path) for letter in "abc"]
+    with contextlib.ExitStack() as stack:
+        docker("network", "create", "--internal", network)
+        stack.callback(docker, "network", "rm", network)
+        # The first host is the one that the others look for, so it starts last.
+        for host in reversed(hosts):
+            stack.callback(host.remove)
+            stack.callback(lambda host=host: (tmp_path / f"{host.name}.log").write_text(host.logs()))
+            host.set_up(form)
+        command = ["docker", "run", "-i", "--name", network, "--network", network, "--no-healthcheck"]
+        command += ["--entrypoint", "python3", IMAGE, "-c", APPLICATION, form, PASSWORD, *(each.name for each in hosts)]
+        process = stack.enter_context(
+            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        )
+        stack.callback(docker, "rm", "--force", "--volumes", network)
+        yield System(form, hosts, process)
+
+
+def replace_first_host(system):
+    first, second, _ = system.hosts
+    first.set_link(is_up=False)
+    first.remove()
+    system.expect_service(without=first)
+    system.expect_metric(second, r'trivet_problems\{.*"server-down".*\} [1-9]')
+    first.set_up(system.form)
+    system.wait_until_checked(first)
+
+
+def cut_off_busiest_host(system):
+    host = system.busiest_host()
+    note(f"cutting off {host.name} with {system.primaries_on(host)} primaries")
+    host.set_link(is_up=False)
+    system.expect_service(without=host)
+    host.set_link(is_up=True)
+    system.wait_until_checked(host)
+
+
+def switch_off_busiest_host(system):
+    host = system.busiest_host()
+    note(f"switching off {host.name} with {system.primaries_on(host)} primaries")
+    host.switch_off()
+    system.expect_service(without=host)
+    host.switch_on()
+    system.wait_until_checked(host)
+
+
+def restart_a_node(system):
+    host = system.busiest_host()
+    host.run(host.RESTART)
+    system.wait_until_checked(host)
+    system.expect_service()
+
+
+def flush_and_restore(system):
+    host = min(system.hosts, key=system.primaries_on)
+    host.run("mkdir /var/backups/trivet/daily-old; touch -d '8 days ago' /var/backups/trivet/daily-old\n" + BACK_UP)
+    [backup] = host.run("ls /var/backups/trivet").split()
+    port = 7001 if system.form == "cluster" else 6379
+    system.call("flush", host.name)
+    assert system.damage(host.name)[0] > 0
+    host.run(f"BACKUP=/var/backups/trivet/{backup} PORT={port}\n{RESTORE}")
+    assert system.damage(host.name) == [0, 0]
+
+
+@pytest.mark.parametrize("kind", [DockerHost, SystemdHost])
+@pytest.mark.parametrize("form", FORMS)
+def test_one_host_after_the_other_fails_and_no_write_is_lost(system):
+    system.wait_until_checked(system.hosts[0])
+    system.call("start")
+    system.expect_service()
+    # The later failovers need the vote of the new host's sentinel.
+    replace_first_host(system)
+    cut_off_busiest_host(system)
+    switch_off_busiest_host(system)
+    restart_a_node(system)
+    system.call("stop")
+    if system.form == "cluster":
+        wait_until(lambda: all(map(system.primaries_on, system.hosts)), LIMIT_S, "a primary on each host")
+    for host in system.hosts:
+        system.expect_metric(host, rf"trivet_{'node' if system.form == 'cluster' else 'proxy'}_up\{{.*\}} 1")
+    flush_and_restore(system)
+
+
+def test_prometheus_accepts_the_configuration(tmp_path):
+    promtool = find_promtool() or pytest.skip("promtool is missing")
+    [configuration] = examples("docs/production.md", "yaml")
+    (tmp_path / "prometheus.yml").write_text(configuration)
+    shutil.copy(ROOT / "deploy/prometheus/alerts.yml", tmp_path)
+    subprocess.run([promtool, "check", "config", "prometheus.yml"], cwd=tmp_path, check=True, timeout=120)

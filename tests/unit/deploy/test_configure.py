@@ -1,0 +1,64 @@
+"""`trivet configure`. The servers' own loaders read its files, and tests/docker/test_production.py runs them."""
+
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from trivet_deploy.cli.configure import configure
+from trivet_node.config.loading import load_config
+from trivet_proxy.config import settings as proxy
+from trivet_wire.process.files import DISK
+
+PASSWORD = "two \"words'\nport 1"
+
+
+def run(directory, arguments, password=PASSWORD):
+    variables = {"TRIVET_PASSWORD": password, "TRIVET_CLUSTER_SECRET": None}
+    return CliRunner().invoke(configure, ["--dir", str(directory), *arguments.split()], env=variables)
+
+
+def node_in(directory):
+    return load_config([str(directory / "node.conf")], lambda path: [Path(path).read_text()])
+
+
+def test_a_cluster_gets_private_files_with_the_password_and_further_settings(tmp_path):
+    assert run(tmp_path, "--host b a b c --set maxmemory=1gb --set cluster-node-timeout=9000").exit_code == 0
+    node = node_in(tmp_path / "node-7002")
+    assert (node.port, node.maxmemory, node.cluster_node_timeout) == (7002, 2**30, 9000)
+    assert node.requirepass == node.masterauth == node.cluster_secret == PASSWORD
+    assert [path.stat().st_mode & 0o077 for path in tmp_path.rglob("*")] == [0] * 6
+
+
+def test_a_proxy_knows_all_sentinels(tmp_path):
+    assert run(tmp_path, "--proxy --host a a 10.0.0.2 fd00::3").exit_code == 0
+    config = proxy.load(DISK, [str(tmp_path / "proxy/proxy.conf")])
+    assert [each.host for each in config.sentinels] == ["a", "10.0.0.2", "fd00::3"]
+    assert config.sentinel_pass == PASSWORD
+
+
+def test_a_second_call_keeps_the_votes_and_refuses_the_other_form(tmp_path):
+    run(tmp_path, "--host a a b c")
+    (tmp_path / "sentinel/sentinel.conf").write_text("votes")
+    assert run(tmp_path, "--host a a b c").output.count("kept") == 3
+    assert "was configured without --proxy" in run(tmp_path, "--proxy --host a a b c").output
+    assert (tmp_path / "sentinel/sentinel.conf").read_text() == "votes"
+    assert not (tmp_path / "proxy").exists()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "password", "error"),
+    [
+        ("--host d a b c", "x", "one of a, b, c"),
+        ("--host a a b A", "x", "three different hosts"),
+        ("--host a a b c:7001", "x", "without a port"),
+        ("--host a a b c", "", "TRIVET_PASSWORD"),
+        ("--host a a b c --set maxmemory", "x", "NAME=VALUE"),
+        ("--host a a b c --set maxmemory=much", "x", "--set maxmemory"),
+        ("--host a a b c --set maxmemroy=1", "x", "--set maxmemroy"),
+    ],
+)
+def test_bad_input_writes_nothing(tmp_path, arguments, password, error):
+    result = run(tmp_path, arguments, password)
+    assert (result.exit_code, list(tmp_path.iterdir())) == (2, [])
+    assert error in result.output
