@@ -4,6 +4,7 @@ The rules ask what has happened after what, and never how fast, so that a verdic
 user's timeouts limit a wait. docs/specification/drills.md has the rules in words.
 """
 
+import re
 import signal
 from collections.abc import Collection, Iterator, Sequence
 from enum import StrEnum
@@ -13,7 +14,7 @@ import attrs
 
 from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording, TrafficRecord, Wait
-from trivet_deploy.testing.faults.traffic import NEVER, Activity, Summary, Work
+from trivet_deploy.testing.faults.traffic import NEVER, Activity, ActivityId, Summary, Work
 
 # The exit statuses of a command that the drill's signals have ended.
 _STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
@@ -22,6 +23,8 @@ REDIRECTIONS: Final = ("MOVED", "ASK")
 _WITHOUT_READONLY_S: Final = 1.0
 _REQUESTS: Final = (Work.READS, Work.WRITES, Work.SCRIPTS)
 _NAMED_MAX: Final = 4
+# The parts of a name that are unlikely to be random.
+_WORD: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z]{3,}(?![A-Za-z0-9])")
 
 # The likely causes by their names in JSON, each with its explanation and its remedy.
 CAUSES: Final = {
@@ -48,6 +51,10 @@ CAUSES: Final = {
     "not-resubscribed": (
         "it has not subscribed again",
         "A subscription ends with its connection. Connect again, and subscribe on each new connection.",
+    ),
+    "no-notifications": (
+        "it listens at a node that sends no notifications for its keys",
+        "Set notify-keyspace-events on all nodes (here with --set) or on each connection. Subscribe at each primary.",
     ),
     "missing-script": (
         "it calls a script that the new primary does not have",
@@ -144,14 +151,28 @@ def missing_activities(expected: Sequence[Activity], wait: Wait) -> list[Activit
     """Return those of the expected activities that do not work again, in their latest states."""
     current = {each.id: each for each in wait.summary.activities}
     known = {each.id for each in expected}
+    earlier = [*expected, *(each for each in current.values() if each.first_s <= wait.began_s)]
     # The name of a channel or of a queue can be new for each connection or call.
-    renamed = {
-        (each.work, each.database)
+    new = [
+        each
         for each in current.values()
         if each.name and each.id not in known and each.first_s > wait.began_s and _works(each, wait)
-    }
+    ]
+    renamed = set(_most_similar(new, earlier))
     latest = (current.get(each.id) or Activity(*each.id) for each in expected)
-    return [each for each in latest if not _works(each, wait) and (each.work, each.database) not in renamed]
+    return [each for each in latest if not _works(each, wait) and each.id not in renamed]
+
+
+def _most_similar(new: Sequence[Activity], earlier: Sequence[Activity]) -> Iterator[ActivityId]:
+    """Yield, for each new activity, the earlier ones of its kind whose names share the most words with its own.
+
+    Celery subscribes to a new channel for each result. That must not hide the dead subscriber of another channel.
+    """
+    for work, database, words in {(each.work, each.database, frozenset(_WORD.findall(each.name))) for each in new}:
+        of_kind = (each for each in earlier if (each.work, each.database) == (work, database))
+        shared = {each.id: len(words.intersection(_WORD.findall(each.name))) for each in of_kind}
+        most = max(shared.values(), default=0)
+        yield from (identity for identity, count in shared.items() if count == most)
 
 
 def is_waiting(activity: Activity, faulty_ports: Collection[int]) -> bool:
@@ -291,7 +312,11 @@ def _has_connected_to_faulty(wait: Wait, summary: Summary) -> bool:
 
 def _cause(application: ApplicationRecord, missing: Sequence[Activity], wait: Wait, final: Summary) -> str | None:
     if missing:
-        return "exited" if wait.has_exited else _cause_of(missing[0], wait, final)
+        if wait.has_exited:
+            return "exited"
+        # Notifications also stop when the writes or the subscription do.
+        first = next((each for each in missing if each.work is not Work.NOTIFICATIONS), None)
+        return "no-notifications" if first is None else _cause_of(first, wait, final)
     if application.check is not None and has_failed(application.check):
         if final.resent:
             return "repeated-write"

@@ -57,6 +57,7 @@ class Work(StrEnum):
     SCRIPTS = "scripts"
     BLOCKING = "blocking"
     SUBSCRIPTION = "subscription"
+    NOTIFICATIONS = "keyspace notifications"
     PINGS = "pings"
 
 
@@ -393,7 +394,10 @@ class Watch:
             channels.discard(channel)
         elif not self._loses(event):
             channels.add(channel)
-            self._succeeded(_Request(event, self._traffic.clock(), _subscription(channel)), event == b"message")
+            # Keyspace notifications depend on the node and its settings, so a subscription alone does not restore them.
+            is_keyspace = event == b"message" and channel.startswith(b"__key")
+            activity = (Work.NOTIFICATIONS, None, 0, "") if is_keyspace else _subscription(channel)
+            self._succeeded(_Request(event, self._traffic.clock(), activity), event == b"message")
         if request is not None:
             request.confirmations -= 1
             if request.confirmations == 0 or (request.confirmations < 0 and not channels):

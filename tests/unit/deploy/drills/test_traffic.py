@@ -32,6 +32,10 @@ def notification(event, channel, kind="*"):
     return f"{kind}3\r\n${len(event)}\r\n{event}\r\n${len(channel)}\r\n{channel}\r\n:1"
 
 
+def subscription(channel):
+    return f"SUBSCRIBE {channel}", notification("subscribe", channel)
+
+
 SET = ("SET b 1", "+OK")
 GET = ("GET b", "$-1")
 BLPOP = ("BLPOP b 0", None)
@@ -99,6 +103,9 @@ def drill():
         ([("BRPOP b {b}2 1", "_")], [("BRPOP {b}2 b 1", "_")], None),
         ([SET, SUBSCRIBE], [SET, SUBSCRIBE], None),
         ([SUBSCRIBE], [("SUBSCRIBE reply-2", notification("subscribe", "reply-2", ">"))], None),
+        ([subscription("task-1a"), subscription("task-2b")], [subscription("task-1c")], None),
+        ([SUBSCRIBE, subscription("task-1a")], [subscription("task-1c")], "not-resubscribed"),
+        ([("BLPOP app:jobs 0", None), ("BLPOP app:reply:1 1", "_")], [("BLPOP app:reply:2 1", "_")], "gave-up"),
         ([SET], [], "gave-up"),
         ([SET], [("PING", "+PONG"), ("SET a 1", "+OK")], "gave-up"),
         ([SET], [("MULTI", "+OK"), ("SET b 1", "+QUEUED")], "gave-up"),
@@ -129,6 +136,17 @@ def test_waiting_at_a_paused_node_is_no_work(drill, exchange):
     drill.fault(closes=False)
     drill.wait()
     assert drill.findings().application.cause == "no-timeout"
+
+
+@pytest.mark.parametrize(("restored", "cause"), [(0, "not-resubscribed"), (1, "no-notifications"), (2, None)])
+def test_keyspace_notifications_must_arrive_again(drill, restored, cause):
+    exchanges = [subscription("__keyspace@0__:b"), ("", notification("message", "__keyspace@0__:b"))]
+    drill.connect(OLD, *exchanges)
+    drill.fault()
+    drill.connect(NEW, *exchanges[:restored])
+    drill.wait()
+    findings = drill.findings()
+    assert (findings.passed, findings.application.cause) == (cause is None, cause)
 
 
 def test_a_redirection_by_the_returned_node_comes_too_late(drill):
