@@ -56,6 +56,7 @@ class _Host:
             ("replica-announce-ip", self.name),
             ("replication-mode", "sync"),
             ("appendonly", "yes"),
+            ("aof-history-seconds", 3600),
             ("save", ""),
             ("repl-backlog-size", "16mb"),
             ("shutdown-on-sigterm", "failover"),
