@@ -45,6 +45,7 @@ SLOW_PING_MS: Final = 200
 CORRECTION_DELAY_PERIODS: Final = 4
 # An old primary is not demoted this shortly before it may be promoted again: the two commands could cross.
 PROMOTION_MARGIN_MS: Final = 500
+LOOKUP_PERIOD_MS: Final = 2000
 
 
 def ask_info_if_due(sentinel: Sentinel, group: Group, node: Node) -> None:
@@ -90,7 +91,9 @@ def _info_period_ms(sentinel: Sentinel, group: Group, node: Node) -> int:
         else _is_replica_in_trouble(sentinel, group, node)
     )
     period = sentinel.timing.info_period_ms
-    return min(INFO_PERIOD_TROUBLE_MS, period) if in_trouble or node.is_busy else period
+    return (
+        min(INFO_PERIOD_TROUBLE_MS, period) if in_trouble or node.is_busy or _may_be_misled(sentinel, node) else period
+    )
 
 
 def _has_just_returned_as_primary(sentinel: Sentinel, group: Group, node: Node) -> bool:
@@ -176,6 +179,18 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
         record.close_stray_clients(sentinel, group, node)
     if not sentinel.in_tilt:
         _act_on_role(sentinel, group, node)
+    if _may_be_misled(sentinel, node) and sentinel.now_ms - node.link.opened_ms >= LOOKUP_PERIOD_MS:
+        links.reconnect(sentinel, node.link)
+
+
+def _may_be_misled(sentinel: Sentinel, node: Node) -> bool:
+    """Return whether a host name has led to another node than the cluster lists under it.
+
+    After the restart of a host, one pod can have the former IP address of another, which DNS still gives out. Such a
+    connection works and would last for ever. Only a new one looks the name up again.
+    """
+    is_other_node = bool(node.node_id) and node.own_node_id not in ("", node.node_id)
+    return is_other_node and sentinel.ip(node.address.host) != node.address.host
 
 
 def _update_run_id(sentinel: Sentinel, group: Group, node: Node, run_id: str) -> bool:
