@@ -1,6 +1,7 @@
 """Connections between servers, for trio tasks."""
 
 import socket
+import threading
 from contextlib import closing
 from typing import Any
 
@@ -61,3 +62,24 @@ async def test_a_source_address_of_another_family_is_not_used() -> None:
     listener = socket.create_server(("127.0.0.1", 0))
     with listener, await HOST.connect(*listener.getsockname(), None, "::1") as sock:
         assert sock.getsockname()[0] == "127.0.0.1"
+
+
+async def test_a_silent_name_server_does_not_delay_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    answer = threading.Event()
+
+    def look_up(*arguments: Any) -> None:
+        if not arguments[-1] & socket.AI_NUMERICHOST:
+            answer.wait()
+        raise socket.gaierror(socket.EAI_NONAME, "unknown")
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    threads = trio.to_thread.current_default_thread_limiter()
+    try:
+        with trio.fail_after(60):
+            # Each attempt gives up, but its thread goes on.
+            while threads.available_tokens:
+                with trio.move_on_after(0.005):
+                    await HOST.connect("node.invalid", 6379, None)
+            assert await HOST.wait_for_disk(lambda: "saved") == "saved"
+    finally:
+        answer.set()

@@ -7,7 +7,7 @@ import ssl
 import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import BinaryIO, NoReturn, TypeVar
+from typing import BinaryIO, Final, NoReturn, TypeVar
 
 import trio
 
@@ -23,12 +23,16 @@ from trivet_wire.units import US_PER_S
 
 T = TypeVar("T")
 
+_DISK_THREADS_MAX: Final = 40
+
 
 class SystemHost(Host):
     """Create it in the process that serves, which is after detach(). Its tasks run in trio.run()."""
 
     def __init__(self) -> None:
         super().__init__(DISK, os.getpid())
+        # Lookups of names use trio's default limiter, and take all of its threads while the name server is silent.
+        self._disk_threads = trio.CapacityLimiter(_DISK_THREADS_MAX)
 
     def log(self, level: str, message: str) -> None:
         log.log(level, message)
@@ -73,7 +77,7 @@ class SystemHost(Host):
         return trio.open_nursery()
 
     async def wait_for_disk(self, work: Callable[[], T]) -> T:
-        return await trio.to_thread.run_sync(work)
+        return await trio.to_thread.run_sync(work, limiter=self._disk_threads)
 
     def listen(self, addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
         return listeners.open_tcp(addresses, port, backlog)
