@@ -142,6 +142,23 @@ services:
       node-1:6379 node-2:6379 node-3:6379 node-4:6379 node-5:6379 node-6:6379
       --sentinel sentinel-1:26379 --sentinel sentinel-2:26379 --sentinel sentinel-3:26379
 
+  # Runs any command of `trivet` with the files of all nodes, for docs/undo.md. `up` does not start it.
+  tools:
+    <<: *image
+    profiles: [tools]
+    healthcheck:
+      disable: true
+    command: aof --history /nodes
+    volumes:
+      - node-1:/nodes/node-1:ro
+      - node-2:/nodes/node-2:ro
+      - node-3:/nodes/node-3:ro
+      - node-4:/nodes/node-4:ro
+      - node-5:/nodes/node-5:ro
+      - node-6:/nodes/node-6:ro
+      - node-7:/nodes/node-7:ro
+      - node-8:/nodes/node-8:ro
+
 volumes:
   node-1:
   node-2:

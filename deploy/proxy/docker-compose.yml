@@ -59,6 +59,16 @@ services:
     volumes: ["sentinel-3:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
     depends_on: [node-2]
 
+  # Runs any command of `trivet` with the files of both nodes, for docs/undo.md. `up` does not start it.
+  tools:
+    <<: *server
+    profiles: [tools]
+    restart: "no"
+    healthcheck:
+      disable: true
+    command: aof --history /nodes
+    volumes: ["node-1:/nodes/node-1:ro", "node-2:/nodes/node-2:ro"]
+
 volumes:
   node-1:
   node-2:

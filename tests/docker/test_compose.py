@@ -24,6 +24,7 @@ import pytest
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples, run_block
 from tests.support.processes import HOST, call, read_replies, require_redis_server, wait_until
+from tests.support.undo import compose_commands, with_last_entry
 from trivet_client import ConnectionLost
 from trivet_client.sync import ClusterClient
 from trivet_deploy.admin.queries.sentinel_view import pairs
@@ -185,6 +186,18 @@ def test_the_tools_work_from_this_machine_as_from_inside(cluster: Clone, tmp_pat
     assert from_host("-c", "-p", "7001", "set", "saved", "after") == "OK"
     trivet("restore", "--replace", tmp_path / "backup", "127.0.0.1:7002")
     assert from_host("-c", "-p", "7001", "get", "saved") == "before"
+
+
+def test_a_flush_is_undone_in_two_commands(cluster: Clone) -> None:
+    find, undo = compose_commands()
+    with ClusterClient([(HOST, NODE_PORTS[0])], retry_timeout_s=60) as client:
+        client.mset_nonatomic(dict.fromkeys("abc", "before"))
+        for port in [each for each in NODE_PORTS if role(each).startswith("master")]:
+            assert call(port, "FLUSHALL") == b"OK"
+        client.set("a", "after")
+        assert client.mget(*"abc") == [b"after", None, None]
+        cluster.run(with_last_entry(undo, cluster.run(find)))
+        assert client.mget(*"abc") == [b"after", b"before", b"before"]
 
 
 def test_a_primary_whose_container_is_killed_is_replaced(cluster: Clone) -> None:

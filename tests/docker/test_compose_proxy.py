@@ -13,6 +13,7 @@ from redis.retry import Retry
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples
 from tests.support.processes import HOST, wait_until
+from tests.support.undo import compose_commands, with_last_entry
 from trivet_deploy.local.backends.compose import compose_command
 from trivet_deploy.network import free_port
 
@@ -60,6 +61,17 @@ def has_two_copies(client: redis.Redis) -> bool:
 
 def primary_of(client: redis.Redis) -> str:
     return client.execute_command("PROXY", "INFO").partition("primary_address:")[2].partition(":")[0]
+
+
+def test_a_flush_is_undone_through_the_proxy(compose, port):
+    find, undo = (line.removeprefix("docker-compose").replace("node-1:", "proxy:") for line in compose_commands())
+    with redis.Redis(HOST, port, password=PASSWORD, socket_timeout=PATIENCE_S) as client:
+        wait_until(lambda: has_two_copies(client), PATIENCE_S, "both nodes have all writes")
+        client.mset({"a": "before", "b": "before"})
+        client.flushall()
+        client.set("a", "after")
+        compose(*with_last_entry(undo, compose(*find.split())).split())
+        assert client.mget("a", "b") == [b"after", b"before"]
 
 
 def test_one_connection_counts_exactly_through_failovers(compose, port):

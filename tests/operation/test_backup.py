@@ -37,7 +37,7 @@ from trivet_deploy.admin.backup import loading
 from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.reporting import TemporaryError
 from trivet_deploy.admin.backup.snapshots import Download
-from trivet_deploy.cli import backup as command_line
+from trivet_deploy.cli import progress
 from trivet_deploy.cli.group import trivet as group
 from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.slots import key_slot
@@ -139,7 +139,7 @@ def inject(monkeypatch: pytest.MonkeyPatch) -> Inject:
     def arrange(wanted_step: str, moment: str, fault: Callable[[], object]) -> None:
         faults = [fault]
 
-        class Display(command_line._Display):
+        class Display(progress._Display):
             def begin(self, step: str, total_bytes: int | None) -> None:
                 super().begin(step, total_bytes)
                 self.step, self.reports = step, 0
@@ -154,7 +154,7 @@ def inject(monkeypatch: pytest.MonkeyPatch) -> Inject:
                 if faults and (self.step, reached) == (wanted_step, moment):
                     faults.pop()()
 
-        monkeypatch.setattr(command_line, "_Display", Display)
+        monkeypatch.setattr(progress, "_Display", Display)
 
     return arrange
 

@@ -5,6 +5,7 @@ import redis
 import trio
 
 from tests.support.commands import run_trivet
+from tests.support.manual import examples, run_block, with_ports
 from tests.support.processes import HOST, start_redis_server, start_trivet_node
 from trivet_client import Options
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary
@@ -80,6 +81,16 @@ def test_missing_brings_no_deleted_key_back_with_a_new_connection(server):
 
     trio.run(load)
     assert server.call("KEYS", "*") == []
+
+
+@only_trivet
+def test_the_guide_gets_replaced_data_back(server):
+    [commands] = examples("docs/operation.md", "sh", "Get replaced data back")
+    send(server, "MSET order:1 old order:2 old session old")
+    save(server, "replaced-7000-1.rdb")
+    send(server, "FLUSHALL", "SET order:1 new")
+    assert "Would add 2 keys" in run_block(with_ports(commands, {7000: server.port}), server.directory)
+    assert send(server, "MGET order:1 order:2 session") == [[b"new", b"old", None]]
 
 
 def test_the_later_file_wins_also_with_missing(server):

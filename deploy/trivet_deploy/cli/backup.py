@@ -1,30 +1,35 @@
 """The command lines of `trivet backup` and `trivet restore`."""
 
 import os
-import time
+import shlex
+import shutil
+import tempfile
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+import attrs
 import click
 import trio
 from rich.filesize import decimal
-from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColumn
 
-from trivet_deploy.admin.backup.contents import Contents, Existing
+from trivet_deploy.admin.backup.contents import Contents, Existing, verify
 from trivet_deploy.admin.backup.layout import Servers
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
 from trivet_deploy.admin.backup.restoring import Restore, Restored, verify_sources
 from trivet_deploy.admin.backup.saving import back_up
+from trivet_deploy.admin.moments.files import HistoryError
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
+from trivet_deploy.cli.history import Until, local_directory
+from trivet_deploy.cli.progress import run_blocking, shown_progress
 from trivet_deploy.signals import until_signal
-from trivet_deploy.tables import Terminal, echo
+from trivet_deploy.tables import echo
 from trivet_wire.failures import unwrap_group
 
 # The exit status of shells after SIGINT.
 _INTERRUPTED: Final = 130
-_LINE_EVERY_S: Final = 5.0
 _timeout_option: Final = click.option(
     "--timeout",
     default=60.0,
@@ -54,8 +59,9 @@ def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **co
 
 
 @click.command()
-@click.argument("sources", metavar="SOURCE...", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
+@click.argument("sources", metavar="[SOURCE]...", nargs=-1, type=click.Path(path_type=Path, exists=True))
 @click.argument("address")
+@click.option("--until", metavar="TIME", help="Restore the data of this moment, from the history of nodes.")
 @click.option("--match", multiple=True, metavar="PATTERN", help="Restore only such keys, as in KEYS. Repeatable.")
 @click.option("--missing", is_flag=True, help="Add only what the target lacks. Applications may write meanwhile.")
 @click.option("--flush", is_flag=True, help="Delete all keys and functions of the target first.")
@@ -68,6 +74,7 @@ def restore(
     *,
     sources: tuple[Path, ...],
     address: str,
+    until: str | None,
     match: tuple[str, ...],
     missing: bool,
     flush: bool,
@@ -77,33 +84,78 @@ def restore(
     timeout: float,
     **connection: Any,
 ) -> None:
-    """Write a backup into an empty cluster of any size, or into a single server.
+    """Write a backup, or the data of an earlier moment, into a cluster of any size or a single server.
 
-    SOURCE is a folder of `trivet backup`, or RDB files. ADDRESS is HOST:PORT of any node. After an interruption, run
-    the same command again.
+    SOURCE is a folder of `trivet backup`, or RDB files. ADDRESS is HOST:PORT of any node. Without --missing, --replace
+    or --flush, the target must be empty. After an interruption, run the same command again.
+
+    With --until, SOURCE is the directories of the nodes, which may run, or a directory above them. The default is that
+    of the cluster of `trivet up` at ADDRESS. TIME is ISO 8601, a Unix time, "10m ago", or an entry of
+    `trivet aof --history`, which means just before it.
     """
+    if not sources and until is None:
+        raise click.UsageError("give SOURCE and ADDRESS")
     if flush + replace + missing > 1:
         raise click.UsageError("give only one of --flush, --replace and --missing")
     if flush and match:
         raise click.UsageError("--flush would also delete the keys that --match leaves out; use --replace or --missing")
     existing: Existing = "flush" if flush else "replace" if replace else "missing" if missing else "refuse"
-    patterns = [os.fsencode(pattern) for pattern in match]
+    command = _RestoreCommand(existing, [os.fsencode(each) for each in match], not ignore_limits, dry_run, timeout)
+    target = address_of(address)
+    servers = Servers(target, client_options(**connection))
+    if until is None:
+        _run(partial(command.from_files, sources), servers)
+    else:
+        moment = Until(until, only_adds=missing)
+        echo(moment.reading())
+        _run(partial(command.from_history, sources or (local_directory(target),), moment), servers)
 
-    async def work(servers: Servers, reporter: Reporter) -> str:
-        files = await verify_sources(sources, reporter, patterns)
-        job = Restore(servers, files, reporter, existing, checks_limits=not ignore_limits)
-        if dry_run:
-            changes = await servers.retry(job.preview, timeout, reporter)
+
+@attrs.define
+class _RestoreCommand:
+    """One run of `trivet restore`. The methods return the text of the result."""
+
+    existing: Existing
+    patterns: list[bytes]
+    checks_limits: bool
+    is_dry_run: bool
+    timeout_s: float
+    _is_half_done: bool = attrs.field(default=False, init=False)
+
+    async def from_files(self, sources: tuple[Path, ...], servers: Servers, reporter: Reporter) -> str:
+        return await self._write(await verify_sources(sources, reporter, self.patterns), None, servers, reporter)
+
+    async def from_history(self, sources: tuple[Path, ...], until: Until, servers: Servers, reporter: Reporter) -> str:
+        # Rebuilding can take minutes, after which nobody wants to learn of a wrong address or password.
+        await servers.retry(servers.confirm, self.timeout_s, reporter)
+        directory = Path(tempfile.mkdtemp(prefix="trivet-restore-"))
+        try:
+            rebuilt = await run_blocking(partial(until.rebuild, sources, directory), reporter)
+            files = await verify(rebuilt, reporter, self.patterns)
+            return await self._write(files, until.exact_text, servers, reporter)
+        finally:
+            # If the target is the source, the writes of the restore can have pushed the moment out of its history.
+            if self._is_half_done and self.existing != "refuse":
+                reporter.notify(
+                    f"If the history no longer has that moment, restore {shlex.quote(str(directory))}/*.rdb instead. "
+                    "Delete that directory afterwards."
+                )
+            else:
+                shutil.rmtree(directory, ignore_errors=True)
+
+    async def _write(self, files: list[Contents], until: str | None, servers: Servers, reporter: Reporter) -> str:
+        job = Restore(servers, files, reporter, self.existing, checks_limits=self.checks_limits, origin=until)
+        if self.is_dry_run:
+            changes = await servers.retry(job.preview, self.timeout_s, reporter)
             return "\n".join([*changes, f"Verified {_summary(files)}. The target was not changed."])
         try:
-            done = await servers.retry(job.attempt, timeout, reporter)
+            return _result(await servers.retry(job.attempt, self.timeout_s, reporter))
         except BaseException:
             if job.has_begun:
-                reporter.notify("The target has only a part of the data. Run the command again to complete it.")
+                self._is_half_done = True
+                how = f" with --until {until}" if until else ""
+                reporter.notify(f"The target has only a part of the data. Run the command again{how} to complete it.")
             raise
-        return _result(done)
-
-    _run(work, Servers(address_of(address), client_options(**connection)))
 
 
 def _result(done: Restored) -> str:
@@ -127,40 +179,12 @@ def _run(work: Callable[[Servers, Reporter], Awaitable[str]], servers: Servers) 
             result = await work(servers, reporter)
         return result  # noqa: RET504 (a late signal would cancel a return inside the block)
 
-    console = Terminal(stderr=True, highlight=False, soft_wrap=True)
-    columns = ("{task.description}", BarColumn(), DownloadColumn(), TimeRemainingColumn())
-    progress = Progress(*columns, console=console, transient=True, disable=not console.is_terminal)
     try:
-        with progress, unwrap_group(BackupError, OSError):
-            result = trio.run(interruptible, _Display(progress))
-    except (BackupError, OSError) as error:
+        with shown_progress() as reporter, unwrap_group(BackupError, HistoryError, OSError):
+            result = trio.run(interruptible, reporter)
+    except (BackupError, HistoryError, OSError) as error:
         raise click.ClickException(str(error)) from error
     if not result:
         echo("Interrupted.", err=True)
         raise SystemExit(_INTERRUPTED)
     echo(result)
-
-
-class _Display:
-    """A progress bar on a terminal. Elsewhere, a line every few seconds."""
-
-    def __init__(self, progress: Progress) -> None:
-        self._progress = progress
-        self._task = progress.add_task("Connecting", total=None)
-        self._next_line_s = 0.0
-
-    def begin(self, step: str, total_bytes: int | None) -> None:
-        self._progress.remove_task(self._task)
-        self._task = self._progress.add_task(step, total=total_bytes)
-        self._next_line_s = 0.0
-
-    def advance(self, size_bytes: int) -> None:
-        self._progress.advance(self._task, size_bytes)
-        if self._progress.disable and time.monotonic() >= self._next_line_s:
-            self._next_line_s = time.monotonic() + _LINE_EVERY_S
-            (task,) = self._progress.tasks
-            total = f" of {decimal(int(task.total))}" if task.total else ""
-            self.notify(f"{task.description}: {decimal(int(task.completed))}{total}")
-
-    def notify(self, text: str) -> None:
-        self._progress.console.print(text)

@@ -13,6 +13,7 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColum
 from rich.table import Table
 
 from trivet_deploy.admin.files.summary import Summary, Totals
+from trivet_deploy.cli.history import local_directory, show_history
 from trivet_deploy.tables import Terminal, echo, key_text, print_table, printable
 from trivet_node.config.settings import Config
 from trivet_node.engine import Engine
@@ -71,18 +72,43 @@ def rdb(*, file: Path, count: int, separator: str, as_json: bool) -> None:
 
 
 @click.command("aof")
-@click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
+@click.argument(
+    "folders", metavar="[FOLDER]...", nargs=-1, type=click.Path(exists=True, file_okay=False, path_type=Path)
+)
+@click.option("--history", is_flag=True, help="Show how far back one can go, the flushes, and bursts of deletes.")
+@click.option("--key", help="With --history: show each change of this key instead.")
 @click.option("--repair", is_flag=True, help="Copy the files to FOLDER.damaged-N, and cut them off at the damage.")
 @_options
-def aof(*, folder: Path, repair: bool, count: int, separator: str, as_json: bool) -> None:
-    """Check or repair an append-only file, and show which keys need most memory.
+def aof(
+    *,
+    folders: tuple[Path, ...],
+    history: bool,
+    key: str | None,
+    repair: bool,
+    count: int,
+    separator: str,
+    as_json: bool,
+) -> None:
+    """Check or repair an append-only file, and show its largest keys or its history.
 
     FOLDER is the folder `appendonlydir`. Only --repair changes its files, and their node must not run then. The command
     needs as much memory as a node with these data. The exit status is 1 if the files remain damaged, or if the last
     command is incomplete.
+
+    With --history, give the directories of all nodes, which may run, or a directory above them. The default is that of
+    the cluster of `trivet up`. The exit status is 1 if `trivet restore --until` can restore no moment.
     """
+    if history and repair:
+        raise click.UsageError("give either --history or --repair")
+    if history:
+        show_history(folders or [local_directory()], None if key is None else os.fsencode(key), as_json=as_json)
+        return
+    if key is not None:
+        raise click.UsageError("--key needs --history")
+    if len(folders) != 1:
+        raise click.UsageError("give one FOLDER, or --history")
     summary = Summary(count, separator.encode())
-    folder = folder.resolve()
+    folder = folders[0].resolve()
     manifest = _manifest_in(folder)
     host = SystemHost()
     if repair and host.disk.claim_shared(folder / f"{manifest.name}{_SUFFIX}"):

@@ -69,7 +69,10 @@ async def verify_sources(sources: Sequence[Path], reporter: Reporter, patterns: 
 
 
 class Restore:
-    """A restore of verified files. `has_begun`: it may have changed the target. Raises BackupError and OSError."""
+    """A restore of verified files. `has_begun`: it may have changed the target. Raises BackupError and OSError.
+
+    `origin` names the data in place of the files' checksums, for files that each run writes anew.
+    """
 
     def __init__(
         self,
@@ -79,6 +82,7 @@ class Restore:
         existing: Existing,
         *,
         checks_limits: bool = True,
+        origin: str | None = None,
     ) -> None:
         self.has_begun = False
         self._servers = servers
@@ -92,7 +96,7 @@ class Restore:
         self._definitions = Definitions(servers, files, reporter, existing)
         # One for each primary of the latest attempt.
         self._loaders: list[Loader] = []
-        digest = hashlib.sha256("".join(contents.sha256 for contents in files).encode())
+        digest = hashlib.sha256((origin or "".join(contents.sha256 for contents in files)).encode())
         if existing == "missing" or any(contents.patterns for contents in files):
             # Its marker must not permit a restore that overwrites more.
             digest.update(repr((existing == "missing", [contents.patterns for contents in files])).encode())

@@ -1,0 +1,142 @@
+"""What `trivet aof --history` and `trivet restore --until` do with the history in the nodes' directories."""
+
+import json
+import time
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from trivet_deploy.admin.backup.reporting import Reporter
+from trivet_deploy.admin.files.entries import Entry, changes_of_key, find_entry, flushes_and_bursts, time_in_name
+from trivet_deploy.admin.files.times import describe_time, parse_time
+from trivet_deploy.admin.moments.files import HistoryError, format_time
+from trivet_deploy.admin.moments.history import History, Moment, open_history
+from trivet_deploy.admin.moments.rebuilding import rebuild
+from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.cli.progress import shown_progress
+from trivet_deploy.local.launcher.known import NotFound, find
+from trivet_deploy.tables import echo, printable
+from trivet_wire.addresses import Address, is_loopback
+from trivet_wire.units import MS_PER_S
+
+
+def local_directory(target: Address | None = None) -> Path:
+    """Return the directory of the running cluster of `trivet up` at `target`, or of the only one. Raises UsageError.
+
+    If a user forgets the directories, the data of a local cluster must not be restored into another one.
+    """
+    with errors_shown():
+        try:
+            cluster = find(None if target is None else target.port, None)
+        except NotFound:
+            cluster = None
+    if cluster is None or (target is not None and not (is_loopback(target.host) and cluster.running_names)):
+        raise click.UsageError("give the directories of the nodes, or that of a cluster, which `trivet list` shows")
+    return cluster.folder
+
+
+class Until:
+    """The TIME of a restore. `exact_text` means the same moment at any later time. Raises BadParameter."""
+
+    def __init__(self, text: str, *, only_adds: bool) -> None:
+        self._only_adds = only_adds
+        self._text = text
+        entry_ms = time_in_name(text)
+        self._is_entry = entry_ms is not None
+        try:
+            self._at_ms = parse_time(text, _now_ms()) if entry_ms is None else entry_ms
+        except ValueError as error:
+            raise click.BadParameter(str(error), param_hint="--until") from error
+        self.exact_text = text if self._is_entry else format_time(self._at_ms)
+
+    def reading(self) -> str:
+        meaning = "just before the entry of " if self._is_entry else ""
+        return f"Read {self._text!r} as {meaning}{describe_time(self._at_ms, _now_ms())}."
+
+    def rebuild(self, sources: Sequence[Path], directory: Path, reporter: Reporter) -> list[tuple[Path, int]]:
+        """Write the data of the moment as RDB files. Return them with their slots. Raises HistoryError and OSError."""
+        with open_history(list(sources), reporter, until_ms=self._at_ms) as history:
+            try:
+                plan = history.plan(self._moment(history, reporter))
+            except HistoryError as error:
+                lines = [str(error), *_coverage_lines(history), "Nothing was changed."]
+                raise HistoryError("\n".join(lines)) from error
+            return rebuild(plan, directory, reporter)
+
+    def _moment(self, history: History, reporter: Reporter) -> Moment:
+        if not self._is_entry:
+            return Moment(self._at_ms)
+        entry = find_entry(history.changes(reporter), self._text)
+        if entry is None:
+            reason = history.why_uncovered(self._at_ms) or "`trivet aof --history` lists the entries"
+            raise HistoryError(f"these directories have no entry {self._text}: {reason}")
+        reporter.notify(f"The entry: {printable(entry.text())}")
+        if self._only_adds:
+            # The result mixes old and new data anyway. So even a shard that was hit much later gets all that it had.
+            return Moment(self._at_ms, tuple(entry.firsts.values()))
+        return _before(entry)
+
+
+def show_history(sources: Sequence[Path], key: bytes | None, *, as_json: bool) -> None:
+    """Print the entries, and how far back one can go. Raises ClickException, also if no moment can be restored."""
+    try:
+        with (
+            errors_shown(),
+            shown_progress(is_brief=True) as reporter,
+            open_history(list(sources), reporter, until_ms=_now_ms()) as history,
+        ):
+            changes = history.changes(reporter)
+            entries = flushes_and_bursts(changes) if key is None else changes_of_key(changes, key)
+            rows = [_row(entry, history) for entry in entries]
+            spans = [{"from": format_time(first), "until": format_time(last)} for first, last in history.coverage()]
+            lines, problem = _coverage_lines(history), None if spans else history.why_uncovered()
+    except HistoryError as error:
+        raise click.ClickException(str(error)) from error
+    if as_json:
+        click.echo(json.dumps({"error": problem, "coverage": spans, "entries": rows}, indent=2))
+    else:
+        nothing = "no flush and no burst of deletes" if key is None else "no change of this key"
+        for line in [*lines, *(_entry_lines(rows) if rows else [f"The history has {nothing}."])]:
+            echo(printable(line))
+    if not spans:
+        raise click.ClickException(f"no moment can be restored: {problem}")
+
+
+def _row(entry: Entry, history: History) -> dict[str, Any]:
+    problem = None
+    try:
+        history.plan(_before(entry))
+    except HistoryError as error:
+        problem = str(error)
+    at_ms = entry.first.at_ms
+    return {"name": entry.name, "time_ms": at_ms, "deleted": entry.deleted, "text": entry.text(), "error": problem}
+
+
+def _entry_lines(rows: list[dict[str, Any]]) -> Iterable[str]:
+    """A table would fold the names in a narrow terminal, so that nobody could copy them."""
+    yield ""
+    for row in rows:
+        yield f"{row['name']}  {describe_time(row['time_ms'], _now_ms())}"
+        yield f"    {row['text']}"
+        if row["error"]:
+            yield f"    Cannot be undone: {row['error']}"
+    yield ""
+    yield "To go back to just before an entry, give its name to `trivet restore --until`."
+
+
+def _coverage_lines(history: History) -> list[str]:
+    now_ms = _now_ms()
+    return [
+        f"You can restore from {describe_time(first_ms, now_ms)} to {describe_time(last_ms, now_ms)}."
+        for first_ms, last_ms in history.coverage()
+    ]
+
+
+def _before(entry: Entry) -> Moment:
+    return Moment.before(list(entry.firsts.values()))
+
+
+def _now_ms() -> int:
+    return int(time.time() * MS_PER_S)
