@@ -1,4 +1,4 @@
-# A cluster of six nodes in Kubernetes: `kubectl apply -k deploy/kubernetes`. docs/containers.md explains it.
+# A cluster of six nodes in Kubernetes: `kubectl apply -k deploy/kubernetes`. docs/kubernetes.md explains it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,8 +1,7 @@
-"""deploy/kubernetes on three machines with real kubelets, as docs/containers.md describes it. The tests share it."""
+"""deploy/kubernetes on three machines with real kubelets, as docs/kubernetes.md describes it. The tests share it."""
 
 import json
 import os
-import sys
 import time
 from collections.abc import Iterator
 from datetime import datetime
@@ -11,9 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.containers import IMAGE
-from tests.support.kubernetes import NEXT_IMAGE, Kubernetes, running_kubernetes
-from tests.support.kubernetes_machines import ZONES
+from tests.support.kubernetes import Kubernetes, running_kubernetes
+from tests.support.kubernetes_machines import NEXT_IMAGE, ZONES
 from tests.support.manual import examples
 from tests.support.processes import wait_until
 from tests.support.tools import ROOT
@@ -24,8 +22,8 @@ MANIFESTS = ROOT / "deploy/kubernetes"
 PASSWORD = "two 'words"
 NODES = "--selector=app.kubernetes.io/component=node"
 TIMEOUT_S = 180
-INSTALL, CHECK = examples("docs/containers.md", "sh", "Kubernetes")
-[DELETE_VOLUME] = examples("docs/containers.md", "sh", "Automatic repairs")
+INSTALL, CHECK = examples("docs/kubernetes.md", "sh", "A cluster without sentinels")
+[DELETE_VOLUME] = examples("docs/kubernetes.md", "sh", "Automatic repairs")
 # Appends to a list in each shard until its input ends. Then it prints how many appends were acknowledged, and lost.
 WRITER = """
 import os, select, sys
@@ -52,7 +50,7 @@ with ClusterClient([("trivet", 6379)], password=os.environ["TRIVET_PASSWORD"], r
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kubernetes]:
     """The manifests as they are, and a pod for clients."""
     with running_kubernetes(tmp_path_factory.mktemp("kubernetes")) as kubernetes:
-        options = (f"--image={IMAGE}", "--image-pull-policy=Never", f"--env=TRIVET_PASSWORD={PASSWORD}")
+        options = (f"--image={NEXT_IMAGE}", "--image-pull-policy=Never", f"--env=TRIVET_PASSWORD={PASSWORD}")
         kubernetes.kubectl("run", "client", *options, "--command", "--", "sleep", "infinity")
         done = kubernetes.follow(INSTALL, PASSWORD=PASSWORD)
         assert done.returncode == 0, done.stdout + done.stderr
@@ -66,10 +64,7 @@ def kubernetes(installed: Kubernetes) -> Iterator[Kubernetes]:
         installed.kubectl("wait", "--for=condition=Ready", "pod/client", f"--timeout={TIMEOUT_S}s")
         yield installed
     finally:
-        # pytest prints this if the test fails.
-        logs = ("logs", "--selector=app.kubernetes.io/name=trivet", "--prefix", "--tail=25")
-        for command in (("get", "pods", "--output=wide"), ("events", "--types=Warning"), logs):
-            sys.stdout.write(installed.attempt(*command).stdout)
+        installed.print_state()
 
 
 def redis_cli(kubernetes: Kubernetes, host: str, *arguments: str) -> str:

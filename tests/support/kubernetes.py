@@ -14,11 +14,10 @@ import pytest
 
 from tests.support import kubernetes_machines as machines
 from tests.support.containers import IMAGE, docker, require_docker
+from tests.support.kubernetes_machines import NEXT_IMAGE
 from tests.support.processes import wait_until
 from tests.support.tools import KUBERNETES_PACKAGES, ROOT, install_from_conda
 
-# The same image under a second tag, for an update.
-NEXT_IMAGE = "trivet-test:next"
 _PROGRAMS = ("containerd", "ctr", "runc", "ip", "iptables", "nsenter", "openssl", "unshare")
 _UNSHARE = ("unshare", "--net", "--mount", "--pid", "--uts", "--ipc", "--fork", "--kill-child", "--mount-proc")
 _TIMEOUT_S = 300
@@ -40,8 +39,9 @@ def kubernetes_problem() -> str:
 class Kubernetes:
     """The running system. Only commands that enter its network can reach it."""
 
-    def __init__(self, pid: int, environment: dict[str, str]) -> None:
-        self._enter = ["nsenter", f"--target={pid}", "--net"]
+    def __init__(self, process: subprocess.Popen[bytes], environment: dict[str, str]) -> None:
+        self._process = process
+        self._enter = ["nsenter", f"--target={process.pid}", "--net"]
         self._kubectl = [*self._enter, "kubectl"]
         self._environment = environment
 
@@ -81,10 +81,34 @@ class Kubernetes:
     def wait_for_rollout(self, resource: str) -> None:
         self.kubectl("rollout", "status", resource, f"--timeout={_TIMEOUT_S}s")
 
+    def print_state(self) -> None:
+        """pytest shows this if the test fails."""
+        logs = ("logs", "--selector=app.kubernetes.io/name=trivet", "--prefix", "--tail=40", "--ignore-errors")
+        for command in (("get", "pods", "--output=wide"), ("events", "--types=Warning"), logs):
+            sys.stdout.write(self.attempt(*command).stdout)
+
+    def choose_address(self, pod: Any, address: str) -> None:
+        """The pod gets this address when its machine returns after it was switched off."""
+        Path(self._environment["HOME"], machines.ADDRESSES, pod["metadata"]["uid"]).write_text(address)
+
+    @contextmanager
+    def without(self, host: str, *, keeps_running: bool = False) -> Iterator[None]:
+        """Switch a machine off for the block, or only cut it off. Either way, its peers hear nothing more."""
+        self._order("cut-off" if keeps_running else "switch-off", host)
+        try:
+            yield
+        finally:
+            self._order("return", host)
+
+    def _order(self, order: str, host: str) -> None:
+        self._process.stdin.write(f"{order} {host}\n".encode())
+        self._process.stdin.flush()
+        assert self._process.stdout.readline() == b"done\n"
+
 
 @contextmanager
 def running_kubernetes(folder: Path) -> Iterator[Kubernetes]:
-    """Provide three machines that have loaded IMAGE and NEXT_IMAGE. Skips the test, or fails in CI, if it cannot."""
+    """Provide three machines that have IMAGE as trivet:latest and as NEXT_IMAGE. Skips or fails if it cannot."""
     require_docker()
     if problem := kubernetes_problem():
         (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"Kubernetes cannot run: {problem}")
@@ -100,7 +124,7 @@ def running_kubernetes(folder: Path) -> Iterator[Kubernetes]:
     with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout.readline() == b"started\n", f"see the logs in {folder}"
-            kubernetes = Kubernetes(process.pid, environment)
+            kubernetes = Kubernetes(process, environment)
             wait_until(lambda: _is_ready(kubernetes), _TIMEOUT_S, f"the machines are ready; see the logs in {folder}")
             yield kubernetes
         finally:
@@ -119,7 +143,7 @@ def _save_images(path: Path) -> None:
     subprocess.run(build, input=sandbox, text=True, capture_output=True, check=True, timeout=_TIMEOUT_S)
     docker("tag", IMAGE, NEXT_IMAGE)
     try:
-        docker("save", "--output", str(path), IMAGE, NEXT_IMAGE, machines.SANDBOX_IMAGE)
+        docker("save", "--output", str(path), NEXT_IMAGE, machines.SANDBOX_IMAGE)
     finally:
         docker("rmi", NEXT_IMAGE, machines.SANDBOX_IMAGE)
 

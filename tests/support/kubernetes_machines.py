@@ -4,11 +4,14 @@
 
 All programs are the real ones. Each machine is a containerd and a kubelet with mounts of their own. They share one
 network namespace, which has no link to the outside. The volumes are folders that every machine can mount.
-It prints one line when the programs have started, and removes everything when its standard input ends.
+It prints one line when the programs have started. Then it reads lines such as `cut-off host-a`, and confirms each. It
+removes everything when its standard input ends.
 """
 
 import json
 import os
+import shlex
+import signal
 import subprocess
 import sys
 import time
@@ -17,12 +20,16 @@ from pathlib import Path
 # The name of each machine, and its zone.
 ZONES = {"host-a": "zone-1", "host-b": "zone-2", "host-c": "zone-3"}
 IMAGES = "images.tar"
+# The image under test has this second tag, for an update.
+NEXT_IMAGE = "trivet-test:next"
 SANDBOX_IMAGE = "trivet-test-sandbox:1"
 CNI_PLUGINS = "/usr/lib/cni"
 KUBECONFIG = "kubeconfig"
+# A file here with the UID of a pod as its name has the address for the pod's next sandbox.
+ADDRESSES = "addresses"
 # Of the API server and of DNS. The machines have the following addresses.
 _ADDRESS = "10.77.0.1"
-_VOLUMES = 10
+_VOLUMES = 24
 _TOKEN = "only-in-this-namespace"
 _TIMEOUT_S = 180
 # The kubelet wants these values for the whole system. It gets files in their place, and must not write them.
@@ -64,6 +71,22 @@ def isolate() -> None:
     Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
 
 
+def install_network_plugins() -> None:
+    """Wrap the plugin that assigns addresses, so that a test can choose them."""
+    Path(ADDRESSES).mkdir()
+    run("cp", "--recursive", "--symbolic-link", CNI_PLUGINS, "/run/plugins")
+    wrapper = Path("/run/plugins/chosen-address")
+    wrapper.write_text(
+        f"""#!/bin/sh
+        uid=${{CNI_ARGS#*K8S_POD_UID=}}
+        chosen={shlex.quote(os.path.abspath(ADDRESSES))}/${{uid%%;*}}
+        [ ! -f "$chosen" ] || CNI_ARGS="$CNI_ARGS;IP=$(cat "$chosen")"
+        exec {CNI_PLUGINS}/host-local
+        """
+    )
+    wrapper.chmod(0o755)
+
+
 def start_api_server() -> None:
     run("openssl", "genrsa", "-out", "accounts.key", "2048")
     Path("tokens").write_text(f"{_TOKEN},admin,1,system:masters\n")
@@ -102,7 +125,7 @@ def start_controllers() -> None:
     access = f"--kubeconfig={KUBECONFIG}"
     start(
         "controllers",
-        *("kube-controller-manager", access, "--leader-elect=false", "--node-monitor-grace-period=10m"),
+        *("kube-controller-manager", access, "--leader-elect=false"),
         *("--service-account-private-key-file=accounts.key", "--root-ca-file=certificates/apiserver.crt"),
     )
     start("scheduler", "kube-scheduler", access, "--leader-elect=false")
@@ -120,7 +143,7 @@ def create_volumes() -> None:
         folder = Path(f"volumes/{number}").resolve()
         folder.mkdir(parents=True)
         folder.chmod(0o777)
-        spec = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": str(folder)}}
+        spec = {"capacity": {"storage": "8Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": str(folder)}}
         volumes.append(
             {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": f"v{number}"}, "spec": spec}
         )
@@ -133,7 +156,7 @@ def start_machine(name: str, number: int) -> subprocess.Popen[bytes]:
     folder = Path("/run", name)
     for part in ("lib", "log", "run", "cni"):
         (folder / part).mkdir(parents=True)
-    addresses = {"type": "host-local", "subnet": f"10.78.{number}.0/24", "routes": [{"dst": "0.0.0.0/0"}]}
+    addresses = {"type": "chosen-address", "subnet": f"10.78.{number}.0/24", "routes": [{"dst": "0.0.0.0/0"}]}
     plugins = [{"type": "ptp", "ipam": addresses}]
     write(folder / "cni/pods.conflist", {"cniVersion": "0.4.0", "name": "pods", "plugins": plugins})
     unused = [f"io.containerd.snapshotter.v1.{each}" for each in ("aufs", "btrfs", "devmapper", "zfs")]
@@ -145,7 +168,7 @@ def start_machine(name: str, number: int) -> subprocess.Popen[bytes]:
         restrict_oom_score_adj = true
         disable_cgroup = true
         disable_apparmor = true
-        cni = {{ bin_dir = "{CNI_PLUGINS}", conf_dir = {json.dumps(str(folder / "cni"))} }}
+        cni = {{ bin_dir = "/run/plugins", conf_dir = {json.dumps(str(folder / "cni"))} }}
         """
     )
     address = f"10.77.0.{number + 2}"
@@ -180,6 +203,7 @@ def start_machine(name: str, number: int) -> subprocess.Popen[bytes]:
         containerd --config {folder}/containerd.toml >{name}-containerd.log 2>&1 &
         until ctr version >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
         ctr --namespace k8s.io images import {IMAGES}
+        ctr --namespace k8s.io images tag docker.io/library/{NEXT_IMAGE} docker.io/library/trivet:latest
         exec kubelet --kubeconfig {KUBECONFIG} --config {folder}/kubelet.json --hostname-override {name} \\
             --node-ip {address} --node-labels topology.kubernetes.io/zone={ZONES[name]}
     """
@@ -194,21 +218,44 @@ def remove_containers(name: str) -> None:
         removal.wait()
 
 
+def set_link(name: str, kubelet: subprocess.Popen[bytes], *, is_up: bool) -> None:
+    """Drop all packets between a machine's pods and the rest, including DNS, or stop dropping them.
+
+    The kubelets share the API server's network, so a kubelet is paused instead.
+    """
+    pods = f"10.78.{list(ZONES).index(name)}.0/24"
+    for rule in (f"PREROUTING -s {pods} ! -d {pods}", f"FORWARD ! -s {pods} -d {pods}"):
+        run("iptables", "-t", "mangle", "-D" if is_up else "-I", *rule.split(), "-j", "DROP")
+    kubelet.send_signal(signal.SIGCONT if is_up else signal.SIGSTOP)
+
+
+def kill_containers(name: str) -> None:
+    """This includes the sandboxes, so the pods get new addresses when the kubelet starts them again."""
+    root = Path("/run", name, "run/runc/k8s.io")
+    for each in list(root.glob("*")):
+        subprocess.run(["runc", "--root", root, "kill", each.name, "KILL"], check=False)
+
+
 def main(folder: str) -> None:
     if os.getpid() != 1:
         sys.exit("this changes mounts and the network, so it runs only in namespaces of its own")
     os.chdir(folder)
     isolate()
+    install_network_plugins()
     start_api_server()
-    kubelets = [start_machine(name, number) for number, name in enumerate(ZONES)]
+    kubelets = {name: start_machine(name, number) for number, name in enumerate(ZONES)}
     try:
         wait_for_api_server()
         start_controllers()
         create_volumes()
         os.write(1, b"started\n")
-        sys.stdin.read()
+        for order, name in map(str.split, sys.stdin):
+            set_link(name, kubelets[name], is_up=order == "return")
+            if order == "switch-off":
+                kill_containers(name)
+            os.write(1, b"done\n")
     finally:
-        for kubelet in kubelets:
+        for kubelet in kubelets.values():
             kubelet.kill()
         for name in ZONES:
             remove_containers(name)

@@ -44,6 +44,17 @@ def test_a_resource_matches_its_schema(each: Any, version: str) -> None:
     kubernetes_validate.validate(each, version, strict=True)
 
 
+@pytest.mark.parametrize("name", ["common/sentinels.yaml", "proxy/proxies.yaml"])
+def test_the_further_servers_of_the_overlays_admit_the_same_clients(name: str) -> None:
+    service, budget, policy, servers = yaml.safe_load_all((ROOT / "deploy/kubernetes-sync" / name).read_text())
+    for each in (service, budget, policy, servers):
+        kubernetes_validate.validate(each, "1.28", strict=True)
+    clients = resource("NetworkPolicy", "trivet")["spec"]["ingress"][1]["from"]
+    (port,) = servers["spec"]["template"]["spec"]["containers"][0]["ports"]
+    assert policy["spec"]["podSelector"] == servers["spec"]["selector"]
+    assert policy["spec"]["ingress"] == [{"ports": [{"port": port["containerPort"]}], "from": clients}]
+
+
 def test_the_schemas_find_a_wrong_field() -> None:
     wrong = {**resource("StatefulSet", "trivet"), "spec": {"replica": 6}}
     with pytest.raises(kubernetes_validate.ValidationError):

@@ -1,0 +1,37 @@
+# Changes to deploy/kubernetes/nodes.yaml.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: trivet
+spec:
+  # Both nodes of one host. With 1, a drain would never end, because the first evicted node has no other host to go to.
+  maxUnavailable: 2
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: trivet
+spec:
+  template:
+    spec:
+      # At most two nodes on a host, so that those of a lost host do not join their shards' other copies.
+      # With fewer hosts than minDomains, maxSkew is an absolute limit. A limit relative to the emptiest host would
+      # keep a pod from restarting on its own host while another host is empty.
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 2
+          minDomains: 10000
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: trivet, app.kubernetes.io/component: node}
+        - $patch: replace
+      containers:
+        - name: node
+          # The image's file leaves failovers to the sentinels.
+          args: [
+            node, /etc/trivet/node.conf,
+            --cluster-require-full-coverage, "no",
+            --maxmemory, 800mb,
+            --cluster-announce-ip, $(POD).trivet-nodes.$(NAMESPACE).svc,
+            --replica-announce-ip, $(POD).trivet-nodes.$(NAMESPACE).svc,
+          ]

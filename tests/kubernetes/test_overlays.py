@@ -1,0 +1,295 @@
+"""Both forms of deploy/kubernetes-sync lose hosts under writes. The tests of a form share one installation."""
+
+import json
+import os
+import shlex
+import sys
+import tarfile
+import time
+from collections import Counter
+from contextlib import contextmanager
+
+import pytest
+
+from tests.support.kubernetes import running_kubernetes
+from tests.support.kubernetes_machines import NEXT_IMAGE, ZONES
+from tests.support.manual import examples
+from tests.support.tools import ROOT
+from trivet_wire.reply_parsing import info_fields
+
+PASSWORD = "two 'words"
+TIMEOUT_S = 180
+INSTALL, CHECK = examples("docs/kubernetes.md", "sh", "Install")
+[BACK_UP] = examples("docs/kubernetes.md", "sh", "Back up and monitor")
+DRAIN, UNCORDON = examples("docs/kubernetes.md", "sh", "Maintain a host")
+RELEASE_PODS, DELETE_VOLUMES, REMOVE_TAINT = examples("docs/kubernetes.md", "sh", "Replace a host")
+ON_EACH_HOST = {"cluster": {"node": 2, "sentinel": 1}, "proxy": {"node": 1, "sentinel": 1, "proxy": 1}}
+# Appends to a list in each shard. It answers a line of input when each list has taken 20 further appends. At the end
+# of its input, it compares the lists with what was acknowledged.
+WRITER = """
+import itertools, json, os, select, sys, time, uuid
+from trivet_client import ClientError
+from trivet_client.sync import Client, ClusterClient
+
+options = {"password": os.environ["TRIVET_PASSWORD"], "retry_timeout_s": 60}
+acknowledged = {f"{uuid.uuid4()}:{{{tag}}}": set() for tag in "abc"}
+numbers, errors, waits_s = itertools.count(), [], []
+
+def append_to_all():
+    started = time.monotonic()
+    for key in acknowledged:
+        for number in numbers:
+            try:
+                client.rpush(key, number)
+            except ClientError as error:
+                errors.append(repr(error))
+                assert time.monotonic() - started < 120, error
+                time.sleep(0.1)
+            else:
+                acknowledged[key].add(number)
+                break
+    waits_s.append(time.monotonic() - started)
+
+is_cluster = sys.argv[1] == "cluster"
+with ClusterClient([("trivet", 6379)], **options) if is_cluster else Client("trivet", 6379, **options) as client:
+    while True:
+        append_to_all()
+        if select.select([0], [], [], 0.05)[0]:
+            if not os.read(0, 1):
+                break
+            for _ in range(20):
+                append_to_all()
+            print("served", flush=True)
+    stored = [int(each) for key in acknowledged for each in client.lrange(key, 0, -1)]
+    expected = set().union(*acknowledged.values())
+    result = {"lost": sorted(expected - set(stored)), "repeated": len(stored) - len(set(stored))}
+    print(json.dumps(result | {"acknowledged": len(expected), "longest_wait_s": max(waits_s), "errors": errors[:5]}))
+"""
+
+
+def eventually(check, *arguments):
+    """Repeat a function until its assertions hold."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while True:
+        try:
+            return check(*arguments)
+        except AssertionError:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(3)
+
+
+def is_ready(resource):
+    return any((each["type"], each["status"]) == ("Ready", "True") for each in resource["status"].get("conditions", ()))
+
+
+def other_than(host):
+    return next(each for each in ZONES if each != host)
+
+
+class Installation:
+    def __init__(self, kubernetes, form):
+        self.kubernetes = kubernetes
+        self.form = form
+
+    def follow(self, commands, **variables):
+        done = self.kubernetes.follow(commands, FORM=self.form, PASSWORD=PASSWORD, **variables)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def pods(self, components="node,sentinel,proxy"):
+        found = self.kubernetes.items("pods", f"--selector=app.kubernetes.io/component in ({components})")
+        return {pod["metadata"]["name"]: pod for pod in found}
+
+    def pods_on(self, host, components="node,sentinel,proxy"):
+        """The host None has the pods that wait for one."""
+        return {name: pod for name, pod in self.pods(components).items() if pod["spec"].get("nodeName") == host}
+
+    def host_of(self, pod):
+        return self.pods()[pod]["spec"]["nodeName"]
+
+    def run_on(self, host, *command):
+        [client] = self.pods_on(host, "client")
+        return self.kubernetes.kubectl("exec", client, "--", *command)
+
+    def shards(self):
+        """Return the hosts of each shard's nodes, that of the primary first."""
+        shards = {}
+        for name, pod in self.pods("node").items():
+            info = info_fields(self.kubernetes.kubectl("exec", name, "--", "redis-cli", "info", "replication").encode())
+            hosts = shards.setdefault(info.get("master_host", name).partition(".")[0], [])
+            assert info["role"] == "slave" or info["sync_state"] == "active"
+            hosts.insert(0 if info["role"] == "master" else len(hosts), pod["spec"]["nodeName"])
+        return list(shards.values())
+
+    def host_with_most_primaries(self):
+        return Counter(hosts[0] for hosts in eventually(self.shards)).most_common(1)[0][0]
+
+    def assert_whole(self):
+        pods = self.pods()
+        assert [name for name, pod in pods.items() if not is_ready(pod) or "deletionTimestamp" in pod["metadata"]] == []
+        places = Counter((pod["spec"]["nodeName"], pod["spec"]["containers"][0]["name"]) for pod in pods.values())
+        assert places == {(host, kind): count for host in ZONES for kind, count in ON_EACH_HOST[self.form].items()}
+        # A lost primary sets the writes aside that it has run but not acknowledged. WRITER checks all others.
+        verdict = self.follow(f"{CHECK.strip()} --ignore replaced-data")
+        assert verdict.startswith(f"no problems (nodes: {3 * places['host-a', 'node']}, sentinels: 3)\n")
+        assert [len(set(hosts)) for hosts in self.shards()] == ([2, 2, 2] if self.form == "cluster" else [3])
+
+    def assert_waiting(self, names):
+        waiting = self.pods_on(None)
+        assert set(waiting) == set(names)
+        for pod in waiting.values():
+            assert [each.get("reason") for each in pod["status"].get("conditions", ())] == ["Unschedulable"]
+
+    def assert_metrics(self, hosts):
+        """Exactly the servers of these hosts must be up."""
+        fetch = "import sys, urllib.request as web; print(web.urlopen(sys.argv[1], timeout=15).read().decode())"
+        lines = self.run_on(hosts[0], "python", "-c", fetch, "http://trivet-metrics:9121/metrics").splitlines()
+        for kind, count in ON_EACH_HOST[self.form].items():
+            found = [line for line in lines if line.startswith(f"trivet_{kind}_up{{")]
+            assert sum(line.endswith(" 1.0") for line in found) == count * len(hosts), found
+
+    @contextmanager
+    def writing(self, *hosts):
+        """Write from these hosts until all is whole after the block. Yields a wait for the first host's writes."""
+        clients = [name for host in hosts for name in self.pods_on(host, "client")]
+        command = ("python", "-c", WRITER, self.form)
+        writers = [self.kubernetes.start("exec", "--stdin", client, "--", *command) for client in clients]
+
+        def wait_for_writes(writer=writers[0]):
+            os.write(writer.stdin.fileno(), b"\n")
+            assert writer.stdout.readline() == "served\n", writer.stderr.read()
+
+        try:
+            for writer in writers:
+                wait_for_writes(writer)
+            yield wait_for_writes
+            eventually(self.assert_whole)
+            for writer in writers:
+                wait_for_writes(writer)
+                output, errors = writer.communicate(timeout=TIMEOUT_S)
+                assert writer.returncode == 0, errors
+                sys.stdout.write(output)
+                result = json.loads(output)
+                assert (result["lost"], result["repeated"]) == ([], 0)
+        finally:
+            for writer in writers:
+                with writer:
+                    writer.kill()
+
+
+@pytest.fixture(scope="module")
+def kubernetes(tmp_path_factory):
+    with running_kubernetes(tmp_path_factory.mktemp("kubernetes")) as running:
+        yield running
+
+
+def start_clients(installation):
+    """Start a pod for clients on each host."""
+    labels = {"app.kubernetes.io/component": "client"}
+    container = {"name": "client", "image": NEXT_IMAGE, "imagePullPolicy": "Never", "command": ["sleep", "infinity"]}
+    container["env"] = [{"name": "TRIVET_PASSWORD", "value": PASSWORD}]
+    pod = {"metadata": {"labels": labels}, "spec": {"containers": [container], "terminationGracePeriodSeconds": 1}}
+    spec = {"selector": {"matchLabels": labels}, "template": pod}
+    clients = {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "client"}, "spec": spec}
+    installation.follow('echo "$CLIENTS" | kubectl apply --filename=-', CLIENTS=json.dumps(clients))
+
+
+@pytest.fixture(scope="module", params=["proxy", "cluster"])
+def installed(kubernetes, request):
+    installation = Installation(kubernetes, request.param)
+    namespace = f"with-{request.param}"
+    kubernetes.kubectl("create", "namespace", namespace)
+    kubernetes.kubectl("config", "set-context", "--current", f"--namespace={namespace}")
+    try:
+        start_clients(installation)
+        installation.follow(INSTALL)
+        eventually(installation.assert_whole)
+        yield installation
+    finally:
+        kubernetes.print_state()
+        kubernetes.kubectl("delete", "namespace", namespace, "--wait=false")
+
+
+@pytest.fixture
+def trivet(installed):
+    installed.kubernetes.wait_for_rollout("daemonset/client")
+    yield installed
+    installed.kubernetes.print_state()
+
+
+def test_an_installation_has_a_password_a_history_metrics_and_backups(trivet, tmp_path):
+    eventually(trivet.follow, CHECK)
+    for address in ("trivet:6379", "trivet-nodes:6379", "trivet-sentinels:26379"):
+        command = ("env", "-u", "TRIVET_PASSWORD", "redis-cli", "-u", f"redis://{address}", "ping")
+        assert trivet.run_on("host-a", *command).startswith("NOAUTH")
+    assert "aof_history_enabled:1" in trivet.run_on("host-a", "redis-cli", "-h", "trivet-nodes", "info", "persistence")
+    eventually(trivet.assert_metrics, list(ZONES))
+    assert trivet.run_on("host-a", "redis-cli", "-c", "-h", "trivet", "set", "saved-key", "1") == "OK\n"
+    trivet.follow(f"cd {shlex.quote(str(tmp_path))}\n{BACK_UP}")
+    with tarfile.open(tmp_path / "backup.tar") as backup:
+        assert sum(b"saved-key" in backup.extractfile(each).read() for each in backup if each.isfile()) == 1
+
+
+def test_a_host_is_cut_off_with_a_client_of_its_own(trivet):
+    host = trivet.host_with_most_primaries()
+    with trivet.writing(other_than(host), host) as wait_for_writes, trivet.kubernetes.without(host, keeps_running=True):
+        wait_for_writes()
+
+
+def test_a_host_restarts_and_two_pods_exchange_their_addresses(trivet):
+    """For some seconds, DNS leads to the wrong server. The host's other pods get new addresses."""
+    host = trivet.host_with_most_primaries()
+    pods = trivet.pods_on(host, "node,proxy")
+    exchanged = [pod["status"]["podIP"] for pod in reversed(pods.values())]
+    for pod, address in zip(pods.values(), exchanged, strict=True):
+        trivet.kubernetes.choose_address(pod, address)
+    # Left to the network, the others could take one of those two.
+    for pod in trivet.pods_on(host, "sentinel,client,form,metrics").values():
+        network, _, number = pod["status"]["podIP"].rpartition(".")
+        trivet.kubernetes.choose_address(pod, f"{network}.{2 + (int(number) + 100) % 250}")
+    with trivet.writing(other_than(host)) as wait_for_writes, trivet.kubernetes.without(host):
+        wait_for_writes()
+    assert [pod["status"]["podIP"] for pod in trivet.pods_on(host, "node,proxy").values()] == exchanged
+
+
+def test_a_host_is_replaced_by_one_with_empty_disks(trivet):
+    """New sentinels ask trivet-0 first, and without a cluster it starts as a primary. So its loss is the hardest."""
+    host = trivet.host_of("trivet-0")
+    lost, with_volumes = trivet.pods_on(host), trivet.pods_on(host, "node,sentinel")
+    with trivet.writing(other_than(host)) as wait_for_writes:
+        with trivet.kubernetes.without(host):
+            wait_for_writes()
+            trivet.follow(RELEASE_PODS, HOST=host)
+            # Pods without a host have no names in DNS.
+            eventually(trivet.assert_waiting, lost)
+            eventually(trivet.assert_metrics, [each for each in ZONES if each != host])
+            trivet.follow(DELETE_VOLUMES, PODS=" ".join(with_volumes))
+            wait_for_writes()
+        trivet.follow(REMOVE_TAINT, HOST=host)
+
+
+def test_one_host_can_be_drained_but_no_second(trivet):
+    host = trivet.host_with_most_primaries()
+    evicted, other = trivet.pods_on(host), other_than(host)
+    with trivet.writing(other) as wait_for_writes:
+        trivet.follow(DRAIN, HOST=host)
+        eventually(trivet.assert_waiting, evicted)
+        for name, pod in trivet.pods_on(other).items():
+            eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+            path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{name}/eviction"
+            done = trivet.kubernetes.follow(f"echo '{eviction}' | kubectl create --raw {path} --filename=-")
+            assert "disruption budget" in done.stderr
+        wait_for_writes()
+        trivet.follow(UNCORDON, HOST=host)
+
+
+def test_a_new_image_reaches_all_pods(trivet, tmp_path):
+    name, tag = NEXT_IMAGE.split(":")
+    form = os.path.relpath(ROOT / "deploy/kubernetes-sync" / trivet.form, tmp_path)
+    overlay = {"resources": [form], "images": [{"name": "trivet", "newName": name, "newTag": tag}]}
+    (tmp_path / "kustomization.yaml").write_text(json.dumps(overlay))
+    with trivet.writing("host-a"):
+        trivet.kubernetes.kubectl("apply", "--kustomize", tmp_path)
+        trivet.follow(INSTALL.splitlines()[-1])
+    assert {pod["spec"]["containers"][0]["image"] for pod in trivet.pods().values()} == {NEXT_IMAGE}
