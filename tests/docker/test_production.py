@@ -22,6 +22,7 @@ from tests.support.promtool import find_promtool
 pytestmark = [pytest.mark.release, pytest.mark.docker, pytest.mark.timeout(1800)]
 
 CHECK, BACK_UP, RESTORE = examples("docs/production.md", "sh", "Check the system", "Back up", "Restore a backup")
+GATHER, LIST_HISTORY, UNDO = examples("docs/production.md", "sh", "Undo a mistake")
 APPLICATION = Path(__file__).with_name("production_application.py").read_text()
 LIMIT_S = 180
 
@@ -33,6 +34,7 @@ def note(text):
 class System:
     def __init__(self, form, hosts, application):
         self.form, self.hosts, self._application = form, hosts, application
+        self.port = 7001 if form == "cluster" else 6379
 
     def call(self, *request):
         """Call a method of the application. Raises ConnectionError, which wait_until() takes for "not yet"."""
@@ -141,12 +143,25 @@ def restart_a_node(system):
 def flush_and_restore(system):
     host = min(system.hosts, key=system.primaries_on)
     host.run("mkdir /var/backups/trivet/daily-old; touch -d '8 days ago' /var/backups/trivet/daily-old\n" + BACK_UP)
-    [backup] = host.run("ls /var/backups/trivet").split()
-    port = 7001 if system.form == "cluster" else 6379
+    [backup] = host.run("ls /var/backups/trivet | grep daily").split()
     system.call("flush", host.name)
     assert system.damage(host.name)[0] > 0
-    host.run(f"BACKUP=/var/backups/trivet/{backup} PORT={port}\n{RESTORE}")
+    host.run(f"BACKUP=/var/backups/trivet/{backup} PORT={system.port}\n{RESTORE}")
     assert system.damage(host.name) == [0, 0]
+
+
+def flush_and_undo(system):
+    first, *others = system.hosts
+    system.call("flush", first.name)
+    assert system.damage(first.name)[0] > 0
+    for host in system.hosts:
+        host.run(GATHER)
+    for host in others:
+        host.send("/var/backups/trivet/undo", first)
+    note(history := first.run(LIST_HISTORY))
+    [entry] = set(re.findall(r"flush-\d+-\w+", history))
+    note(first.run(f"MOMENT={entry} PORT={system.port}\n{UNDO}"))
+    assert system.damage(first.name) == [0, 0]
 
 
 @pytest.mark.parametrize("kind", [DockerHost, SystemdHost])
@@ -165,6 +180,7 @@ def test_one_host_after_the_other_fails_and_no_write_is_lost(system):
         wait_until(lambda: all(map(system.primaries_on, system.hosts)), LIMIT_S, "a primary on each host")
     for host in system.hosts:
         system.expect_metric(host, rf"trivet_{'node' if system.form == 'cluster' else 'proxy'}_up\{{.*\}} 1")
+    flush_and_undo(system)
     flush_and_restore(system)
 
 

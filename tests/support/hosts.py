@@ -65,6 +65,11 @@ class Host:
         assert done.returncode == 0 or not check, f"{commands}\n{done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 
+    def send(self, directory, target):
+        """Copy a directory to another host, as `scp -r` does."""
+        archive = subprocess.check_output(self._shell(f"tar -c -C {directory} ."), timeout=120)
+        subprocess.run(target._shell(f"tar -x -C {directory}"), input=archive, check=True, timeout=120)
+
     def set_link(self, *, is_up):
         """Plug or pull the cable. The host's servers still reach each other, and no connection is closed."""
         docker("exec", "--user", "root", self.name, "python3", "-ISc", _SET_LINK.format(is_up))
@@ -119,7 +124,7 @@ class SystemdHost(Host):
         wait_until(lambda: self._run("systemctl is-active multi-user.target", False) == "active\n", 120, "a boot")
 
     def _shell(self, commands):
-        return ["docker", "exec", "--env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", self.name, "sh", "-ec", commands]
+        return ["docker", "exec", "-ie", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", self.name, "sh", "-ec", commands]
 
     def switch_off(self):
         self.set_link(is_up=False)
