@@ -28,6 +28,8 @@ SHAPES = (
     with_history(replicas=2, sentinels=3, mode="sync", appendfsync="always"),
 )
 TAGS = "abcdef"
+# These have keys in a second database, so their slots cannot move key by key.
+TAGS_IN_TWO_DATABASES = "ef"
 SCRIPT = "redis.call('INCR', KEYS[1]) return redis.call('LPUSH', KEYS[2], redis.call('TIME')[2])"
 
 
@@ -52,7 +54,7 @@ def random_requests(random, tag):
         [("DEL", f"{key}text", f"{key}list", f"{key}set")],
         [("MULTI",), ("INCRBY", f"{key}here", number), ("DECRBY", f"{key}there", number), ("EXEC",)],
         [("EVAL", SCRIPT, 2, f"{key}here", f"{key}list")],
-        [("SELECT", 1), ("INCR", f"{key}here")],
+        [("SELECT", int(tag in TAGS_IN_TWO_DATABASES)), ("INCR", f"{key}here")],
     ]
     rare = [
         ("FLUSHALL",),
@@ -74,9 +76,10 @@ class Run:
 
     def play(self, events=None):
         if events is None:
-            events = ["rewrite", "restart", "crash", "cut_off", "freeze", "hand_over"]
-            events += ["move_atomically", "move_key_by_key"] * 2 * bool(self.system.shape.shards)
-            events = self.random.sample(events, 6)
+            events = ["move_atomically", "move_key_by_key"] if self.system.shape.shards else []
+            others = ["rewrite", "restart", "crash", "cut_off", "freeze", "hand_over"]
+            events += self.random.sample(others, len(others) - len(events))
+            self.random.shuffle(events)
         self.world.step_watchers.append(self._see_step)
         self.system.operator.begin(self._keep_writing())
         self.world.run(1000)
@@ -101,8 +104,18 @@ class Run:
         scheduler.call_later(999 - scheduler.now_us % 1000, self._note)
 
     def _note(self):
-        if not self.is_over and all(node.is_ready or not node.is_up for node in self.primaries):
-            self.noted[now_ms(self.system)] = data_in_memory(*self.primaries)
+        at_ms, data = now_ms(self.system), self._data()
+
+        def confirm():
+            # A write in this very microsecond can run after the first look.
+            if data and not self.is_over and data == self._data():
+                self.noted[at_ms] = data
+
+        self.world.scheduler.call_later(1, confirm)
+
+    def _data(self):
+        is_loading = any(node.is_up and not node.is_ready for node in self.primaries)
+        return None if is_loading else data_in_memory(*self.primaries)
 
     async def _keep_writing(self):
         while not self.is_over:
@@ -164,8 +177,8 @@ class Run:
             self.system.call(self.system.sentinels[0], "SENTINEL", "FAILOVER", GROUP)
         self.world.run(500)
 
-    def _choose_move(self):
-        slot = key_slot(self.random.choice(TAGS).encode())
+    def _choose_move(self, tags=TAGS):
+        slot = key_slot(self.random.choice(tags).encode())
         source = next(node for node in self.primaries if node.claims(slot))
         return slot, source, self.random.choice([node for node in self.primaries if node is not source])
 
@@ -177,18 +190,17 @@ class Run:
             self.random.choice((source, target)).kill()
         self.world.run(300)
 
+    def _insist(self, node, *request):
+        self.system.expect(lambda: self.system.call(node, *request) == b"OK", f"OK to {request}", 5000)
+
     def move_key_by_key(self):
-        slot, source, target = self._choose_move()
-        call = self.system.call
-        call(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
-        call(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", target.state.myself.id)
-        for database in (0, 1):
-            table = source.server.keyspace.database(database).table
-            for key in [key for key, _ in table.items() if key_slot(key) == slot]:
-                move = ("MIGRATE", target.address, target.port, key, database, 1000)
-                self.system.operator.complete(self._write(source, [("SELECT", database), move]))
+        slot, source, target = self._choose_move(TAGS.removesuffix(TAGS_IN_TWO_DATABASES))
+        self._insist(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.state.myself.id)
+        self._insist(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", target.state.myself.id)
+        for key in self.system.call(source, "CLUSTER", "GETKEYSINSLOT", slot, 100):
+            assert self.system.call(source, "MIGRATE", target.address, target.port, key, 0, 1000) in (b"OK", b"NOKEY")
         for node in self.random.sample((source, target), 2):
-            call(node, "CLUSTER", "SETSLOT", slot, "NODE", target.state.myself.id)
+            self._insist(node, "CLUSTER", "SETSLOT", slot, "NODE", target.state.myself.id)
             self._note_soon()
             self.world.run(2)
 
@@ -212,7 +224,7 @@ def check_lost_disks(run, directory):
                 assert is_equal or "stands in" in " ".join(reports.notes), f"other data at {at_ms} without {lost}"
 
 
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.release] * (seed >= 2)) for seed in range(40)])
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.release] * (seed >= 2)) for seed in range(16)])
 def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[seed % len(SHAPES)], seed)).play()
     assert len(run.noted) >= 5

@@ -244,8 +244,14 @@ class History:
         if not self._journals:
             return "the files have no times; a node writes them only with aof-history-seconds"
         subject = "the data" if slots == ALL_SLOTS else _name_slots(slots)
-        if owners := self._next_owners(slots, at_ms):
-            return f"these directories have {subject} only from {format_time(owners[-1].span.from_ms)} on"
+        later = [
+            span.from_ms
+            for journal in self._journals
+            for span in journal.spans
+            if span.from_ms > at_ms and span.slots & slots and (span.state.is_primary or span.state.is_linked)
+        ]
+        if later:
+            return f"these directories have {subject} only from {format_time(min(later))} on"
         return f"a shard is missing: no directory has {subject} at that time; give the directories of all nodes"
 
     def _require_one_cluster(self) -> None:
