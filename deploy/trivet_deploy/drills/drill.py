@@ -29,6 +29,8 @@ _STEADY_S = 1.0
 _SCENARIO_TIMEOUT_S = 90.0
 _READ_TIMEOUT_S = 20.0
 _NAMED: OptionArguments = {"client_name": OWN_NAME}
+# The application can keep the servers so busy that a login takes longer than a client allows by default.
+_FINAL_OPTIONS: OptionArguments = _NAMED | {"connect_timeout_s": 5.0}
 
 # Shows the drill until it is cancelled.
 Show = Callable[[Recorder], Awaitable[None]]
@@ -132,13 +134,13 @@ async def _read(target: Target, recording: Recording) -> None:
     # 16,384 writes take seconds. They would keep the user's own node down, and delay an application's requests.
     tries_each_slot = target.is_cluster and isinstance(target, GroupTarget) and recording.application is None
     # A new client knows no connection that a fault has broken.
-    async with target.client(_NAMED) as client:
+    async with worker_client(target.client, _FINAL_OPTIONS) as client:
         await read_final_state(client, recording, _READ_TIMEOUT_S, tries_each_slot)
 
 
 async def _remove_own_keys(target: Target) -> None:
     try:
-        async with target.client(_NAMED) as client:
+        async with worker_client(target.client, _FINAL_OPTIONS) as client:
             await remove_keys(client, target.key_prefix)
     except ClientError as error:
         raise LocalServerError(f"cannot remove the drill's keys before the check: {error}") from error

@@ -12,9 +12,10 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable
-from typing import cast
+from typing import Any, cast
 
 _WAITING_MAX_BYTES = 16 * 2**20
+_SMALL_READ_BYTES = 8 * 2**10
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
@@ -70,6 +71,13 @@ class End(asyncio.Protocol):
     def resume_writing(self) -> None:
         self.is_full = False
         self._loop.call_soon(self.other.deliver)
+
+    def read_in_small_pieces(self) -> None:
+        """Keep a slow `convert` from delaying other connections, such as those with the servers' heartbeats.
+
+        By default, asyncio reads 256 KB at once, which can be thousands of pipelined requests.
+        """
+        cast(Any, self.transport).max_size = _SMALL_READ_BYTES
 
     def reset(self) -> None:
         """Reset the connection, and drop the data that wait."""

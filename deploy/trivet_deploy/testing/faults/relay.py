@@ -200,6 +200,7 @@ class _Connection:
             self.near.finish, self._far.finish = self._client_ended, self._server_ended
             if self._relay.traffic is not None and self._sender == CLIENTS:
                 self._watch = Watch(self._relay.traffic, self._port)
+                self.near.read_in_small_pieces()
         self._relay.connections.add(self)
         self.apply_rules()
 

@@ -39,3 +39,21 @@ async def delivered_after_cut(is_reset):
 @pytest.mark.parametrize(("is_reset", "expected"), [(False, b"order"), (True, b"")])
 def test_data_arrive_after_a_cut_unless_the_sender_has_reset_the_connection(is_reset, expected):
     assert asyncio.run(delivered_after_cut(is_reset)) == expected
+
+
+def test_a_long_pipeline_can_be_read_in_small_pieces():
+    async def first_piece():
+        pieces = asyncio.Queue()
+        near = End(lambda: near.read_in_small_pieces(), lambda: None)  # noqa: PLW0108 (`near` does not exist yet)
+        near.other, near.convert = End(lambda: None, lambda: None), pieces.put_nowait
+        sender, receiver = socket.socketpair()
+        with sender:
+            sender.setblocking(False)
+            sender.send(b"PING\r\n" * 10_000)
+            await asyncio.get_running_loop().connect_accepted_socket(lambda: near, receiver)
+            piece = await pieces.get()
+            near.reset()
+            await asyncio.sleep(0)
+        return piece
+
+    assert 0 < len(asyncio.run(first_piece())) <= 8192

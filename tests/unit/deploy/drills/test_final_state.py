@@ -1,13 +1,17 @@
 """Slow servers count as healed, and silent ones do not."""
 
-from contextlib import nullcontext
+from contextlib import asynccontextmanager, nullcontext
+from types import SimpleNamespace
 
 import pytest
 import trio
 
+from trivet_client import ClusterUnavailable
 from trivet_client.topology import Shard, Topology
+from trivet_deploy.drills.drill import _read
 from trivet_deploy.drills.final_state import read_final_state
 from trivet_deploy.drills.recording import Recording
+from trivet_deploy.errors import LocalServerError
 from trivet_wire.addresses import Address
 from trivet_wire.slots import key_slot
 
@@ -33,6 +37,22 @@ async def test_the_timeout_begins_again_with_each_success(autojump_clock, delay_
     recording = Recording("kill-primary", "processes", 1, [(0, 16383)])
     await read_final_state(SlowClient(delay_s), recording, timeout_s=20)
     assert len(recording.unserved_slots) == unserved
+
+
+@pytest.mark.parametrize(("busy_s", "outcome"), [(15, nullcontext()), (600, pytest.raises(LocalServerError))])
+async def test_busy_servers_get_time_to_accept_the_last_client(autojump_clock, busy_s, outcome):
+    @asynccontextmanager
+    async def connect(_options):
+        if trio.current_time() < busy_s:
+            await trio.sleep(10)
+            raise ClusterUnavailable("no reply in time")
+        yield client
+
+    client, recording = SlowClient(0), Recording("kill-primary", "no-cluster", 1, [(0, 16383)])
+    client.topology = Topology((Shard(Address("node", 1)),) * 16384)
+    with outcome:
+        await _read(SimpleNamespace(is_cluster=False, client=connect), recording)
+        assert (client._replies, recording.unserved_slots) == ([True], [])
 
 
 async def test_one_write_for_each_range_finds_slots_without_an_owner():
