@@ -9,7 +9,7 @@ from itertools import takewhile
 import attrs
 import trio
 
-from trivet_client import BaseClient, ClusterUnavailable, OptionArguments
+from trivet_client import BaseClient, ClusterUnavailable, ConnectionLost, OptionArguments
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.drills.application.runner import ApplicationRunner
 from trivet_deploy.drills.application.watcher import Watcher
@@ -58,7 +58,7 @@ async def worker_client(
         while client is None:
             try:
                 client = await stack.enter_async_context(make(options))
-            except ClusterUnavailable as error:
+            except (ClusterUnavailable, ConnectionLost) as error:
                 if trio.current_time() > deadline_s:
                     raise LocalServerError(f"the workers cannot connect: {error}") from error
         yield client

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from trivet_client import ClusterUnavailable
+from trivet_client import ClusterUnavailable, ConnectionLost
 from trivet_client.topology import Shard, Topology
 from trivet_deploy.drills.drill import _read
 from trivet_deploy.drills.final_state import read_final_state
@@ -40,12 +40,13 @@ async def test_the_timeout_begins_again_with_each_success(autojump_clock, delay_
 
 
 @pytest.mark.parametrize(("busy_s", "outcome"), [(15, nullcontext()), (600, pytest.raises(LocalServerError))])
-async def test_busy_servers_get_time_to_accept_the_last_client(autojump_clock, busy_s, outcome):
+@pytest.mark.parametrize("error", [ClusterUnavailable, ConnectionLost])
+async def test_busy_servers_get_time_to_accept_the_last_client(autojump_clock, busy_s, outcome, error):
     @asynccontextmanager
     async def connect(_options):
         if trio.current_time() < busy_s:
             await trio.sleep(10)
-            raise ClusterUnavailable("no reply in time")
+            raise error("no reply in time")
         yield client
 
     client, recording = SlowClient(0), Recording("kill-primary", "no-cluster", 1, [(0, 16383)])
