@@ -43,8 +43,8 @@ CHOOSING = {
 NAMING = {"form", "backup", "restore", "hotkeys", "rdb", "aof"} | {
     f"cluster {name}" for name in ("add-node", "give-up-shard", "rebalance", "remove-node", "replace-node")
 }
-# These start their own servers. `list` reaches none, and `fault` only those at $TRIVET_FAULTS_URL.
-OTHERS = {"node", "sentinel", "proxy", "run", "demo", "drill", "simulate", "bench", "list", "fault"}
+# These start their own servers. `list` and `configure` reach none, and `fault` only those at $TRIVET_FAULTS_URL.
+OTHERS = {"node", "sentinel", "proxy", "run", "demo", "drill", "simulate", "bench", "list", "configure", "fault"}
 LENDING = "import json, os, sys; print(json.dumps(dict(os.environ)), flush=True); sys.stdin.read()"
 
 
