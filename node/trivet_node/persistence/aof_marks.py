@@ -75,6 +75,8 @@ class NodeState(NamedTuple):
     is_serving: bool
     # A replica has moved to this shard, and still has the data of another one.
     has_foreign_data: bool
+    # The names that `rename-command` has given to writes, for decode_aliases().
+    aliases: str
     # The replication offset at this mark. It is the last field, because its growth causes no new mark.
     offset: int
 
@@ -108,6 +110,15 @@ def has_changed(earlier: NodeState, later: NodeState) -> bool:
     return list(earlier)[:-1] != list(later)[:-1]
 
 
+def encode_aliases(originals: dict[bytes, bytes]) -> str:
+    return urlencode(originals)
+
+
+def decode_aliases(text: str) -> dict[bytes, bytes]:
+    """Return the original name of each renamed command by its new one, both in lower case."""
+    return {new.encode("latin-1"): old.encode("latin-1") for new, old in parse_qsl(text, encoding="latin-1")}
+
+
 def encode_begin(mark: Begin) -> bytes:
     return _encode(b"begin", {"cause": mark.cause, "alive": mark.alive_ms})
 
@@ -131,6 +142,7 @@ def encode_node(mark: NodeState) -> bytes:
         "assigned": format_slots(mark.assigned),
         "serving": int(mark.is_serving),
         "foreign": int(mark.has_foreign_data),
+        "aliases": mark.aliases,
         "offset": mark.offset,
     }
     return _encode(b"node", fields)
@@ -237,5 +249,6 @@ def _decode(name: bytes, fields: dict[str, str]) -> object:
         parse_slots(fields.get("assigned", "")),
         fields["serving"] == "1",
         fields["foreign"] == "1",
+        fields.get("aliases", ""),
         int(fields["offset"]),
     )

@@ -1,5 +1,6 @@
 """Single cases of restores to a moment: exact cuts, lost directories, and the reasons of refusals."""
 
+import resource
 import shutil
 
 import pytest
@@ -85,6 +86,39 @@ def test_just_before_a_change_keeps_its_millisecond_and_cuts_no_transaction(simu
         assert len({change.at_ms for change in changes}) == 1
         data = restored_data(history, Moment.before(changes[2:]), tmp_path)
     assert data.keys() == {(0, b"kept"), "functions", "indexes"}
+
+
+def test_renamed_commands_are_listed_and_replayed(simulate, tmp_path):
+    system = simulate(SINGLE, is_formed=False)
+    [node] = system.nodes
+    node.lines += ["rename-command FLUSHALL Wipe&=%", "rename-command APPEND add", "rename-command DEBUG hidden"]
+    system.form()
+    system.call(node, "ADD", "b", "x")
+    before = note(system, node)
+    system.call(node, "wIPE&=%")
+    after = write(system, node)
+    with history_of(system.nodes, tmp_path) as history:
+        assert [change.flush.deleted for change in changes_named(history, b"FLUSHALL")] == [1]
+        assert [change.keys() for change in changes_named(history, b"APPEND")] == [[b"b"]]
+        assert_restores(history, tmp_path, before, after)
+    assert {b"hidden" in path.read_bytes() for path in tmp_path.rglob("*.aof")} == {False}
+
+
+def test_a_history_can_have_more_files_than_the_shell_allows(simulate, tmp_path):
+    system = simulate(SINGLE)
+    noted = write(system, system.nodes[0])
+    for _ in range(5):
+        rewrite(system, system.nodes[0])
+    root = copy_disks(system.nodes, tmp_path)
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with (tmp_path / "first").open("w") as first, (tmp_path / "second").open("w") as second:
+        few = max(first.fileno(), second.fileno()) + 6
+    resource.setrlimit(resource.RLIMIT_NOFILE, (few, hard))
+    try:
+        with open_history([root], Reports()) as history:
+            assert_restores(history, tmp_path, noted)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
 def test_each_shard_is_restored_up_to_its_own_flush_with_the_indexes(simulate, tmp_path):

@@ -23,11 +23,14 @@ from trivet_node.persistence.aof_history import (
     generation_names,
 )
 from trivet_node.persistence.aof_manifest import INCREMENT, Manifest, ManifestError, decode_manifest
+from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.units import MS_PER_S
 
 _MANIFESTS: Final = "*.manifest"
 # How far below a given directory the files can be.
 _DEPTH_MAX: Final = 3
+# Each generation of each node has at least two files, and a shell often allows only 256 or 1,024.
+_OPEN_FILES: Final = 65_536
 _ATTEMPTS: Final = 10
 _WAIT_MS: Final = 3 * ALIVE_EVERY_MS
 _POLL_S: Final = 0.05
@@ -119,6 +122,7 @@ def wait_until_marked(manifests: list[Path], at_ms: int) -> None:
 
 def open_node(manifest: Path, stack: ExitStack) -> NodeFiles:
     """Open all generations of a node until `stack` closes. Raises HistoryError and OSError."""
+    raise_open_files_limit(_OPEN_FILES)
     missing = ""
     for _ in range(_ATTEMPTS):
         # This comes first, so that the files have all that it promises.

@@ -131,13 +131,17 @@ class Span:
         return self.end
 
     def changes(self, from_ms: int, until_ms: int, progress: Progress | None = None) -> Iterator[Change]:
-        """Yield the commands between two times."""
+        """Yield the commands between two times, under their original names."""
         at_ms, start, database = self._checkpoint_before(from_ms)
         marks = MarkDecoder()
         flushes: list[Flush] = []
         transaction: int | None = None
+        originals = aof_marks.decode_aliases(self.state.aliases)
         for begin, _, words in _requests(self.file, start, self.end, progress):
             name = words[0].lower()
+            if name in originals:
+                name = originals[name]
+                words[0] = name.upper()
             if name.startswith(MARK_PREFIXES):
                 mark = marks.decode(words[0])
                 if isinstance(mark, Flush):

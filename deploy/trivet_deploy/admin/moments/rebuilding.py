@@ -18,6 +18,7 @@ from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slots_in
 from trivet_node.config.settings import Config
 from trivet_node.engine import Engine
 from trivet_node.keyspace.slot_migration import adopt_slots, drop_slots, keys_in_slot
+from trivet_node.persistence.aof_marks import decode_aliases
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.server.checks import set_check
 from trivet_node.server.drivers import Drivers, Log
@@ -73,6 +74,8 @@ def _replay(cut: Cut, step: str, progress: Progress) -> Server:
     server = Server(config, Drivers(_NoLog()), random.Random(0), _RUN_ID, cut.at_ms)
     # The engine knows the commands.
     Engine(server)
+    table, originals = server.command_table, decode_aliases(cut.span.state.aliases)
+    server.propagated_commands = table | {new: table[old] for new, old in originals.items() if old in table}
     set_check(server, CHECK_LOADING, True)
     sizes: dict[OpenFile, int] = {file: file.size_bytes for file in cut.span.file.earlier} | {cut.span.file: cut.end()}
     progress.begin(step, sum(sizes.values()))

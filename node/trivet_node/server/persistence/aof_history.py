@@ -11,11 +11,13 @@ A burst costs one look at the clock, and a single command costs nothing.
 from typing import Final
 
 from trivet_node.clients.pause import BY_RECOVERY
+from trivet_node.command import MAY_REPLICATE, WRITE
 from trivet_node.persistence import aof_marks
 from trivet_node.persistence.aof_marks import Begin, End, Gap, NodeState
 from trivet_node.replication.history import NO_ID
 from trivet_node.replication.primary_link import CONNECTED
 from trivet_node.server.state import Server
+from trivet_wire.config_text import to_bytes
 
 _FAILED_SYNC: Final = "an fsync has failed"
 
@@ -112,8 +114,20 @@ def _current_state(server: Server) -> NodeState:
         0 if cluster is None else cluster.table.assigned,
         _is_serving(server),
         server.role.has_foreign_data(),
+        _aliases(server) if server.config.renamed_commands else "",
         server.replication.applied_offset(),
     )
+
+
+def _aliases(server: Server) -> str:
+    """Leave out the commands that no file can have, because a new name of CONFIG, for example, is a secret."""
+    originals: dict[bytes, bytes] = {}
+    for _, new_name in server.config.renamed_commands:
+        name = to_bytes(new_name).lower()
+        command = server.command_table.get(name)
+        if command is not None and any(each.flags & (WRITE | MAY_REPLICATE) for each in command.with_subcommands()):
+            originals[name] = command.name.encode()
+    return aof_marks.encode_aliases(originals)
 
 
 def _slot_set(slots: list[int]) -> int:

@@ -18,7 +18,9 @@ def marks_in(data):
 
 
 def test_scattered_slots_fit_into_the_lines_of_redis():
-    state = NodeState(True, 1, 1, "", False, "a", "", -1, "b", "c", 7, ALL_SLOTS // 3, 1, 2, ALL_SLOTS, True, False, 9)
+    state = NodeState(
+        True, 1, 1, "", False, "a", "", -1, "b", "c", 7, ALL_SLOTS // 3, 1, 2, ALL_SLOTS, True, False, "x=del", 9
+    )
     data = encode_node(state)
     assert max(map(len, data.splitlines(keepends=True))) < 1024 < len(data)
     assert marks_in(data) == [state]
