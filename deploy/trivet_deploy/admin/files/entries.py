@@ -26,9 +26,14 @@ from trivet_wire.units import MS_PER_S
 
 # The same flush on a further shard belongs to an entry if it follows within this time.
 _FLUSH_GAP_MS: Final = 30_000
+# A program gets from one shard to the next within this time.
+_FLUSH_STEP_MS: Final = 1000
 # A burst deletes at least this many keys within the window, and this many times the median of the minute before.
 _BURST_KEYS_MIN: Final = 100
 _BURST_FACTOR: Final = 5
+# A second with at most this many deletes begins no burst. Otherwise a stray DEL would move the entry back by seconds,
+# and a restore would lack the keys that were written in between.
+_STRAY_KEYS_MAX: Final = 4
 _WINDOW_S: Final = 5
 _USUAL_S: Final = 60
 _SHOWN_WORDS: Final = 8
@@ -110,13 +115,35 @@ def flushes_and_bursts(changes: Iterable[Change]) -> list[Entry]:
         if command := _flush_command(change):
             entry = latest.get(command)
             if entry is None or change.shard in entry.firsts or change.at_ms > entry.last_ms + _FLUSH_GAP_MS:
-                entry = latest[command] = Entry(Kind.FLUSH)
+                entry = latest[command] = Entry(Kind.FLUSH) if entry is None else _begin_next_flush(entry, change)
                 flushes.append(entry)
-            entry.add(change, change.flush.deleted if change.flush else 0)
+            entry.add(change, _flushed(change))
         elif change.arguments[0].upper() in (b"DEL", b"UNLINK"):
             bursts.add(change)
     bursts.end_second()
     return sorted([*flushes, *bursts.entries], key=lambda entry: entry.first.at_ms)
+
+
+def _begin_next_flush(earlier: Entry, change: Change) -> Entry:
+    """Return the entry for `change`, and move to it the shards that `earlier` has got by mistake.
+
+    Someone flushes shard A, and ten seconds later B, A and C. Only the second flush of A shows that B has begun a new
+    action. If B stayed in the earlier entry, a restore of the later one would find B empty.
+    """
+    changes = [*earlier.firsts.values(), change]
+    start = len(changes) - 1
+    while start and changes[start].at_ms - changes[start - 1].at_ms <= _FLUSH_STEP_MS:
+        start -= 1
+    moved, entry = changes[start:-1], Entry(Kind.FLUSH)
+    if all(each.shard != change.shard for each in moved):
+        for each in moved:
+            entry.add(earlier.firsts.pop(each.shard), _flushed(each))
+        earlier.deleted -= entry.deleted
+    return entry
+
+
+def _flushed(change: Change) -> int:
+    return change.flush.deleted if change.flush else 0
 
 
 def changes_of_key(changes: Iterable[Change], key: bytes) -> Iterator[Entry]:
@@ -172,7 +199,7 @@ class _Bursts:
         unusual_keys = max(_BURST_KEYS_MIN, _BURST_FACTOR * usual_per_s * _WINDOW_S)
         if keys >= unusual_keys and not self._was_unusual:
             # The first deletes of the burst can be at the end of the second before the first busy one.
-            oldest = 1 + max(age for age in range(_WINDOW_S) if counts[age] > 2 * usual_per_s)
+            oldest = 1 + max(age for age in range(_WINDOW_S) if counts[age] > max(2 * usual_per_s, _STRAY_KEYS_MAX))
             seconds = [by_age[age] for age in range(oldest, -1, -1) if age in by_age]
             self.entries.append(Entry(Kind.DELETES, example_key=ended.example_key))
             self._burst_keys = unusual_keys
@@ -197,7 +224,7 @@ def _second_of(entry: Entry) -> int:
 
 
 def _single(change: Change) -> Entry:
-    return Entry(Kind.CHANGE, {change.shard: change}, change.flush.deleted if change.flush else 0, change.at_ms)
+    return Entry(Kind.CHANGE, {change.shard: change}, _flushed(change), change.at_ms)
 
 
 def _flush_command(change: Change) -> str | None:

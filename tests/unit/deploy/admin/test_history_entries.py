@@ -73,6 +73,21 @@ def test_one_flush_of_all_shards_is_one_entry():
     assert starts(changes) == [{"a": 0, "b": 5}, {"a": 6}, {"b": 7}, {"a": 8}, {"b": 60_000}]
 
 
+@pytest.mark.parametrize("order", ["abc", "bac", "bca"])
+def test_an_earlier_flush_of_one_shard_takes_no_shard_from_a_flush_of_all(order):
+    later = {shard: 10_000 + number for number, shard in enumerate(order)}
+    changes = [change(0, "FLUSHALL"), *(change(at, "FLUSHALL", shard) for shard, at in later.items())]
+    for each in changes:
+        each.flush = SimpleNamespace(deleted=7)
+    assert starts(changes) == [{"a": 0}, later]
+    assert [entry.deleted for entry in flushes_and_bursts(changes)] == [7, 21]
+
+
+def test_shards_that_were_flushed_by_hand_stay_one_entry():
+    changes = [change(0, "FLUSHALL"), change(4000, "FLUSHALL", "b"), change(8000, "FLUSHALL")]
+    assert starts(changes) == [{"a": 0, "b": 4000}, {"a": 8000}]
+
+
 def test_a_name_stays_while_the_history_grows_and_shrinks():
     changes = [change(0, "FLUSHALL"), change(5, "FLUSHALL"), change(6, "FLUSHALL", "b")]
     first, second = flushes_and_bursts(changes[:2])
@@ -87,6 +102,8 @@ def test_a_name_stays_while_the_history_grows_and_shrinks():
         ([10] * 100, []),
         ([30] * 100, [(0, 3000)]),
         ([1, 0, 0, 0, 0, 0, 0, 3, 500, 2], [(7, 505)]),
+        ([1, 0, 2, 0, 500], [(4, 500)]),
+        ([50, 0, 0, 50], [(0, 100)]),
         ([100, 0, 0, 0, 0, 0, 200], [(0, 100), (6, 200)]),
         ([200] * 90 + [9000], [(0, 18_000), (89, 9200)]),
     ],
