@@ -40,11 +40,11 @@ CHOOSING = {
     "cluster replication": "async",
 }
 # These always need the address of a server, or a file.
-NAMING = {"form", "backup", "restore", "hotkeys", "rdb", "aof"} | {
+NAMING = {"form", "backup", "restore", "hotkeys", "rdb"} | {
     f"cluster {name}" for name in ("add-node", "give-up-shard", "rebalance", "remove-node", "replace-node")
 }
-# These start their own servers. `list` and `configure` reach none, and `fault` only those at $TRIVET_FAULTS_URL.
-OTHERS = {"node", "sentinel", "proxy", "run", "demo", "drill", "simulate", "bench", "list", "configure", "fault"}
+# These start their own servers, or reach none. `fault` reaches only those at $TRIVET_FAULTS_URL.
+OTHERS = {"node", "sentinel", "proxy", "run", "demo", "drill", "simulate", "bench", "list", "configure", "aof", "fault"}
 LENDING = "import json, os, sys; print(json.dumps(dict(os.environ)), flush=True); sys.stdin.read()"
 
 
@@ -121,7 +121,7 @@ def test_each_command_has_decided_which_servers_it_means():
     assert commands.keys() == CHOOSING.keys() | NAMING | OTHERS
     for name in NAMING:
         arguments = [each for each in commands[name].params if isinstance(each, click.Argument)]
-        assert arguments and all(each.required or each.name == "port" for each in arguments), name
+        assert arguments and all(each.required or each.name in ("port", "sources") for each in arguments), name
 
 
 def test_no_command_turns_to_the_lasting_cluster_when_the_temporary_servers_have_ended(lasting):
