@@ -98,12 +98,19 @@ def time_in_name(text: str) -> int | None:
 
 
 def find_entry(changes: Iterable[Change], name: str) -> Entry | None:
-    if name.startswith(Kind.CHANGE):
-        at_ms = time_in_name(name)
-        entries: Iterable[Entry] = (_single(change) for change in changes if change.at_ms == at_ms)
-    else:
-        entries = flushes_and_bursts(changes)
-    return next((entry for entry in entries if entry.name == name), None)
+    """If the name is that of a flush on one key's shard, return the entry with all its shards.
+
+    Otherwise a restore would find those shards empty that the client had flushed first.
+    """
+    if not name.startswith(Kind.CHANGE):
+        return next((entry for entry in flushes_and_bursts(changes) if entry.name == name), None)
+    at_ms = time_in_name(name)
+    relevant = [change for change in changes if change.at_ms == at_ms or _flush_command(change)]
+    named = next((change for change in relevant if _single(change).name == name), None)
+    if named is None:
+        return None
+    flushes = flushes_and_bursts(filter(_flush_command, relevant))
+    return next((entry for entry in flushes if entry.firsts.get(named.shard) is named), _single(named))
 
 
 def flushes_and_bursts(changes: Iterable[Change]) -> list[Entry]:

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from trivet_deploy.admin.backup.layout import ALL_SLOTS
-from trivet_deploy.admin.files.entries import find_entry, flushes_and_bursts
+from trivet_deploy.admin.files.entries import changes_of_key, find_entry, flushes_and_bursts
 from trivet_deploy.admin.files.times import describe_time, parse_time
 
 # 2026-12-30T16:00:00Z
@@ -30,7 +30,7 @@ def change(after_ms, command, shard="a", *, database=0, migrating=0):
         arguments=command.encode().split(),
         position=SimpleNamespace(offset=after_ms),
         flush=None,
-        state=SimpleNamespace(slots=ALL_SLOTS, migrating=migrating),
+        state=SimpleNamespace(slots=ALL_SLOTS, migrating=migrating, importing=0),
     )
 
 
@@ -65,6 +65,13 @@ def test_an_unclear_time_is_refused(in_berlin, text):
 
 def test_a_time_is_also_shown_as_local_time_and_age(in_berlin):
     assert describe_time(NOW_MS - 61_000, NOW_MS) == "2026-12-30T15:58:59.000Z (16:58:59 CET, 1m 1s ago)"
+
+
+def test_a_flush_among_the_changes_of_a_key_is_undone_on_all_shards():
+    changes = [change(0, "FLUSHALL"), change(5, "FLUSHALL", "b"), change(9, "SWAPDB 0 1", "b")]
+    flush, swap = changes_of_key(changes[1:], b"key")
+    assert find_entry(iter(changes), flush.name).firsts == {"a": changes[0], "b": changes[1]}
+    assert find_entry(iter(changes), swap.name).firsts == {"b": changes[2]}
 
 
 def test_one_flush_of_all_shards_is_one_entry():
