@@ -49,8 +49,11 @@ class System:
         ports = (7001, 7002) if self.form == "cluster" else (7001,)
         return sum(self.call("ask", host.name, port, "ROLE")[0] == "master" for port in ports)
 
-    def busiest_host(self):
-        return wait_until(lambda: max(self.hosts, key=self.primaries_on), LIMIT_S, "all nodes answer")
+    def busiest_host(self, without=None):
+        """Return the host with most primaries, and their number."""
+        hosts = [host for host in self.hosts if host is not without]
+        counts = wait_until(lambda: [(host, self.primaries_on(host)) for host in hosts], LIMIT_S, "the roles")
+        return max(counts, key=lambda pair: pair[1])
 
     def wait_until_checked(self, host):
         def is_ok():
@@ -115,26 +118,24 @@ def replace_first_host(system):
     system.wait_until_checked(first)
 
 
-def cut_off_busiest_host(system):
-    host = system.busiest_host()
-    note(f"cutting off {host.name} with {system.primaries_on(host)} primaries")
-    host.set_link(is_up=False)
-    system.expect_service(without=host)
-    host.set_link(is_up=True)
-    system.wait_until_checked(host)
+def cut_off_one_host_and_switch_off_another(system):
+    """Return the greatest number of primaries that were lost at once."""
+    cut, on_cut = system.busiest_host(without=system.hosts[0])
+    cut.set_link(is_up=False)
+    system.expect_service(without=cut)
+    cut.set_link(is_up=True)
+    system.wait_until_checked(cut)
 
-
-def switch_off_busiest_host(system):
-    host = system.busiest_host()
-    note(f"switching off {host.name} with {system.primaries_on(host)} primaries")
-    host.switch_off()
-    system.expect_service(without=host)
-    host.switch_on()
-    system.wait_until_checked(host)
+    ended, on_ended = system.busiest_host(without=cut)
+    ended.switch_off()
+    system.expect_service(without=ended)
+    ended.switch_on()
+    system.wait_until_checked(ended)
+    return max(on_cut, on_ended)
 
 
 def restart_a_node(system):
-    host = system.busiest_host()
+    host, _ = system.busiest_host()
     host.run(host.RESTART)
     system.wait_until_checked(host)
     system.expect_service()
@@ -167,13 +168,19 @@ def flush_and_undo(system):
 @pytest.mark.parametrize("kind", [DockerHost, SystemdHost])
 @pytest.mark.parametrize("form", FORMS)
 def test_one_host_after_the_other_fails_and_no_write_is_lost(system):
-    system.wait_until_checked(system.hosts[0])
+    first = system.hosts[0]
+    system.wait_until_checked(first)
     system.call("start")
     system.expect_service()
     # The later failovers need the vote of the new host's sentinel.
     replace_first_host(system)
-    cut_off_busiest_host(system)
-    switch_off_busiest_host(system)
+    if system.form == "cluster":
+        # Without `trivet form`, two primaries stay on one host until that host fails.
+        first.run(first.CONTROL_FORM.format("stop"))
+        assert cut_off_one_host_and_switch_off_another(system) == 2
+        first.run(first.CONTROL_FORM.format("start"))
+    else:
+        assert cut_off_one_host_and_switch_off_another(system) == 1
     restart_a_node(system)
     system.call("stop")
     if system.form == "cluster":

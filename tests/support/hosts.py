@@ -79,6 +79,7 @@ class DockerHost(Host):
     INSTALL = FOR_DOCKER
     START = tuple(PREPARE_DOCKER + each for each in START_DOCKER)
     RESTART = RESTART_DOCKER
+    CONTROL_FORM = 'docker {} "$HOST-form"'
 
     def _create(self, *options):
         for directory in ("usr/local/bin", "etc/cron.daily"):
@@ -91,12 +92,12 @@ class DockerHost(Host):
         path = f"PATH={self.root}/usr/local/bin:{os.environ['PATH']}"
         return ["env", path, "sh", "-ec", commands.replace("trivet:latest", IMAGE)]
 
-    def _containers(self):
-        return docker("ps", "--all", "--format", "{{.Names}}", "--filter", f"name={self.name}-").split()
+    def _containers(self, *options):
+        return docker("ps", "--all", "--format", "{{.Names}}", "--filter", f"name={self.name}-", *options).split()
 
     def switch_off(self):
         self.set_link(is_up=False)
-        docker("kill", *self._containers())
+        docker("kill", *self._containers("--filter", "status=running"))
 
     def switch_on(self):
         self.set_link(is_up=True)
@@ -115,6 +116,7 @@ class SystemdHost(Host):
     INSTALL = FOR_SYSTEMD
     START = START_SYSTEMD
     RESTART = RESTART_SYSTEMD
+    CONTROL_FORM = "systemctl {} trivet-form"
 
     def _create(self, *options):
         options += ("--cgroupns", "private", "--cap-add", "SYS_ADMIN", "--security-opt", "apparmor=unconfined")
