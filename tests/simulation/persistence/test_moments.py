@@ -267,6 +267,24 @@ def test_an_old_copy_of_a_directory_does_not_pass_for_a_crashed_primary(simulate
         assert "stands in" in assert_restores(history, tmp_path, later)
 
 
+@pytest.mark.parametrize("lag_ms", [0, 1500])
+def test_a_replica_that_continues_the_files_of_its_primary_repeats_no_command(simulate, tmp_path, lag_ms):
+    system = simulate(PAIR)
+    primary, replica = system.nodes
+    write(system, primary)
+    replica.pause()
+    system.call(primary, "FLUSHALL")
+    system.world.run(lag_ms)
+    copy = copy_disks([primary], tmp_path)
+    system.world.run(50)
+    replica.resume()
+    system.world.run(50)
+    write(system, primary)
+    with open_history([copy, copy_disks([replica], tmp_path)], Reports()) as history:
+        assert [change.arguments[0] for change in history.changes(Reports())] == [b"INCR", b"FLUSHALL", b"INCR"]
+        assert changes_named(history, b"FLUSHALL")[0].flush.user == "default"
+
+
 def test_times_outside_the_files_and_without_them_are_refused(simulate, tmp_path):
     system = simulate(SINGLE)
     (node,) = system.nodes

@@ -32,7 +32,7 @@ from trivet_deploy.admin.moments.files import (
     wait_until_marked,
 )
 from trivet_deploy.admin.moments.journal import CLOCK_ERROR_MS, Change, Journal, Position, Span, read_journal
-from trivet_deploy.admin.moments.shards import Source, find_shards
+from trivet_deploy.admin.moments.shards import Source, Stretch, find_shards
 from trivet_node.cluster.slots import ALL_SLOTS, format_slots
 
 _SLOTS_TEXT_MAX: Final = 80
@@ -134,12 +134,12 @@ class History:
     def changes(self, progress: Progress) -> Iterator[Change]:
         """Yield the commands of all shards by their time, without replicas' copies and deposed primaries' writes."""
         shards = [list(shard.stretches()) for shard in self._shards]
-        spans = {span for stretches in shards for span, _, _ in stretches}
+        spans = {each.span for stretches in shards for each in stretches}
         progress.begin("Reading the commands", sum(span.end - span.checkpoints[0].offset for span in spans))
 
-        def changes_in(stretches: list[tuple[Span, int, int]]) -> Iterator[Change]:
-            for span, from_ms, until_ms in stretches:
-                yield from span.changes(from_ms, until_ms, progress)
+        def changes_in(stretches: list[Stretch]) -> Iterator[Change]:
+            for span, from_ms, until_ms, start in stretches:
+                yield from (each for each in span.changes(from_ms, until_ms, progress) if each.position.offset >= start)
 
         return heapq.merge(*map(changes_in, shards), key=attrgetter("at_ms"))
 

@@ -130,6 +130,27 @@ class Span:
                 return begin
         return self.end
 
+    def offset_beyond(self, stream_offset: int, from_ms: int) -> int:
+        """Return where a replica's commands since a time go beyond an offset of the replication stream.
+
+        The replica notes its offset after each burst, so this counts back from there. The file lacks the stream's
+        messages, which can make the result too early, but not too late.
+        """
+        burst: list[tuple[int, int]] = []
+        for begin, end, words in _requests(self.file, self._checkpoint_before(from_ms).offset, self.end):
+            if not words[0].startswith(b"#"):
+                # The file selects its databases by itself.
+                burst.append((begin, 0 if words[0].lower() == b"select" else end - begin))
+            elif is_offset_annotation(words[0]):
+                new_bytes, first = _annotated_offset(words[0]) - stream_offset, begin
+                if new_bytes > 0:
+                    while burst and burst[-1][1] <= new_bytes:
+                        first, size_bytes = burst.pop()
+                        new_bytes -= size_bytes
+                    return first
+                burst.clear()
+        return burst[0][0] if burst else self.end
+
     def changes(self, from_ms: int, until_ms: int, progress: Progress | None = None) -> Iterator[Change]:
         """Yield the commands between two times, under their original names."""
         at_ms, start, database = self._checkpoint_before(from_ms)
@@ -160,6 +181,10 @@ class Span:
 
     def _checkpoint_before(self, at_ms: int) -> Checkpoint:
         return self.checkpoints[max(0, bisect_left(self.checkpoints, at_ms, key=itemgetter(0)) - 1)]
+
+
+def _annotated_offset(word: bytes) -> int:
+    return int(word.partition(b"=")[2])
 
 
 def _take_flush(flushes: list[Flush], words: list[bytes]) -> Flush | None:
@@ -377,7 +402,7 @@ class _Scan:
     def _note_point(self, words: list[bytes]) -> None:
         self._sample()
         if is_offset_annotation(words[0]):
-            self._offset = int(words[0].partition(b"=")[2])
+            self._offset = _annotated_offset(words[0])
             return
         line = b" ".join(words)
         point, after_command = annotated_point(line, 0, 0), annotated_point(line, 1, 0)

@@ -82,6 +82,15 @@ class Source(NamedTuple):
     problem: str = ""
 
 
+class Stretch(NamedTuple):
+    """The commands of a span between two times, without those before the offset `start`."""
+
+    span: Span
+    from_ms: int
+    until_ms: int
+    start: int
+
+
 class Shard:
     """Outside a cluster, all nodes form one shard, whose ID is empty."""
 
@@ -135,15 +144,26 @@ class Shard:
             times.update(at_ms for hole in holes for at_ms in (hole.from_ms, hole.until_ms + 1))
         return times
 
-    def stretches(self) -> Iterator[tuple[Span, int, int]]:
-        """Yield the spans with the shard's commands in their order, each with the first and last time that counts."""
+    def stretches(self) -> Iterator[Stretch]:
+        """Yield the parts of the files that have the shard's commands, in their order."""
         ranges = pairwise(sorted(self.turning_points()))
+        previous: Journal | None = None
+        previous_ms = 0
         for journal, group in groupby(ranges, key=lambda each: self._journal_with_commands(each[0])):
+            if journal is None:
+                continue
             joined = list(group)
-            from_ms, until_ms = joined[0][0], joined[-1][1] - 1
-            for span in [] if journal is None else journal.spans_between(from_ms, until_ms):
+            from_ms, next_ms = joined[0][0], joined[-1][1]
+            # The last millisecond of the files can be incomplete, but only a primary's files name who has flushed.
+            until_ms = next_ms if next_ms == journal.until_ms else next_ms - 1
+            for span in journal.spans_between(from_ms, until_ms):
                 if span.has_commands and span.state.shard_id == self.id:
-                    yield span, from_ms, until_ms
+                    start = 0
+                    if previous is not None and not span.state.is_primary:
+                        # A replica runs commands later than its primary, so by time alone it would repeat the last.
+                        start = span.offset_beyond(previous.offset_at(span.state.replication_id, previous_ms), from_ms)
+                    yield Stretch(span, from_ms, until_ms, start)
+            previous, previous_ms = journal, until_ms
 
     def _journal_with_commands(self, at_ms: int) -> Journal | None:
         """In a hole, times are wrong or commands are missing. The commands that the primary has did still run."""
