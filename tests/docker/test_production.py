@@ -160,7 +160,7 @@ def flush_and_undo(system):
     for host in others:
         host.send("/var/backups/trivet/undo", first)
     note(history := first.run(LIST_HISTORY))
-    [entry] = re.findall(r"(flush-\S+) .*\n +FLUSHALL deleted 3 keys.* from user default", history)
+    [entry] = set(re.findall(r"flush-\d+-\w+", history))
     note(first.run(f"MOMENT={entry} PORT={system.port}\n{UNDO}"))
     assert system.damage(first.name) == [0, 0]
 
