@@ -32,7 +32,8 @@ def local_directory(target: Address | None = None) -> Path:
             cluster = find(None if target is None else target.port, None)
         except NotFound:
             cluster = None
-    if cluster is None or (target is not None and not (is_loopback(target.host) and cluster.running_names)):
+    is_local = target is None or target.host.lower() == "localhost" or is_loopback(target.host)
+    if cluster is None or (target is not None and not (is_local and cluster.running_names)):
         raise click.UsageError("give the directories of the nodes, or that of a cluster, which `trivet list` shows")
     return cluster.folder
 

@@ -2,7 +2,9 @@
 
 import resource
 import shutil
+from types import SimpleNamespace
 
+import click
 import pytest
 
 from tests.support.moments import (
@@ -18,6 +20,8 @@ from tests.support.moments import (
 from trivet_deploy.admin.moments import files, journal
 from trivet_deploy.admin.moments.files import HistoryError
 from trivet_deploy.admin.moments.history import Moment, open_history
+from trivet_deploy.cli import history as command
+from trivet_wire.addresses import Address
 from trivet_wire.slots import key_slot
 
 SINGLE = with_history(replicas=0)
@@ -283,6 +287,37 @@ def test_a_replica_that_continues_the_files_of_its_primary_repeats_no_command(si
     with open_history([copy, copy_disks([replica], tmp_path)], Reports()) as history:
         assert [change.arguments[0] for change in history.changes(Reports())] == [b"INCR", b"FLUSHALL", b"INCR"]
         assert changes_named(history, b"FLUSHALL")[0].flush.user == "default"
+
+
+def test_a_replica_that_catches_up_does_not_repeat_the_end_of_a_copy(simulate, tmp_path):
+    system = simulate(PAIR)
+    primary, replica = system.nodes
+    write(system, primary)
+    system.world.cut([primary], [replica])
+    system.call(primary, "FLUSHALL")
+    system.world.run(8000)
+    copy = copy_disks([primary], tmp_path)
+    system.heal()
+    system.wait_until_whole()
+    system.world.run(2000)
+    later = write(system, primary)
+    with open_history([copy, copy_disks([replica], tmp_path)], Reports()) as history:
+        assert [change.flush.via for change in changes_named(history, b"FLUSHALL")] == [""]
+        assert "stands in" in assert_restores(history, tmp_path, later)
+
+
+def test_a_snapshot_that_cannot_be_written_is_named_with_a_remedy(simulate, tmp_path):
+    system = simulate(SINGLE)
+    moment, _ = write(system, system.nodes[0])
+    with history_of(system.nodes, tmp_path) as history, pytest.raises(HistoryError, match=r"part-1\.rdb.*TMPDIR"):
+        restored_data(history, moment, tmp_path / "absent")
+
+
+def test_only_a_local_target_implies_the_directory(monkeypatch, tmp_path):
+    monkeypatch.setattr(command, "find", lambda *_: SimpleNamespace(folder=tmp_path, running_names=["node-7000"]))
+    assert command.local_directory(Address("localhost", 7000)) == tmp_path
+    with pytest.raises(click.UsageError):
+        command.local_directory(Address("host-a", 7000))
 
 
 def test_times_outside_the_files_and_without_them_are_refused(simulate, tmp_path):

@@ -56,7 +56,10 @@ def rebuild(plan: Plan, directory: Path, progress: Progress) -> list[tuple[Path,
             _undo_foreign_flushes(server)
         path = directory / f"part-{number}.rdb"
         progress.begin(f"Saving {name}", None)
-        _save(server, path, progress)
+        try:
+            _save(server, path, progress)
+        except OSError as error:
+            raise HistoryError(f"cannot write {path}: {error.strerror}; set TMPDIR to another directory") from error
         files.append((path, part.slots))
         # A server has cycles of references, so its keys would stay in memory beside those of the next one.
         del server

@@ -142,6 +142,11 @@ class Shard:
         for journal, holes in self._holes.items():
             times.update([journal.until_ms + 1], [span.from_ms for span in journal.spans])
             times.update(at_ms for hole in holes for at_ms in (hole.from_ms, hole.until_ms + 1))
+            times.update(
+                _caught_up_ms(term, journal, name) + 1
+                for term in self._terms
+                for name in term.replication_ids & journal.offsets.keys()
+            )
         return times
 
     def stretches(self) -> Iterator[Stretch]:
@@ -198,6 +203,8 @@ class Shard:
                 problem = f"the files in {journal.directory} end at {format_time(journal.until_ms)}"
             elif not span.state.is_linked and not self._has_last_data(period, journal, span, at_ms):
                 problem = f"the replica in {journal.directory} was not connected"
+            elif period.certain_until_ms < at_ms <= _caught_up_ms(period.term, journal, span.state.replication_id):
+                problem = f"the replica in {journal.directory} was still catching up"
             found.append(Source(journal, span, problem and f"the primary's files are missing, and {problem}"))
         return found
 
@@ -228,6 +235,19 @@ class Shard:
             end = "on" if hole.until_ms == FOREVER_MS else f"to {format_time(hole.until_ms)}"
             return f"{journal.directory} lacks the time from {format_time(hole.from_ms)} {end}: {hole.reason}"
         return ""
+
+
+def _caught_up_ms(term: Term, replica: Journal, replication_id: str) -> int:
+    """Return when a replica has got the last write that its primary's files have.
+
+    A copy of the primary's files can end before that. If the replica stood in at once, the data would go back in time,
+    and a flush would be listed twice.
+    """
+    if term.journal is None:
+        return 0
+    wanted = term.journal.offset_at(replication_id, FOREVER_MS) - PING_BYTES
+    samples = replica.offsets.get(replication_id, [])
+    return next((at_ms for at_ms, offset in samples if offset >= wanted), replica.until_ms) if wanted > 0 else 0
 
 
 def find_shards(journals: list[Journal]) -> list[Shard]:
