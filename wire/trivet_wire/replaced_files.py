@@ -6,6 +6,8 @@ from enum import Enum
 class Replaced(Enum):
     """What a file has. The value ends its name."""
 
+    # All data of a node with writes that its new primary lacks, and that were never acknowledged to a client.
+    UNACKNOWLEDGED = "-unacknowledged.rdb"
     # The data of the shard from which a replica has moved to another one.
     MOVED = "-moved.rdb"
     # What a primary has loaded at its start, although it had written more before: a backup, or files after a crash.

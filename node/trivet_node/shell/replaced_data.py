@@ -36,6 +36,7 @@ _LOST_PATTERN: Final = re.compile(_LOST_FIELD + rb".(\d+) B", re.DOTALL)
 _HEAD_BYTES: Final = 64
 
 _EVENTS: Final = {
+    Replaced.UNACKNOWLEDGED: "This replica drops writes that were never acknowledged, because its primary lacks them",
     Replaced.MOVED: "This replica has moved to another shard",
     Replaced.LOADED: "This node has started with a backup or outdated files, and takes the later data of its shard",
     Replaced.SLOTS: "The keys of another shard take the place of this node's keys in some slots",
@@ -46,6 +47,8 @@ _EVENTS: Final = {
 class _Stake(IntEnum):
     """What a file has, from least to most. The last two cannot be compared with each other."""
 
+    # Writes that no client has seen.
+    UNACKNOWLEDGED = auto()
     # The data of a former shard, which that shard still has.
     MOVED = auto()
     # The outdated files that a primary has loaded.
@@ -233,6 +236,8 @@ class ReplacedFiles(ReplacedDataControl):
     def _worth(self, path: Path) -> tuple[_Stake, int]:
         """Return what a file has, and the bytes by which it ranks among such files."""
         kind = kind_of(path.name)
+        if kind is Replaced.UNACKNOWLEDGED:
+            return _Stake.UNACKNOWLEDGED, 0
         if kind is Replaced.MOVED:
             return _Stake.MOVED, 0
         try:

@@ -53,7 +53,12 @@ def before_snapshot(server: Server, new: History) -> Loss | None:
     if not _has_all_writes(new, server):
         if server.role.has_foreign_data():
             return Loss(Replaced.MOVED)
-        return Loss(Replaced.WRITES, _lacking_bytes(new, server))
+        lacking_bytes = _lacking_bytes(new, server)
+        # An edited file shares no history with the primary. Neither it nor a backup comes from the writes of clients.
+        is_from_clients = lacking_bytes >= 0 and not replication.has_loaded_backup
+        if is_from_clients and server.synchronous.source_has_all_acknowledged:
+            return Loss(Replaced.UNACKNOWLEDGED, lacking_bytes)
+        return Loss(Replaced.WRITES, lacking_bytes)
     point = replication.loaded_point
     if point is not None and dict(new.lineage(new.last_write)).get(point.history_id, 0) > point.offset + PING_BYTES:
         return _loaded(server)

@@ -76,6 +76,7 @@ def answer(server: Server, replica: Replica, text: bytes) -> bytes:
             hands_over=hands_over,
             lacks_data=is_primary and (is_behind or in_sync.state is State.FOLLOWS),
             waits=not leads and server.held_replies.is_on and not server.held_replies.is_serving,
+            former_members="" if continues else machine.former_members,
         )
     )
 

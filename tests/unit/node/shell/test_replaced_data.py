@@ -39,6 +39,7 @@ async def test_files_of_the_same_second_are_both_kept(tmp_path: Path, monkeypatc
 
 
 FILES = {
+    "unacknowledged": (Replaced.UNACKNOWLEDGED, 90_000),
     "moved": (Replaced.MOVED, -1),
     "outdated": (Replaced.LOADED, 0),
     "backup": (Replaced.LOADED, -1),
@@ -57,6 +58,8 @@ FILES = {
         ("unrelated unrelated many few", [0, 1, 2]),
         ("unrelated unrelated few few", [0, 1, 3]),
         ("few few moved outdated", [0, 1]),
+        ("moved unacknowledged unacknowledged", [0, 2]),
+        ("moved few unacknowledged", [0, 1]),
         ("backup outdated outdated", [0, 2]),
         ("few few backup backup moved", [0, 1, 3]),
         ("few few backup many", [1, 3]),

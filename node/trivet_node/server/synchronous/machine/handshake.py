@@ -25,11 +25,16 @@ class HandshakeMessage:
     hands_over: bool = False
     lacks_data: bool = False
     waits: bool = False
+    # From the primary, before a snapshot: SyncMachine.former_members. It is optional, as releases before 0.7 lack it.
+    former_members: str = ""
 
 
 def encode_message(message: HandshakeMessage) -> bytes:
     record = "" if message.record is None else encode(message.record)
-    return json.dumps({**attrs.asdict(message), "record": record}).encode()
+    fields = {**attrs.asdict(message), "record": record}
+    if not message.former_members:
+        del fields["former_members"]
+    return json.dumps(fields).encode()
 
 
 def parse_message(text: bytes) -> HandshakeMessage:
@@ -38,6 +43,8 @@ def parse_message(text: bytes) -> HandshakeMessage:
         fields = json.loads(text)
     except RecursionError as error:
         raise ValueError("it is nested too deeply") from error
+    if isinstance(fields, dict):
+        fields.setdefault("former_members", "")
     kinds = {field.name: field.type for field in attrs.fields(HandshakeMessage)} | {"record": str}
     if not isinstance(fields, dict) or not all(type(fields.get(name)) is kind for name, kind in kinds.items()):
         raise ValueError("a field is missing or not valid")

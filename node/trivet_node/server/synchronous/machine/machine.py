@@ -72,6 +72,12 @@ class SyncMachine:
         # The content of the state file; None if there is none.
         self.saved_state: SavedState | None = None
         self.save_error = ""
+        # On a primary: the IDs of the nodes whose acknowledged writes it certainly has, with spaces between them.
+        self.former_members = ""
+        # On a replica: in the latest handshake, the primary has named this node among its `former_members`.
+        self.source_has_all_acknowledged = False
+        # Whether this process has ever accepted a primary as its source.
+        self._has_followed = False
         self._random = random
         # The cluster's shard to which the configuration belongs.
         self._shard_id = ""
@@ -122,6 +128,7 @@ class SyncMachine:
     def learn_from_primary(self, answer: HandshakeMessage, is_gone: bool) -> None:
         """Take the configuration from a handshake. A node whose shard does not need it may change to another shard."""
         self.in_sync.set_source(None)
+        self.source_has_all_acknowledged = False
         known, told = self.voting.decided(), answer.record
         is_other = known is not None and (told is None or told.id != known.id)
         if is_other and not (is_gone or answer.waits or self.in_sync.is_listed()):
@@ -152,6 +159,8 @@ class SyncMachine:
         in_sync = self.in_sync
         if answer.record == configuration and answer.leads:
             in_sync.set_source(configuration.primary)
+            self._has_followed = True
+            self.source_has_all_acknowledged = in_sync.myself.node in answer.former_members.split()
             if answer.hands_over:
                 in_sync.request_promotion()
         elif in_sync.is_listed() or answer.waits or answer.leads:
@@ -169,6 +178,7 @@ class SyncMachine:
         state_before, known = in_sync.state, in_sync.configuration
         in_sync.step(self._facts())
         configuration = in_sync.configuration
+        self._note_takeover(known, configuration)
         yield from self._fence_and_save(configuration != known)
         if in_sync.state is not state_before:
             yield from self._change_state(state_before)
@@ -180,6 +190,18 @@ class SyncMachine:
             yield Reach(_PROMOTED)
         if in_sync.proposal is not None:
             yield from self._propose(in_sync.proposal)
+
+    def _note_takeover(self, before: Record | None, now: Record | None) -> None:
+        """Remember the members among which this node has taken over, for as long as it stays their primary.
+
+        As a member, it had all acknowledged writes, and no other node can have acknowledged one since. That is not
+        certain for a node that has only its files from before its start: someone may have cut off their end.
+        """
+        myself = self.in_sync.myself
+        if before is None or now is None or now.primary != myself or not now.members:
+            self.former_members = ""
+        elif before.primary != myself and myself in before.members and self._has_followed:
+            self.former_members = " ".join([one.node for one in before.members])
 
     def _fence_and_save(self, has_new_configuration: bool) -> Iterator[Effect]:
         if not self.in_sync.may_acknowledge():
