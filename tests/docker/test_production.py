@@ -57,7 +57,7 @@ class System:
 
     def wait_until_checked(self, host):
         def is_ok():
-            output = host.run(f"{CHECK.strip()} --ignore replaced-data; echo passed", check=False)
+            output = host.run(f"{CHECK.strip()}; echo passed", check=False)
             note(output)
             return "passed" in output.splitlines()
 

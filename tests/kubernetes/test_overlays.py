@@ -130,8 +130,7 @@ class Installation:
         assert [name for name, pod in pods.items() if not is_ready(pod) or "deletionTimestamp" in pod["metadata"]] == []
         places = Counter((pod["spec"]["nodeName"], pod["spec"]["containers"][0]["name"]) for pod in pods.values())
         assert places == {(host, kind): count for host in ZONES for kind, count in ON_EACH_HOST[self.form].items()}
-        # A lost primary sets the writes aside that it has run but not acknowledged. WRITER checks all others.
-        verdict = self.follow(f"{CHECK.strip()} --ignore replaced-data")
+        verdict = self.follow(CHECK)
         assert verdict.startswith(f"no problems (nodes: {3 * places['host-a', 'node']}, sentinels: 3)\n")
         assert [len(set(hosts)) for hosts in self.shards()] == ([2, 2, 2] if self.form == "cluster" else [3])
 
