@@ -1,5 +1,6 @@
 """A node on a host: the engine, its drivers, and the tasks that run them."""
 
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from random import Random
 
@@ -67,6 +68,8 @@ class Node:
         self._cron = Cron(process, engine, reactor, self._migrate, background, tls=tls.contexts)
         # None without cluster mode.
         self._cluster_bus: ClusterBus | None = None
+        # How many tasks of drivers are scheduled, but have not begun.
+        self._starting_drivers = 0
 
     def listen(self) -> bool:
         """Open the sockets for clients. Return whether that succeeded; the log has the reason if not."""
@@ -135,14 +138,22 @@ class Node:
             return True
         self.process.data_loaded()
         for driver in (self._cron, self._snapshots, self._aof, self._primary_link, self._slot_migration):
-            nursery.start_soon(driver.run)
+            self._start_driver(nursery, driver.run)
         if self._cluster_bus is not None and not serves_while_loading:
-            nursery.start_soon(self._cluster_bus.run)
+            self._start_driver(nursery, self._cluster_bus.run)
         cluster.finish_loading(server)
         server.log.notice("Ready to accept connections")
         self.process.notify_supervisor("STATUS=Ready to accept connections\nREADY=1")
         await self.process.wait_for_end()
         return True
+
+    def _start_driver(self, nursery: Nursery, run: Callable[[], Awaitable[None]]) -> None:
+        self._starting_drivers += 1
+        nursery.start_soon(self._run_driver, run)
+
+    async def _run_driver(self, run: Callable[[], Awaitable[None]]) -> None:
+        self._starting_drivers -= 1
+        await run()
 
     async def _cancel_at_end(self, scope: CancelScope) -> None:
         await self.process.wait_for_end()
@@ -155,6 +166,9 @@ class Node:
                 await self._host.sleep(0)
             else:
                 await self._host.wait_readable(self.reactor.poller)
+            # trio runs ready tasks in a random order, and a BGSAVE would fail before the task of its driver has begun.
+            while self._starting_drivers:
+                await self._host.sleep(0)
             try:
                 stats = self.server.stats
                 bursts, burst_us = stats.bursts, stats.burst_us
