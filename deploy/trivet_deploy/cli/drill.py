@@ -176,6 +176,7 @@ def drill(
         started_s = time.monotonic()
         console.rule(f"{each.scenario.name} on {kind.name}, seed {each.seed}")
         console.print(each.scenario.explanation)
+        console.print(f"The servers: {kind.explanation}")
         result = _try(each.scenario, kind, each.seed, each.options, console)
         if cases is not None:
             with _write_errors_shown(junit):
@@ -322,9 +323,7 @@ def _run(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, cons
         started_s = time.monotonic()
         with console.status("waiting for the servers"):
             target.start()
-        console.print(
-            f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s: {kind.explanation}"
-        )
+        console.print(f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s")
         show = Progress(console).show
         with unwrap_group(LocalServerError):
             is_complete = trio.run(_run_until_signal, partial(run_drill, scenario, target, recording, show, options))
