@@ -337,7 +337,9 @@ class ClusterState:
             node.last_vote_ms = NEVER
             self._leave_primary(node)
             node.expects_replicas = True
-            if node.primary_id == self.myself.id:
+            # After a second failover, the successor's successor takes the slots that are left to this node.
+            replaces_successor = self.successor_id != "" and node.primary_id == self.successor_id
+            if node.primary_id == self.myself.id or replaces_successor:
                 self.successor_id = node.id
         node.flags = (node.flags & ~REPLICA) | PRIMARY
         self.save_change_of(node)
