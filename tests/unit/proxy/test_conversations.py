@@ -1,4 +1,4 @@
-"""A client of the proxy cannot tell that a break has happened, or it gets an error.
+"""After a break, either the proxy restores the connection completely, or the client gets an error.
 
 A random conversation runs on a direct connection, and then through a tunnel, with a break in each of its steps. A step
 is a pipeline of the client, requests of another client, or time. An outage lasts until the client or the clock moves.

@@ -52,7 +52,7 @@ from trivet_wire.units import MS_PER_S
 
 _SAMPLE_MS: Final = 50
 _REPLICATION_LAG_MS: Final = 500
-# An election, or an operator's command, can take effect so long after its cause.
+# An election, or an operator's command, can take effect this long after its cause.
 _AFTERMATH_MS: Final = 8000
 # What `appendfsync everysec` may lose on a disk that works.
 _UNSYNCED_MS: Final = 2000
@@ -375,7 +375,7 @@ class Losses:
         return []
 
     def _is_heard(self, node: SimulatedNode) -> bool:
-        """Return whether so many know of a promotion that the former primary cannot outdate it."""
+        """Return whether enough sentinels or primaries know of a promotion, so that the old primary cannot undo it."""
         system = self._system
         if not system.shape.shards:
             groups = [group for each in system.sentinels for group in each.state.groups.values()]

@@ -38,9 +38,10 @@ from trivet_deploy.testing.simulated.tracing import unmeasured
 from trivet_deploy.testing.simulated.waits import Actor, Kind, Wait, never
 from trivet_wire.units import US_PER_S
 
-# A timeout ends so much late, so that the clock has passed the deadline in spite of rounding.
+# A timeout ends this much later than asked, so that the clock has passed the deadline in spite of rounding.
 _LATE_US: Final = 2
-# An actor that looks at a clock or a socket so often without waiting has worked for a moment. The moments grow.
+# After this many looks at a clock or a socket without a wait, the actor sleeps for a moment. Otherwise a loop such as
+# `while time.time() < deadline` would never end. The moments grow, so that a far deadline needs fewer looks.
 _LOOKS_PER_MOMENT: Final = 100
 _MOMENTS_S: Final = (0.001, 0.01, 0.1)
 _MOMENTS_OF_A_SIZE: Final = 200
