@@ -12,6 +12,7 @@ of another.
 """
 
 import _thread
+import atexit
 import math
 import os
 import socket
@@ -20,6 +21,7 @@ import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from functools import partial
+from time import sleep
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from trivet_client.clock import monotonic
@@ -43,6 +45,10 @@ _RECEIVE_BYTES: Final = 65536
 _READS_AT_ONCE: Final = 256
 _WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 SHELLS: Final["weakref.WeakSet[Shell]"] = weakref.WeakSet()
+# The links with TLS that a thread is opening. The process waits about a second for them when it exits.
+_OPENING_WITH_TLS: Final[set[Link]] = set()
+_PAUSES_AT_EXIT: Final = 200
+_PAUSE_AT_EXIT_S: Final = 0.005
 
 
 class Channel:
@@ -142,6 +148,8 @@ class Shell(ABC):
 
     def connect(self, link: Link) -> None:
         if not self.is_closed:
+            if link.options.tls is not None:
+                _OPENING_WITH_TLS.add(link)
             self.start_thread(partial(self._open, link))
 
     def fetch_credentials(self, options: Options, on_end: OnCredentials) -> Callable[[], object]:
@@ -231,6 +239,8 @@ class Shell(ABC):
             failure = error.with_traceback(None) if isinstance(error, OSError) else ConnectionError(describe(error))
             self.post(partial(link.close, failure))
             return
+        finally:
+            _OPENING_WITH_TLS.discard(link)
         opened = partial(self._opened, link, sock)
         # The event loop can end before it has called the function.
         unclaimed = opened.keywords["unclaimed"] = weakref.finalize(opened, sock.close)
@@ -366,9 +376,23 @@ def _raise_unless_from_socket(error: OSError) -> None:
         raise error
 
 
+def _await_tls_handshakes() -> None:
+    """Let the handshakes of other threads end before the process exits.
+
+    Python does not wait for these threads, and OpenSSL frees its global state at the exit. A thread that computes a
+    handshake in that moment would crash the process with SIGSEGV. A thread whose server is silent computes nothing.
+    """
+    for _ in range(_PAUSES_AT_EXIT):
+        if not _OPENING_WITH_TLS:
+            return
+        sleep(_PAUSE_AT_EXIT_S)
+
+
 def _abandon_all() -> None:
+    _OPENING_WITH_TLS.clear()
     for shell in list(SHELLS):
         shell.abandon()
 
 
+atexit.register(_await_tls_handshakes)
 os.register_at_fork(after_in_child=_abandon_all)
