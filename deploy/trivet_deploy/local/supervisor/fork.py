@@ -8,6 +8,7 @@ Each child must be like a process that was started alone, and never returns to t
 - It has only the standard descriptors. Its input is empty, and its output goes to its log.
 - It has its own random numbers. Otherwise all children would choose the same IDs.
 - With `die_with_parent`, it ends with its parent. So no process is left if a foreground `trivet up` is killed.
+  On Linux, the kernel sees to that. Other systems get one more child for it, the guard.
 
 Call start_all() before any event loop or thread runs.
 """
@@ -17,18 +18,19 @@ import os
 import random
 import signal
 import sys
+import time
 import traceback
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Never
 
-from trivet_deploy.local.supervisor.guard import guard_of
 from trivet_deploy.local.supervisor.processes import ProcessId, identify, kill_all
 from trivet_deploy.local.supervisor.programs import Main, Program, load_main
 from trivet_wire.process import linux
 
 # macOS can report that there is no limit.
 _DESCRIPTORS_MAX = 1 << 20
+_GUARD_POLL_INTERVAL_S = 0.2
 
 
 def start_all(programs: Sequence[Program], die_with_parent: bool) -> list[ProcessId]:
@@ -47,8 +49,7 @@ def start_all(programs: Sequence[Program], die_with_parent: bool) -> list[Proces
         for program in programs:
             started.append(_fork(program, mains[program.entry], die_with_parent))
         if die_with_parent and linux.IS_PORTABLE:
-            guard = guard_of(started)
-            _fork(guard, load_main(guard.entry), die_with_parent=False)
+            _fork(_guard_of(started), _guard, die_with_parent=False)
         return started
     except BaseException:
         kill_all(started)
@@ -56,6 +57,25 @@ def start_all(programs: Sequence[Program], die_with_parent: bool) -> list[Proces
     finally:
         gc.unfreeze()
         gc.enable()
+
+
+def _guard_of(children: Sequence[ProcessId]) -> Program:
+    """Return the guard for children of this process."""
+    argv = (str(os.getpid()), *(f"{child.pid}:{child.start_ticks}" for child in children))
+    return Program("trivet-guard", f"{__name__}:_guard", argv, Path(os.devnull))
+
+
+def _guard(argv: list[str]) -> int:
+    """The guard's main(). It stops its siblings when their parent ends, and returns early if they have all ended."""
+    parent, *names = argv
+    children = [ProcessId(*map(int, name.split(":"))) for name in names]
+    while os.getppid() == int(parent) and any(child.is_running() for child in children):
+        time.sleep(_GUARD_POLL_INTERVAL_S)
+    # Nobody could report a forced end, so the servers get only the signal that Linux would send.
+    for child in children:
+        child.send_signal(signal.SIGTERM)
+        child.resume()
+    return 0
 
 
 def _fork(program: Program, main: Main, die_with_parent: bool) -> ProcessId:
