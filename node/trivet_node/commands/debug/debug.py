@@ -1,6 +1,6 @@
-"""DEBUG: the table of its subcommands, and the check whether a client may use them. (Redis: debug.c debugCommand.)
+"""DEBUG: the table of its subcommands, the check whether a client may use them, and the handlers of a few short ones.
 
-The subcommands have no rows of their own, because COMMAND does not list them.
+The subcommands have no rows of their own, because COMMAND does not list them. (Redis: debug.c debugCommand.)
 """
 
 import re
@@ -20,14 +20,17 @@ from trivet_node.commands.debug import (
     listpack,
     objects,
     protocol,
-    replication,
     switches,
 )
 from trivet_node.commands.documentation import help_
+from trivet_node.replication.history import new_replication_id
+from trivet_node.server.persistence import aof
+from trivet_node.server.propagation import feed_stream
 from trivet_node.server.state import Server
 from trivet_wire import errors
 from trivet_wire.config_text import to_bytes, to_text
 from trivet_wire.glob import glob_match
+from trivet_wire.replies import encode_command
 
 _DENIED: Final = (
     b'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it from a local '
@@ -71,6 +74,22 @@ def rewrite_whole_config(server: Server, client: Client, arguments: list[bytes])
     client.reply.ok()
 
 
+def change_replication_id(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """DEBUG CHANGE-REPL-ID. All replicas then need a full synchronization."""
+    server.log.notice("Replication ID changed by DEBUG CHANGE-REPL-ID")
+    server.replication.history.start_new(new_replication_id(server.random))
+    aof.record_point(server)
+    client.reply.ok()
+
+
+def replicate(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """DEBUG REPLICATE argument [argument ...]. It sends a command to the replicas without running it here."""
+    if server.propagation.enabled and server.role.is_primary:
+        feed_stream(server, encode_command(arguments[2:]))
+        aof.record_point(server)
+    client.reply.ok()
+
+
 def test_matching(server: Server, client: Client, arguments: list[bytes]) -> None:
     """DEBUG STRINGMATCH-TEST. It matches random patterns with random texts."""
     random = server.random
@@ -84,7 +103,7 @@ def test_matching(server: Server, client: Client, arguments: list[bytes]) -> Non
 _SUBCOMMANDS: Final[dict[bytes, tuple[Handler, int, int]]] = {
     b"AOF-FLUSH-SLEEP": (switches.aof_flush_sleep, 3, 3),
     b"ASSERT": (crashes.fail_assertion, 2, _ANY_NUMBER),
-    b"CHANGE-REPL-ID": (replication.change_replication_id, 2, 2),
+    b"CHANGE-REPL-ID": (change_replication_id, 2, 2),
     b"CLIENT-EVICTION": (client_eviction.client_eviction, 2, 2),
     b"CLUSTERLINK": (cluster.kill_link, 5, 5),
     b"CONFIG-REWRITE-FORCE-ALL": (rewrite_whole_config, 2, 2),
@@ -111,7 +130,7 @@ _SUBCOMMANDS: Final[dict[bytes, tuple[Handler, int, int]]] = {
     b"QUICKLIST": (listpack.print_quicklist, 3, 4),
     b"QUICKLIST-PACKED-THRESHOLD": (switches.packed_threshold, 3, 3),
     b"RELOAD": (dataset.reload_, 2, _ANY_NUMBER),
-    b"REPLICATE": (replication.replicate, 3, _ANY_NUMBER),
+    b"REPLICATE": (replicate, 3, _ANY_NUMBER),
     b"REPLYBUFFER": (switches.replybuffer, 4, 4),
     b"RESTART": (crashes.restart, 2, _ANY_NUMBER),
     b"SDSLEN": (objects.sdslen, 3, 3),
