@@ -22,6 +22,7 @@ from trivet_deploy.admin.moments.files import HistoryError
 from trivet_deploy.admin.moments.history import Moment, open_history
 from trivet_deploy.cli import history as command
 from trivet_wire.addresses import Address
+from trivet_wire.host.disk import temporary_path
 from trivet_wire.slots import key_slot
 
 SINGLE = with_history(replicas=0)
@@ -401,6 +402,19 @@ def test_files_may_rotate_and_vanish_while_they_are_read(simulate, tmp_path, mon
         shutil.rmtree(root)
         assert_restores(history, tmp_path, *noted)
         assert [change.arguments[0] for change in history.changes(Reports())] == [b"INCR"] * 3
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+def test_an_unfinished_manifest_is_no_further_node(simulate, tmp_path, is_written):
+    system = simulate(SINGLE)
+    (node,) = system.nodes
+    noted = write(system, node)
+    root = copy_disks([node], tmp_path)
+    (manifest,) = root.glob("*/*/*.manifest")
+    temporary_path(manifest, 123).write_bytes(manifest.read_bytes() if is_written else b"")
+    with open_history([root], Reports()) as history:
+        assert len(history.directories) == 1
+        assert_restores(history, tmp_path, noted)
 
 
 @pytest.mark.parametrize("shapes", [(SINGLE, SINGLE), (CLUSTER, CLUSTER), (SINGLE, CLUSTER)])
