@@ -13,6 +13,7 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColum
 from rich.table import Table
 
 from trivet_deploy.admin.files.summary import Summary, Totals
+from trivet_deploy.admin.moments.files import is_unfinished_manifest
 from trivet_deploy.cli.history import local_directory, show_history
 from trivet_deploy.tables import Terminal, echo, key_text, print_table, printable
 from trivet_node.config.settings import Config
@@ -133,7 +134,7 @@ def _read_snapshot(path: Path, summary: Summary) -> Steps:
 
 def _manifest_in(folder: Path) -> Manifest:
     """Return the manifest in a folder. Raises ClickException."""
-    found = sorted(folder.glob(f"*{_SUFFIX}"))
+    found = sorted(each for each in folder.glob(f"*{_SUFFIX}") if not is_unfinished_manifest(each))
     if len(found) != 1:
         raise click.ClickException(f"{folder} has {len(found)} files *{_SUFFIX} instead of one")
     try:

@@ -151,7 +151,9 @@ class AofFiles(AofControl):
         `snapshot` is the path of the node's snapshots.
         """
         self._server.aof.history.is_starting = True
-        unfinished = [name for name in self._disk.names(self._directory) if name.startswith(_TEMPORARY)]
+        # With `appendfilename temp-a.aof`, the names of the finished files have that beginning too.
+        names = [name for name in self._disk.names(self._directory) if not name.startswith(f"{self._manifest.name}.")]
+        unfinished = [name for name in names if name.startswith(_TEMPORARY)]
         self._disk.delete_in_background(*[self._directory / name for name in unfinished])
         if self._manifest.base is not None:
             await self._separate(self._directory / self._manifest.base.name, snapshot)

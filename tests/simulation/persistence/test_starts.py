@@ -28,6 +28,16 @@ def cut_off_ends(node):
     return {path.rpartition(".")[2]: data for path, data in node.storage.files().items() if ".cut-" in path}
 
 
+def test_a_start_deletes_only_unfinished_files_whatever_the_name_of_the_append_only_file(world):
+    node = world.start(appendfilename="temp-a.aof")
+    node.run("SET a 1")
+    leftover = "appendonlydir/temp-7.temp-a.aof.manifest"
+    node.storage.put(leftover, b"")
+    for _ in range(2):
+        assert node.restart(appendfilename="temp-a.aof").run("GET a") == b"1"
+    assert leftover not in node.storage.files()
+
+
 def test_an_expired_key_of_the_snapshot_does_not_come_back_with_the_base(world):
     node = world.start(appendonly="no")
     node.run("SET hits 100 PX 500")

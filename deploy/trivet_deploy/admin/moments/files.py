@@ -4,6 +4,7 @@ A running node appends to its last file, and deletes old ones. So all files are 
 to the size that it had then. An open file stays readable after its deletion.
 """
 
+import glob
 import os
 import time
 from collections.abc import Callable, Sequence
@@ -27,8 +28,6 @@ from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.units import MS_PER_S
 
 _MANIFESTS: Final = "*.manifest"
-# Nodes and Redis write a new manifest under a name with this prefix, and then rename it. A crash can leave it behind.
-_UNFINISHED_PREFIX: Final = "temp-"
 # How far below a given directory the files can be.
 _DEPTH_MAX: Final = 3
 # Each generation of each node has at least two files, and a shell often allows only 256 or 1,024.
@@ -97,6 +96,14 @@ class NodeFiles:
     alive: Alive | None
 
 
+def is_unfinished_manifest(path: Path) -> bool:
+    """Nodes and Redis write a new manifest as `temp-*`, and then rename it. A crash can leave that file behind.
+
+    `appendfilename` may also begin with `temp-`, but then files of commands have the manifest's name.
+    """
+    return path.name.startswith("temp-") and not any(path.parent.glob(f"{glob.escape(path.stem)}.*.incr.aof"))
+
+
 def find_manifests(paths: Sequence[Path]) -> list[Path]:
     """Return the manifest of each node in or below these directories. Raises HistoryError."""
     manifests: list[Path] = []
@@ -104,7 +111,7 @@ def find_manifests(paths: Sequence[Path]) -> list[Path]:
         if not path.is_dir() or not os.access(path, os.R_OK | os.X_OK):
             raise HistoryError(f"{path} is not a directory that this user may read")
         found = [each for depth in range(_DEPTH_MAX + 1) for each in sorted(path.glob("*/" * depth + _MANIFESTS))]
-        found = [each for each in found if not each.name.startswith(_UNFINISHED_PREFIX)]
+        found = [each for each in found if not is_unfinished_manifest(each)]
         # A repair leaves a copy of the damaged files, which is no further node.
         found = [each for each in found if each.parent == path or ".damaged-" not in each.parent.name]
         if not found:

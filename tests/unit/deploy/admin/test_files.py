@@ -98,6 +98,18 @@ def test_an_incomplete_command_is_reported_and_not_removed(snapshot: Path) -> No
     assert (folder / "appendonly.aof.1.incr.aof").read_bytes() == commands
 
 
+def test_an_unfinished_manifest_is_ignored(snapshot: Path) -> None:
+    folder = aof_folder(snapshot.parent, snapshot.read_bytes(), b"")
+    (folder / "temp-7.appendonly.aof.manifest").touch()
+    assert document("aof", folder)["keys"] == 33
+
+
+def test_the_name_of_an_append_only_file_may_look_unfinished(tmp_path: Path) -> None:
+    (tmp_path / "temp-a.manifest").write_text("file temp-a.1.incr.aof seq 1 type i\n")
+    (tmp_path / "temp-a.1.incr.aof").write_bytes(encode_request(("SET", "a", "1")))
+    assert document("aof", tmp_path)["keys"] == 1
+
+
 def test_a_folder_without_a_manifest_is_refused(tmp_path: Path) -> None:
     result = run("aof", tmp_path)
     assert result.exit_code == 1
