@@ -40,4 +40,5 @@ def test_the_first_drill_writes_a_report(tmp_path):
         # Lost writes give the status 1.
         output = shell.run(ASYNCHRONOUS, check=False)
     assert "partition-primary on processes" in output
+    assert "cut off from most clients and 8 servers" in output
     assert re.search(r'class="badge fault">\d+<.*cut off', (tmp_path / "drills/index.html").read_text())

@@ -90,6 +90,8 @@ class Faults:
         self._link_faults: list[LinkFault] = []
         self._links_lock = trio.Lock()
         self._minorities = 0
+        # The nodes with clients that no cut affects.
+        self._with_own_clients: list[Process] = []
         self._application = application
         # Those that are killed or paused.
         self._stopped: set[Process] = set()
@@ -140,7 +142,11 @@ class Faults:
         self._minorities += 1
         async with worker_client(partial(self.target.client_of, node)) as client, trio.open_nursery() as nursery:
             nursery.start_soon(run_workers, self._make_store(client), self._rng, self._recorder, group, [node.shard])
-            yield
+            self._with_own_clients.append(node)
+            try:
+                yield
+            finally:
+                self._with_own_clients.remove(node)
             nursery.cancel_scope.cancel()
 
     def note(self, source: str, text: str) -> None:
@@ -341,7 +347,8 @@ class Faults:
         links = [(port_of(sender), port_of(receiver)) for sender in senders for receiver in receivers]
         if not one_way:
             links += [(receiver, sender) for sender, receiver in links]
-        fault = LinkFault(links, delay_ms, _names(senders), f"{text} {_names(receivers)}")
+        clients = "most clients" if any(sender in self._with_own_clients for sender in senders) else "clients"
+        fault = LinkFault(links, delay_ms, _names(senders), f"{text} {_names(receivers, clients)}")
         self._link_faults.append(fault)
         self._recorder.add_event(fault.source, FAULT, fault.text)
         await self._apply_link_faults(senders)
@@ -365,8 +372,9 @@ class Faults:
         await trio.to_thread.run_sync(action)
 
 
-def _names(ends: Sequence[End]) -> str:
+def _names(ends: Sequence[End], clients: str = "clients") -> str:
     """Return the names of up to three ends, or the number of more."""
     names = [end.name for end in ends if end is not None]
-    clients = ["clients"] if None in ends else []
-    return ", ".join([*clients, *(names if len(names) <= 3 else [f"{len(names)} processes"])])
+    servers = names if len(names) <= 3 else [f"{len(names)} servers"]
+    *first, last = [clients, *servers] if None in ends else servers or ["no server"]
+    return f"{', '.join(first)} and {last}" if first else last

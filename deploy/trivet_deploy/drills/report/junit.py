@@ -33,6 +33,7 @@ class JUnitFile:
         lines = [f"{verdict(findings)}, seed {findings.recording.seed}"]
         for table in make_tables(findings, _LOST_WRITES_MAX):
             lines += ["", table.title, "  ".join(table.headings), *("  ".join(row.cells) for row in table.rows)]
+            lines += [table.note] if table.note else []
         ElementTree.SubElement(case, "system-out").text = printable_lines("\n".join(lines))
         self._write()
 

@@ -37,13 +37,14 @@ class SummaryRow:
 
 @attrs.frozen
 class Table:
-    """A table. If it `is_numeric`, all columns but the first one are numbers."""
+    """A table. If it `is_numeric`, all columns but the first one are numbers. The `note` is shown below it."""
 
     title: str
     headings: Sequence[str]
     rows: Sequence[Row]
     is_numeric: bool = True
     is_output: bool = False
+    note: str = ""
 
 
 def make_tables(findings: Findings, lost_writes_max: int, lines_max: int | None = None) -> list[Table]:
@@ -54,11 +55,12 @@ def make_tables(findings: Findings, lost_writes_max: int, lines_max: int | None 
     application = findings.recording.application or ApplicationRecord()
     tables = (
         Table(APPLICATION, ("", ""), list(_application_rows(application, findings)), is_numeric=False),
-        Table("Data of the drill's workers", ("", ""), list(_data_rows(findings))),
+        Table("Data of the drill's workers", ("", ""), list(_data_rows(findings)), note=_data_note(findings)),
         Table(
             "After each fault, for the drill's workers",
             ("fault", "writes stop", "detected", "elected", "promoted", "writes work"),
             _failover_rows(findings),
+            note=_failover_note(findings),
         ),
         Table("Outages for the drill's workers", ("", "number", "longest", "in total"), _outage_rows(findings)),
         Table(
@@ -199,6 +201,16 @@ def _data_rows(findings: Findings) -> Iterator[Row]:
     yield Row(("longest time with two primaries taking writes", seconds_text(double_s)), double_s > 0)
 
 
+def _data_note(findings: Findings) -> str:
+    recording = findings.recording
+    if not findings.lost_writes or findings.double_primaries or recording.uses_sync or recording.uses_wait:
+        return ""
+    return (
+        "Writes can be lost without two primaries at once: a primary acknowledges writes before a replica has them, "
+        "and may be replaced before they arrive."
+    )
+
+
 def _row(label: str, count: int, total: int | None = None) -> Row:
     return Row((label, str(count) if total is None else f"{count} of {total}"), count > 0)
 
@@ -216,6 +228,15 @@ def _failover_rows(findings: Findings) -> list[Row]:
         )
         for failover in findings.failovers
     ]
+
+
+def _failover_note(findings: Findings) -> str:
+    sentences = ["Times count from the fault."]
+    if any(None in (each.detected_s, each.elected_s, each.promoted_s) for each in findings.failovers):
+        sentences.append("A step without a time was not seen.")
+    if findings.recording.uses_sync and any(each.promoted_s is not None for each in findings.failovers):
+        sentences.append("With --sync, a replica takes over without waiting for an election.")
+    return " ".join(sentences)
 
 
 def _outage_rows(findings: Findings) -> list[Row]:

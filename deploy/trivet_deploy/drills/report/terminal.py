@@ -104,4 +104,6 @@ def _print(console: Console, table: Table) -> None:
     for row in table.rows:
         shown.add_row(*row.cells, style="red" if row.is_bad else "")
     print_table(console, shown)
+    if table.note:
+        console.print(styled(table.note, "dim"))
     console.print()

@@ -113,11 +113,18 @@ def _sentinel_entries(recording: Recording) -> Iterator[Entry]:
     yielded_s: dict[str, float] = {}
     votes = iter(events)
     vote = next(votes, None)
+    # By sentinel and group: the last event that tells whether the primary is down.
+    states: dict[tuple[str, str], str] = {}
     for event in events:
         while vote is not None and vote.time_s <= event.time_s + _SAME_EVENT_S:
             sentences.note_vote(vote.source, vote.kind, vote.text)
             vote = next(votes, None)
         text = sentences.sentence(event.source, event.kind, event.text)
+        group = (event.source, event.text.removeprefix("master ").partition(" ")[0])
+        if event.kind in ("+odown", "-odown", "+switch-master"):
+            states[group] = event.kind
+        elif event.kind == "+try-failover" and recording.uses_sync and states.get(group) == "+odown":
+            text += ", but with --sync the takeover does not wait for them"
         if text and event.time_s - yielded_s.get(text, -math.inf) > _SAME_EVENT_S:
             yielded_s[text] = event.time_s
             yield Entry(event.time_s, "sentinels", text, event.kind, event.kind not in _NOTABLE_EVENTS)

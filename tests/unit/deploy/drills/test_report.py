@@ -28,7 +28,7 @@ from trivet_deploy.drills.report.chart import make_chart
 from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.marks import make_marks
 from trivet_deploy.drills.report.series import make_bins
-from trivet_deploy.drills.report.tables import verdict
+from trivet_deploy.drills.report.tables import make_tables, verdict
 from trivet_deploy.drills.report.terminal import print_findings, print_outcome, print_summary
 from trivet_deploy.drills.report.timeline import Entry, make_timeline
 from trivet_deploy.histories.operations import Kind, Operation
@@ -267,3 +267,48 @@ def test_the_figures_of_the_workers_and_of_the_application_are_told_apart(findin
     assert [plot.name for plot in chart.plots] == ["worker ops/s", "worker errors/s", "worker latency", "probe"]
     # The probes continue when the workers have ended.
     assert chart.ticks[-1] == (100, "12 s")
+
+
+def notes(findings: Findings) -> str:
+    return " ".join(table.note for table in make_tables(findings, 1))
+
+
+def test_a_note_explains_lost_writes_without_two_primaries(findings: Findings, tmp_path: Path) -> None:
+    explanation = "Writes can be lost without two primaries at once"
+    console = Terminal(file=io.StringIO(), width=80)
+    print_findings(console, findings)
+    assert isinstance(console.file, io.StringIO)
+    assert explanation in " ".join(console.file.getvalue().split())
+    report = Report(tmp_path)
+    report.add(findings)
+    assert explanation in report.page.read_text()
+    assert explanation not in notes(attrs.evolve(findings, lost_writes=[]))
+    # These modes promise that a replica has the write, so nothing excuses the loss.
+    for mode in ("uses_sync", "uses_wait"):
+        assert explanation not in notes(evaluate(attrs.evolve(findings.recording, **{mode: True})))
+
+
+def test_a_note_explains_steps_without_a_time(findings: Findings) -> None:
+    assert "A step without a time was not seen" in notes(findings)
+    assert "election" not in notes(findings)
+    assert "without waiting for an election" in notes(evaluate(attrs.evolve(findings.recording, uses_sync=True)))
+
+
+@pytest.mark.parametrize(
+    ("uses_sync", "is_down", "text"),
+    [
+        (True, True, "sentinel-1 asks for votes, but with --sync the takeover does not wait for them"),
+        (True, False, "sentinel-1 asks for votes"),
+        (False, True, "sentinel-1 asks for votes"),
+    ],
+)
+def test_the_timeline_says_which_votes_are_not_awaited(
+    findings: Findings, uses_sync: bool, is_down: bool, text: str
+) -> None:
+    events = [
+        Event(3, "sentinel-1", "+odown", "master x 127.0.0.1 7001 #quorum 2/2"),
+        *([] if is_down else [Event(3.1, "sentinel-1", "-odown", "master x 127.0.0.1 7001")]),
+        Event(3.3, "sentinel-1", "+try-failover", "master x 127.0.0.1 7001"),
+    ]
+    timeline = make_timeline(evaluate(attrs.evolve(findings.recording, events=events, uses_sync=uses_sync)))
+    assert [entry.text for entry in timeline if entry.event == "+try-failover"] == [text]
