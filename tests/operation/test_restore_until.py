@@ -80,6 +80,30 @@ def test_a_moment_before_a_rewrite_is_restored_into_redis(node, tmp_path, tempor
     assert list(temporary.iterdir()) == []
 
 
+def test_keys_whose_time_has_passed_are_left_out_and_counted(node):
+    def note_short_lives():
+        node.call("SET", "brief", "then", "PX", 300)
+        node.call("SET", "extended", "then", "PX", 300)
+        node.call("SET", "rescued", "then", "PX", 300)
+        is_rescued = node.call("PERSIST", "rescued")
+        at_ms = noted_ms()
+        # After a stall, the keys may have expired before the moment.
+        return is_rescued and node.call("PERSIST", "extended") and node.call("EXISTS", "brief") and at_ms
+
+    end_ms = noted_ms() + 10**7
+    node.call("SET", "lasting", "then", "PXAT", end_ms)
+    then_ms = wait_until(note_short_lives, 60, "the keys exist at a moment")
+    node.call("FLUSHALL")
+    node.call("SET", "extended", "now")
+    wait_until(lambda: noted_ms() > then_ms + 300, 60, "the short lives are over")
+    assert "Would leave out 2 expired keys." in restore(node, then_ms, "--replace", "--dry-run")
+    assert "Restored 2 keys and 0 function libraries. Left out 2 expired keys." in restore(node, then_ms, "--replace")
+    assert node.call("MGET", "lasting", "rescued", "brief", "extended") == [b"then", b"then", None, b"now"]
+    assert (node.call("PEXPIRETIME", "lasting"), node.call("PEXPIRETIME", "rescued")) == (end_ms, -1)
+    assert "Left out 1 expired keys." in restore(node, then_ms, "--missing", "--match", "brief")
+    assert "expired" not in restore(node, then_ms, "--missing", "--match", "lasting")
+
+
 def test_a_burst_of_deletes_is_undone_by_its_name(node):
     keys = [f"\x1b[2J:{number}" for number in range(150)]
     node.call("MSET", *(word for key in keys for word in (key, 1)))
