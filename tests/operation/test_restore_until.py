@@ -104,6 +104,13 @@ def test_keys_whose_time_has_passed_are_left_out_and_counted(node):
     assert "expired" not in restore(node, then_ms, "--missing", "--match", "lasting")
 
 
+def test_a_directory_too_far_above_the_files_is_not_blamed_on_the_settings(tmp_path):
+    files = tmp_path / "trivet" / "cluster-7000" / "node-7000" / "appendonlydir"
+    files.mkdir(parents=True)
+    (files / "appendonly.aof.manifest").touch()
+    assert "or up to 3 levels below; give the nodes' directories" in trivet("aof", "--history", tmp_path, status=1)
+
+
 def test_a_burst_of_deletes_is_undone_by_its_name(node):
     keys = [f"\x1b[2J:{number}" for number in range(150)]
     node.call("MSET", *(word for key in keys for word in (key, 1)))

@@ -115,7 +115,10 @@ def find_manifests(paths: Sequence[Path]) -> list[Path]:
         # A repair leaves a copy of the damaged files, which is no further node.
         found = [each for each in found if each.parent == path or ".damaged-" not in each.parent.name]
         if not found:
-            raise HistoryError(f"{path} has no append-only file; a history needs appendonly and aof-history-seconds")
+            raise HistoryError(
+                f"{path} has no append-only file in it or up to {_DEPTH_MAX} levels below; "
+                "give the nodes' directories. A history needs appendonly and aof-history-seconds"
+            )
         manifests += [each.resolve() for each in found]
     return list(dict.fromkeys(manifests))
 
