@@ -34,7 +34,8 @@ def flushdb(server: Server, client: Client, arguments: list[bytes]) -> None:
     _check_mode(arguments)
     report_flush(server, client, "FLUSHDB", int(client.database.size))
     flush_database(client.database)
-    search.flush(server)
+    if client.database.index == 0:
+        search.flush(server)
     server.propagation.rewrite_as([arguments])
     client.reply.ok()
 

@@ -2,7 +2,7 @@
 
 store_entries() forget_entries()    a change on this node. Outside a command, the caller must call propagate()
 apply()                             a change from the primary or from the append-only file
-flush()                             FLUSHALL or FLUSHDB
+flush()                             FLUSHALL, or FLUSHDB in database 0
 repeat_if_due()                     after a partial synchronization
 """
 
@@ -56,7 +56,7 @@ def repeat_if_due(server: Server) -> None:
 
 
 def flush(server: Server) -> None:
-    """Drop all indexes, whichever database is flushed, as Redis 8 does. Replicas do the same for the same command.
+    """Drop all indexes, because database 0 was flushed. Replicas do the same for the same command.
 
     In a cluster, only a primary with slots does so. Its tombstones go to its replicas and to all other shards. Each
     replaces only the version that this node has, so that a shard that lags drops no newer index.

@@ -97,7 +97,7 @@ def test_indexes_belong_to_database_0(node):
     assert found(node) == ["doc:9"]
 
 
-@pytest.mark.parametrize("lines", ["FLUSHALL", "FLUSHDB", "SELECT 1\r\nFLUSHDB"])
+@pytest.mark.parametrize("lines", ["FLUSHALL", "FLUSHDB", "SELECT 1\r\nFLUSHALL"])
 def test_a_flush_drops_all_indexes(lines):
     link = synchronized(ReplicationNode("b"), ReplicationNode("a"))
     link.primary.first.run_all(f"{CREATE}\r\nFT.ALIASADD other docs\r\n{lines}")
@@ -105,6 +105,13 @@ def test_a_flush_drops_all_indexes(lines):
     for node in (link.primary, link.replica):
         assert (node.run("FT._DUMP"), node.run("FT.INFO docs")) == ([], "Unknown index name")
         assert SEARCH_MARK not in snapshot_of(node.server)
+
+
+def test_a_flush_of_another_database_keeps_the_indexes():
+    link = synchronized(ReplicationNode("b"), ReplicationNode("a"))
+    link.primary.first.run_all(f"{CREATE}\r\nHSET doc:1 tag red\r\nSELECT 1\r\nSET a b\r\nFLUSHDB")
+    link.pump()
+    assert found(link.primary) == found(link.replica) == ["doc:1"]
 
 
 def test_the_stream_has_only_commands_that_older_servers_know():
