@@ -26,4 +26,5 @@ a cluster merges its own single part. No result depends on the order in which ke
     tag_values     FT.TAGVALS
     parts          encodes what a shard contributes
     aggregation/   FT.AGGREGATE
+    hybrid/        FT.HYBRID
 """

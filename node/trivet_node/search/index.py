@@ -23,6 +23,7 @@ from trivet_node.search.indexes.tables import ENTRY_BYTES, Table, free_last
 from trivet_node.search.indexes.tags import TagIndex
 from trivet_node.search.indexes.text import TextIndex
 from trivet_node.search.views import View
+from trivet_node.search.words import stem
 from trivet_node.values.allocation import NUMBER_BYTES, REFERENCE_BYTES, bytes_object_size
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.expiring_hash import ExpiringHash
@@ -154,6 +155,9 @@ class Index:
             self._fail(key, error.reason)
         except CommandError as error:
             self._fail(key, error.text)
+        except (ArithmeticError, ValueError, RecursionError) as error:
+            # A library has refused a value. Nothing is stored yet, so the other documents can still be found.
+            self._fail(key, b"Invalid value: " + type(error).__name__.encode())
         else:
             self._store(self._number_for(key), found, values, parsed, score)
 
@@ -290,7 +294,9 @@ class _Slots:
 
 
 def load_libraries(definition: IndexDefinition) -> None:
-    """Import what only some indexes need. Raises ImportError. Index() raises nothing after this has succeeded."""
+    """Import what only some indexes need. Raises what a library raises. After this, Index() raises nothing."""
+    if definition.text_positions:
+        stem(definition.language, b"word")
     if any(field.vector is not None for field in definition.fields):
         _vector_module()
 

@@ -14,6 +14,12 @@ from trivet_node.search.definitions import FieldDefinition, lower_case
 # A shorter word of a document is not stemmed.
 STEMMED_BYTES_MIN: Final = 4
 
+# Each line of PyStemmer stems some words in its own way, so nodes with different lines would find different documents.
+# pyproject.toml allows the same line.
+STEMMER_LINE: Final = "3.1"
+if not Stemmer.version().startswith(STEMMER_LINE + "."):
+    raise ImportError(f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has {Stemmer.version()}")
+
 _BACKSLASH: Final = 92
 _SEPARATORS: Final = b" \t,./(){}[]:;~!@#$%^&*-=+|'`\"<>?"
 _CONTROLS: Final = bytes([*range(9), *range(10, 32), 127])

@@ -174,3 +174,12 @@ def test_wait_and_waitaof_cover_a_change_on_the_shard_of_the_client(library, com
     assert pipeline(system, node, ["FT.ALIASADD", "new", "books"], ["WAITAOF", 1, 1, 3000]) == [b"OK", [1, 1]]
     library.world.cut([node], [library.replicas[1]])
     assert pipeline(system, node, command.split(), ["WAIT", 1, 50]) == [b"OK", 0]
+
+
+def test_a_change_needs_rights_to_the_index_on_every_coordinator(library):
+    node = library.replicas[1]
+    assert library.call(node, "ACL SETUSER default resetkeys ~blog:*") == b"OK"
+    for command in ("FT.ALTER books SCHEMA ADD title TEXT", "FT.ALIASADD alias books", "FT.DROPINDEX books"):
+        assert library.error(node, command).startswith("NOPERM")
+    assert library.call(node, "ACL SETUSER default ~book:*") == b"OK"
+    assert library.call(node, "FT.DROPINDEX books") == b"OK"

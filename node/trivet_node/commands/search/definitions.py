@@ -6,9 +6,9 @@ from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, READONLY, WRITE, WRITES_ON_PRIMARIES, Command, CommandError
 from trivet_node.search.catalog import INDEX
 from trivet_node.server.search import deletion, upkeep, waiting
-from trivet_node.server.search.changes import deletes_documents, plan_change
+from trivet_node.server.search.changes import deletes_documents, plan_change, require_access
 from trivet_node.server.search.cluster.usage import needs_shards, wake
-from trivet_node.server.search.rights import rights_of
+from trivet_node.server.search.rights import rights_of, rights_to_change
 from trivet_node.server.search.sharing import store_entries
 from trivet_node.server.state import Server
 
@@ -76,6 +76,7 @@ def run_change(server: Server, client: Client, arguments: list[bytes]) -> None:
 
         start_change(server, client, arguments)
         return
+    require_access(server.search.catalog, arguments, rights_to_change(client, arguments))
     entries = plan_change(server, arguments)
     if deletes_documents(arguments) and not _delete_documents(server, client, arguments):
         return

@@ -1,7 +1,4 @@
-"""The FT commands of Redis that Trivet does not have. They have no rows, so COMMAND does not promise them.
-
-FT.HYBRID is an unknown command instead, because libraries take that error to mean a server before Redis 8.4.
-"""
+"""The FT commands of Redis that Trivet does not have. They have no rows, so COMMAND does not promise them."""
 
 from typing import Final
 

@@ -11,7 +11,7 @@ def write_table(reply: ReplyBuffer, table: Table) -> None:
         reply.array(1 + len(table.rows))
         reply.integer(table.total)
         for _, fields in table.rows:
-            _write_fields(reply, fields)
+            write_fields(reply, fields)
     else:
         _write_map(reply, table)
 
@@ -27,7 +27,7 @@ def _write_map(reply: ReplyBuffer, table: Table) -> None:
     for _, fields in table.rows:
         reply.map(2)
         reply.simple(b"extra_attributes")
-        _write_fields(reply, fields)
+        write_fields(reply, fields)
         reply.simple(b"values")
         reply.array(0)
     reply.simple(b"total_results")
@@ -36,7 +36,7 @@ def _write_map(reply: ReplyBuffer, table: Table) -> None:
     reply.array(0)
 
 
-def _write_fields(reply: ReplyBuffer, fields: Fields) -> None:
+def write_fields(reply: ReplyBuffer, fields: Fields) -> None:
     PROGRESS.step()
     reply.map(len(fields))
     for name, value in fields.items():

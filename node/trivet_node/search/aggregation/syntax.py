@@ -1,5 +1,6 @@
 """Reads the arguments of FT.AGGREGATE: its steps in their order, and its options, which may stand anywhere."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, final
 
@@ -32,7 +33,10 @@ class Load:
 class Statement:
     """A whole FT.AGGREGATE, before its names are compared with the index. The constructor raises CommandError."""
 
-    def __init__(self, arguments: list[bytes], default_dialect: int) -> None:
+    def __init__(
+        self, arguments: list[bytes], default_dialect: int, read_own: Callable[[bytes, Arguments], bool] | None = None
+    ) -> None:
+        """`read_own` sees each keyword first, in upper case, and returns whether it has read it. FT.HYBRID uses it."""
         if len(arguments) > MAX_ARGUMENTS:
             raise CommandError(b"ERR FT.AGGREGATE exceeds the limit of %d arguments" % MAX_ARGUMENTS)
         self.query = arguments[2]
@@ -45,7 +49,9 @@ class Statement:
         self._arrange: Arrange | None = None
         self._tokens = 0
         while self._reader.remaining():
-            self._read(self._reader.text(b"FT.AGGREGATE"))
+            argument = self._reader.text(b"FT.AGGREGATE")
+            if read_own is None or not read_own(argument.upper(), self._reader):
+                self._read(argument)
 
     def _read(self, argument: bytes) -> None:
         word = argument.upper()

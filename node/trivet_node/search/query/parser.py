@@ -228,12 +228,14 @@ class _Parser:
         words = [lower_case(unescaped(tokens.term()))]
         while not tokens.accept(lexer.QUOTE):
             words.append(lower_case(unescaped(tokens.term())))
-        return self._phrase([word for word in words if not self._is_stop_word(word)])
+        return self._phrase(words)
 
-    def _phrase(self, words: list[bytes]) -> Node:
-        self._phrase_words += len(words)
+    def _phrase(self, given: list[bytes]) -> Node:
+        self._phrase_words += len(given)
         if self._phrase_words > lexer.TOKENS_MAX:
             raise CommandError(lexer.TOO_MANY_TOKENS)
+        # An index has no stop words, so a phrase that kept one could never match: "Bank of America" is "bank america".
+        words = [word for word in given if not self._is_stop_word(word)]
         if len(words) < 2:
             return self._word(words[0], False) if words else tree.Nothing()
         node = And([self._word(word, False) for word in words], 0, True)

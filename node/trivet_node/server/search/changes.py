@@ -6,13 +6,15 @@ the older versions that this node has not heard of yet.
 
 from typing import Final
 
-from trivet_node.search.catalog import ALIAS, INDEX, Entry
+from trivet_node.search.catalog import ALIAS, INDEX, Catalog, Entry
 from trivet_node.server.search import upkeep
+from trivet_node.server.search.rights import include_prefixes
 from trivet_node.server.state import Server
 from trivet_wire.errors import CommandError
 
 # Each change of a key is compared with the prefixes of all indexes.
 INDEXES_MAX: Final = 1000
+_NO_PERMISSION: Final = b"NOPERM User does not have the required permissions to query the index"
 
 
 def plan_change(server: Server, arguments: list[bytes]) -> list[Entry]:
@@ -29,6 +31,23 @@ def plan_change(server: Server, arguments: list[bytes]) -> list[Entry]:
             raise CommandError(b"Alias does not exist")
         return [new_entry(server, ALIAS, arguments[1], [])]
     return [_alias(server, arguments[1], arguments[2], may_exist=command == b"FT.ALIASUPDATE")]
+
+
+def require_access(catalog: Catalog, arguments: list[bytes], rights: list[bytes] | None) -> None:
+    """Raise CommandError unless the rights include all prefixes of each index that a command changes.
+
+    A change of an alias counts as one of the index that loses the alias, and of the index that gets it. FT.CREATE needs
+    no rights, because it takes nothing from other users, and a search shows only the keys that its user may read.
+    """
+    command = arguments[0].upper()
+    if rights is None or command == b"FT.CREATE":
+        return
+    from trivet_node.search.definitions import parse_create  # noqa: PLC0415 (loaded at first use)
+
+    names = arguments[1:3] if command in (b"FT.ALIASADD", b"FT.ALIASUPDATE") else arguments[1:2]
+    for entry in map(catalog.resolve, names):
+        if entry is not None and not include_prefixes(rights, parse_create(entry.words).prefixes):
+            raise CommandError(_NO_PERMISSION)
 
 
 def new_entry(server: Server, kind: bytes, name: bytes, words: list[bytes]) -> Entry:

@@ -15,6 +15,7 @@ from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
+    from trivet_node.search.definitions import IndexDefinition
     from trivet_node.search.requests import Request
     from trivet_node.server.search.live import LiveIndex
 
@@ -51,7 +52,7 @@ def run_query(
         return
     command = arguments[0].upper()
     live = upkeep.open_index(server, upkeep.resolve(server, command, arguments[1]))
-    request = parse_query(server, live, arguments)
+    request = parse_query(server, live.definition, arguments, server.config.search_default_dialect)
     if command == b"FT.INFO":
         upkeep.catch_up(server, live)
     elif not waiting.is_ready(server, client, live, arguments, timeout_of(server, request)):
@@ -68,14 +69,36 @@ def run_query(
 
 
 def _merge(server: Server, request: "Request[Any, Any]", parts: list[Any]) -> Any:
-    return request.merge(parts, _TimeLimit(server, timeout_of(server, request)).check, server.random)
+    limit = _TimeLimit(server, timeout_of(server, request))
+    return guarded(server, lambda: request.merge(parts, limit.check, server.random))
 
 
-def parse_query(server: Server, live: "LiveIndex", arguments: list[bytes]) -> "Request[Any, Any]":
-    """Raises CommandError."""
+def guarded(server: Server, compute: Callable[[], Any]) -> Any:
+    """Return the result of a computation that changes nothing. Raises only CommandError.
+
+    Libraries get the user's vectors and words, and may raise anything for them. The connection can stay open then.
+    """
+    try:
+        return compute()
+    except CommandError:
+        raise
+    except Exception as error:
+        server.log.exception("A search has failed")
+        raise CommandError(b"ERR The search has failed with " + upkeep.describe(error)) from None
+
+
+def parse_query(
+    server: Server, definition: "IndexDefinition", arguments: list[bytes], dialect: int
+) -> "Request[Any, Any]":
+    """The extra must have been loaded. Raises CommandError."""
+    request: Request[Any, Any] = guarded(server, lambda: _parse(definition, arguments, dialect))
+    return request
+
+
+def _parse(definition: "IndexDefinition", arguments: list[bytes], dialect: int) -> object:
     from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
 
-    return parse_request(live.definition, arguments, server.config.search_default_dialect)
+    return parse_request(definition, arguments, dialect)
 
 
 def timeout_of(server: Server, request: "Request[Any, Any]") -> int:
@@ -102,4 +125,4 @@ def run_local_part(
     may_see = key_filter(rights, live.definition.prefixes)
     limit = _TimeLimit(server, timeout_of(server, request))
     view = View(live.visible_value, hidden, slots, may_see, limit.check, is_only_part=is_only_part)
-    return request.run_part(live.index, view)
+    return guarded(server, lambda: request.run_part(live.index, view))

@@ -28,6 +28,12 @@ def rights_of(client: Client, arguments: list[bytes], writes: bool = False) -> l
     return patterns
 
 
+def rights_to_change(client: Client, arguments: list[bytes]) -> list[bytes] | None:
+    """Return the patterns that count for a change of an index or an alias: those for reading and those for writing."""
+    reads, writes = rights_of(client, arguments), rights_of(client, arguments, writes=True)
+    return None if reads is None or writes is None else reads + writes
+
+
 def include_prefixes(rights: list[bytes] | None, prefixes: tuple[bytes, ...]) -> bool:
     """Return whether the rights surely include every key that begins with one of the prefixes."""
     if rights is None:

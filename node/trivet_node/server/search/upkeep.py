@@ -65,10 +65,18 @@ def load_definition(server: Server, words: list[bytes]) -> "IndexDefinition":
         definition = parse_create(words)
         load_libraries(definition)
         return definition
-    except ImportError as error:
-        raise CommandError(b"%s (%s)" % (_NEEDS_EXTRA, str(error).encode()[:_SHOWN_BYTES])) from None
+    except CommandError:
+        raise
+    except Exception as error:
+        # A library can fail in any way. For example, numpy raises RuntimeError on a processor that is too old for it.
+        raise CommandError(b"%s (%s)" % (_NEEDS_EXTRA, describe(error))) from None
     finally:
         process.report_imports(False)
+
+
+def describe(error: Exception) -> bytes:
+    """Return the type and the beginning of an exception's message, on one line."""
+    return b" ".join(f"{type(error).__name__}: {error}".encode("ascii", "replace").split())[:_SHOWN_BYTES]
 
 
 def follow_catalog(server: Server) -> None:

@@ -16,7 +16,7 @@ from trivet_node.keyspace.slot_migration import keys_in_slot
 from trivet_node.search.catalog import Entry, decode_entries, encode_entries
 from trivet_node.server.connections.admission import refused_write
 from trivet_node.server.search import deletion, queries, upkeep
-from trivet_node.server.search.changes import deletes_documents, plan_change
+from trivet_node.server.search.changes import deletes_documents, plan_change, require_access
 from trivet_node.server.search.cluster.messages import (
     AS_OWNER,
     AS_SOURCE,
@@ -102,6 +102,7 @@ def _decide(server: Server, question: Decide) -> Answer:
     named = [entry for entry in known if entry.name == question.arguments[1]]
     if named and max(named, key=lambda entry: entry.counter).origin == question.change_id:
         return Entries(encode_entries([entry for entry in known if entry.origin == question.change_id]))
+    require_access(server.search.catalog, question.arguments, question.rights)
     planned = plan_change(server, question.arguments)
     entries = [Entry(each.kind, each.name, each.counter, question.change_id, each.words) for each in planned]
     store_entries(server, entries)
@@ -161,9 +162,7 @@ def _table_version(server: Server, state: ClusterState) -> bytes:
 def _query(
     server: Server, state: ClusterState, live: "LiveIndex", shard_request: ShardRequest, response: ShardResponse
 ) -> Answer:
-    from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
-
-    request = parse_request(live.definition, shard_request.arguments, shard_request.dialect)
+    request = queries.parse_query(server, live.definition, shard_request.arguments, shard_request.dialect)
     if request.timeout_ms is None:
         request.timeout_ms = shard_request.timeout_ms
     is_info = shard_request.arguments[0] == b"FT.INFO"

@@ -14,14 +14,14 @@ from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.blocking import may_block
-from trivet_node.server.search import upkeep
+from trivet_node.server.search import queries, upkeep
 from trivet_node.server.search.changes import deletes_documents
 from trivet_node.server.search.cluster import plans
 from trivet_node.server.search.cluster.jobs import Job, Limits, OutOfTime
 from trivet_node.server.search.cluster.messages import ShardRequest, ShardResponse, version_of
 from trivet_node.server.search.cluster.state import ShardsWait, coordinator_of
 from trivet_node.server.search.cluster.usage import wake
-from trivet_node.server.search.rights import rights_of
+from trivet_node.server.search.rights import rights_of, rights_to_change
 from trivet_node.server.state import Server
 
 if TYPE_CHECKING:
@@ -93,7 +93,8 @@ def start_change(server: Server, client: Client, arguments: list[bytes]) -> None
     if client.numbering is not None:
         # Other shards act before this node could store a receipt. After a break, the request "may have run" (rule X7).
         receipts.add_unknown_outcome(server, client, client.numbering)
-    plan = plans.change(state, server.search.catalog, change, rights_of(client, arguments, writes=True))
+    rights, write_rights = rights_to_change(client, arguments), rights_of(client, arguments, writes=True)
+    plan = plans.change(state, server.search.catalog, change, rights, write_rights)
     _start(server, Job(plan, limits), ShardsWait(client, reply, change))
 
 
@@ -124,21 +125,17 @@ def _result_of(job: Job) -> Any:
 
 def _parse_known(server: Server, shard_request: ShardRequest) -> "Request[Any, Any] | None":
     """Parse a query for this node's version of the index. Only the shards can tell whether an error is real."""
-    from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
-
     try:
         live = upkeep.open_index(server, upkeep.resolve(server, shard_request.arguments[0], shard_request.arguments[1]))
-        return parse_request(live.definition, shard_request.arguments, shard_request.dialect)
+        return queries.parse_query(server, live.definition, shard_request.arguments, shard_request.dialect)
     except CommandError:
         return None
 
 
 def _parse(server: Server, words: list[bytes], shard_request: ShardRequest) -> "Request[Any, Any]":
-    from trivet_node.search.parsers import parse_request  # noqa: PLC0415 (loaded at first use)
-
     # This names the extra if it is missing.
     definition = upkeep.load_definition(server, words)
-    return parse_request(definition, shard_request.arguments, shard_request.dialect)
+    return queries.parse_query(server, definition, shard_request.arguments, shard_request.dialect)
 
 
 def _add_progress(totals: Any, answers: list[ShardResponse]) -> None:

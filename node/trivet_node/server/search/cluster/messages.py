@@ -45,6 +45,8 @@ class Decide(NamedTuple):
     # The origin of the new entries. If the catalog has them already, the question is a repetition.
     change_id: bytes
     arguments: list[bytes]
+    # The patterns of the keys that the caller may use; None: all keys. Release 0.6 does not send this field.
+    rights: list[bytes] | None = None
 
 
 class ShardRequest(NamedTuple):
@@ -137,6 +139,8 @@ def decode(data: bytes) -> tuple[int, Question | Answer]:
     number, name, *fields = _decode_list(data)
     if name not in _KINDS:
         raise ValueError(f"unknown message {name[:32]!r}")
+    if _KINDS[name] is Decide and len(fields) == Decide._fields.index("rights"):
+        fields.append(_encode_list(None))
     kinds = _KINDS[name].__annotations__.values()
     values = [_CODECS[kind][1](field) for kind, field in zip(kinds, fields[: len(kinds)], strict=True)]
     return int(number), _KINDS[name](*values)

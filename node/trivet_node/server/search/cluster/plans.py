@@ -21,7 +21,7 @@ from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
 from trivet_node.search.catalog import Catalog, Entry, decode_entries, encode_entries
-from trivet_node.server.search.changes import deletes_documents
+from trivet_node.server.search.changes import deletes_documents, require_access
 from trivet_node.server.search.cluster.jobs import Answers, Pause, Plan, Round, about
 from trivet_node.server.search.cluster.messages import (
     AS_SOURCE,
@@ -132,23 +132,29 @@ def _ask_for_open_slots(
     return None
 
 
-def change(state: ClusterState, own: Catalog, wanted: Change, rights: list[bytes] | None) -> Plan[None]:
-    """Return when the primaries of all slots have stored a change. Raises the error of the command."""
+def change(
+    state: ClusterState, own: Catalog, wanted: Change, rights: list[bytes] | None, write_rights: list[bytes] | None
+) -> Plan[None]:
+    """Return when the primaries of all slots have stored a change. Raises the error of the command.
+
+    The deciding node checks `rights` again, because another change can come first. DD needs `write_rights`.
+    """
     merged = Catalog(True)
     while obstacle := _unowned(state) or (yield from _equalize(own, list(state.voters()), merged, True)):
         yield obstacle
+    require_access(merged, wanted.arguments, rights)
     wanted.has_begun = True
     index = merged.resolve(wanted.arguments[1])
     if deletes_documents(wanted.arguments) and index is not None:
-        yield from fan_out(state, own, ShardRequest(wanted.arguments, rights, version_of(index)))
-    entries = yield from _decide(state, wanted)
+        yield from fan_out(state, own, ShardRequest(wanted.arguments, write_rights, version_of(index)))
+    entries = yield from _decide(state, Decide(wanted.id, wanted.arguments, rights))
     yield from _tell_all(state, Store(entries))
 
 
-def _decide(state: ClusterState, wanted: Change) -> Plan[bytes]:
+def _decide(state: ClusterState, question: Decide) -> Plan[bytes]:
     while True:
         decider = state.table.owners[_DECIDING_SLOT]
-        answers = yield {} if decider is None else {decider: Decide(wanted.id, wanted.arguments)}
+        answers = yield {} if decider is None else {decider: question}
         for answer in answers.values():
             if isinstance(answer, Refused):
                 raise CommandError(answer.error)

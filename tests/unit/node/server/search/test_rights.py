@@ -71,3 +71,28 @@ def test_deleting_documents_needs_the_right_to_write_the_whole_prefix(node, rule
     reply = user(node, f"+@all {rules}").run("FT.DROPINDEX docs DD")
     assert reply == b"OK" if left == 1 else reply.startswith("NOPERM")
     assert (node.run("DBSIZE"), len(node.run("FT._LIST"))) == (left, int(left == 3))
+
+
+CHANGES = [
+    "FT.ALTER docs SCHEMA ADD more TAG",
+    "FT.ALTER alias SCHEMA ADD more TAG",
+    "FT.DROPINDEX docs",
+    "FT.DROPINDEX alias",
+    "FT.DROP docs KEEPDOCS",
+    "FT.ALIASADD new docs",
+    "FT.ALIASUPDATE new docs",
+    "FT.ALIASUPDATE alias blog",
+    "FT.ALIASDEL alias",
+]
+
+
+@pytest.mark.parametrize("line", CHANGES)
+def test_a_change_needs_rights_to_all_prefixes_of_the_index(node, line):
+    node.run("FT.ALIASADD alias docs")
+    client = user(node, "+@all ~blog:* ~doc:a*")
+    assert client.run("FT.CREATE blog PREFIX 1 blog: SCHEMA tag TAG") == b"OK"
+    before = node.run("FT._DUMP")
+    assert client.run(line) == "NOPERM User does not have the required permissions to query the index"
+    assert node.run("FT._DUMP") == before
+    node.run("ACL SETUSER someone %R~doc:*")
+    assert client.run(line) == b"OK"
