@@ -89,6 +89,7 @@ INTERPRETED = [
     "node/trivet_node/commands/keys/migrate.py",
     "node/trivet_node/commands/scripting/functions.py",
     *(f"node/trivet_node/commands/search/{name}.py" for name in ("aggregate", "config", "definitions", "refused")),
+    "node/trivet_node/commands/search/hybrid.py",
     # All but time.py.
     "node/trivet_node/commands/server/[!t]*.py",
     "node/trivet_node/commands/streams/info.py",

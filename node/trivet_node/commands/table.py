@@ -27,6 +27,7 @@ from trivet_node.commands.scripting import functions, scripts
 from trivet_node.commands.search import aggregate as search_aggregate
 from trivet_node.commands.search import config as search_config
 from trivet_node.commands.search import definitions as search_definitions
+from trivet_node.commands.search import hybrid as search_hybrid
 from trivet_node.commands.search import queries as search_queries
 from trivet_node.commands.server import (
     acl,
@@ -105,6 +106,7 @@ COMMANDS: Final[list[Command]] = [
     *search_aggregate.COMMANDS,
     *search_config.COMMANDS,
     *search_definitions.COMMANDS,
+    *search_hybrid.COMMANDS,
     *search_queries.COMMANDS,
     *command.COMMANDS,
     *config.COMMANDS,

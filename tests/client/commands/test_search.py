@@ -124,6 +124,25 @@ async def test_a_cursor_gives_each_row_once(shell, server, numbers, protocol):
                 assert await anext(rows) == {"n": "0"}
 
 
+@pytest.mark.parametrize("protocol", [2, 3])
+async def test_hybrid_searches(shell, server, protocol):
+    async with shell.Client(*server.address, decode_responses=True, protocol=protocol) as client:
+        fields = TextField("$.t", "t"), TagField("$.c", "c"), VectorField("$.v", "v", dimensions=1, metric="L2")
+        await client.ft_create("both", *fields, on="JSON")
+        for place, (key, text) in enumerate({"a": "tea", "b": "pot", "c": "cup"}.items()):
+            await client.json_set(key, "$", {"t": text, "c": key, "v": [place]})
+
+        async def found(*steps, **options):
+            rows = await client.ft_hybrid("both", "$word", "v", [2], *steps, params={"word": "tea"}, **options)
+            return {row["__key"]: pytest.approx(float(row["__score"])) for row in rows}
+
+        assert await found() == {"a": 1 / 61 + 1 / 63, "c": 1 / 61, "b": 1 / 62}
+        assert await found(nearest=1, vector_filter="@c:{b}", timeout=60_000) == {"a": 1 / 61, "b": 1 / 61}
+        assert await found(radius=1, weights=(3, 1), scorer="DOCSCORE") == {"a": 3, "c": 1, "b": 0.5}
+        assert await found(Filter("@__key == 'c'"), window=1) == {"c": 1 / 61}
+        assert await client.ft_hybrid("both", "tea", "@v", pack_vector([2]), Load("t"), Limit(1)) == [{"t": "tea"}]
+
+
 async def test_users_text_stays_text(shell, server):
     rng = random.Random(1)
     pieces = [*string.punctuation, " ", "\t", "é", "語", "AS", "KNN", "inf", "7", "1e5", "w", "=>", "ismissing", "shoe"]

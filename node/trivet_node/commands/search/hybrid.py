@@ -1,0 +1,24 @@
+"""FT.HYBRID. search/hybrid/ does its work, and is loaded at first use."""
+
+from typing import Any, Final
+
+from trivet_node.clients.client import Client
+from trivet_node.command import FINDS_KEYS, READONLY, Command
+from trivet_node.server.search.queries import run_query
+from trivet_node.server.state import Server
+from trivet_wire.units import US_PER_MS
+
+
+def hybrid(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """FT.HYBRID index SEARCH query [option ...] VSIM field vector [step or option ...]."""
+    clock = server.stopwatch.clock
+    begin_us = int(clock.lap_us())
+
+    def finish(request: Any, table: Any) -> None:
+        request.duration_ms = (int(clock.lap_us()) - begin_us) / US_PER_MS
+        request.write_reply(client.reply, table)
+
+    run_query(server, client, [b"FT.HYBRID", *arguments[1:]], finish)
+
+
+COMMANDS: Final[tuple[Command, ...]] = (Command("ft.hybrid", -7, hybrid, READONLY | FINDS_KEYS, "read search"),)
