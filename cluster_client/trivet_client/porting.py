@@ -16,7 +16,7 @@ _TWO_KEYS: Final = {"src": "source", "dst": "destination"}
 # For each method: the keywords of redis-py, and ours. In all methods, `name` is our `key`.
 _KEYWORDS: Final[dict[str, dict[str, str]]] = {
     **dict.fromkeys(("hexists", "hget", "hincrby", "hincrbyfloat", "hset", "hsetex", "hsetnx", "hstrlen"), _HASH_FIELD),
-    **dict.fromkeys(("blmove", "lmove"), _TWO_LISTS),
+    **dict.fromkeys(("blmove", "blmovem", "lmove", "lmovem"), _TWO_LISTS),
     **dict.fromkeys(("brpoplpush", "rpoplpush", "smove"), _TWO_KEYS),
     **{name: {"src": "key", "dst": "new_key"} for name in ("rename", "renamenx")},
     **{name: {"mapping": "values"} for name in ("mset", "msetnx", "msetex")},

@@ -39,7 +39,7 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     ),
     (
         ((None, 1, 0, 1, 0, 0, 1),), "readonly",
-        "sintercard zdiff zinter zintercard zunion ",
+        "sdiffcard sintercard sunioncard zdiff zinter zintercard zunion ",
     ),
     (
         ((None, 1, 0, 1, 0, 0, 1),), "write",
@@ -55,11 +55,11 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     ),
     (
         ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, None, 0)), "write blocking",
-        "blmove brpoplpush ",
+        "blmove blmovem brpoplpush ",
     ),
     (
         ((None, 1, 0, 1, 0, None, 0), (None, 2, 0, 1, 0, None, 0)), "write",
-        "copy geosearchstore lmove rename renamenx rpoplpush smove zrangestore ",
+        "copy geosearchstore lmove lmovem rename renamenx rpoplpush smove zrangestore ",
     ),
     (
         ((None, 1, 0, 1, 0, None, 0), (b"STORE", 5, 0, 1, 0, None, 0), (b"STOREDIST", 5, 0, 1, 0, None, 0)), "write",
@@ -148,8 +148,8 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
     ),
     (
         (), "readonly",
-        "dbsize ft._dump ft._list ft.aggregate ft.cursor|del ft.cursor|read ft.info ft.search ft.tagvals keys lolwut "
-        "randomkey scan ",
+        "dbsize ft._dump ft._list ft.aggregate ft.cursor|del ft.cursor|read ft.hybrid ft.info ft.search ft.tagvals "
+        "keys lolwut randomkey scan ",
     ),
     (
         (), "write",
@@ -160,14 +160,14 @@ GROUPS: Final[tuple[tuple[tuple[KeyPlace, ...], str, str], ...]] = (
 # The commands that only read data, with all their subcommands.
 _READS: Final = (
     "bitcount bitfield_ro bitpos dbsize digest dump eval_ro evalsha_ro exists expiretime fcall_ro ft._dump ft._list "
-    "ft.aggregate ft.cursor ft.info ft.search ft.tagvals geodist geohash geopos georadius_ro georadiusbymember_ro "
-    "geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield "
-    "hscan hstrlen httl hvals json.arrindex json.arrlen json.debug json.get json.mget json.objkeys json.objlen "
-    "json.resp json.strlen json.type keys lcs lindex llen lolwut lpos lrange mget object pexpiretime pfcount pttl "
-    "randomkey scan scard sdiff sinter sintercard sismember smembers smismember sort_ro srandmember sscan strlen "
-    "substr sunion touch ttl type xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard "
-    "zlexcount zmscore zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore "
-    "zrevrank zscan zscore zunion "
+    "ft.aggregate ft.cursor ft.hybrid ft.info ft.search ft.tagvals geodist geohash geopos georadius_ro "
+    "georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime hget hgetall hkeys hlen hmget "
+    "hpexpiretime hpttl hrandfield hscan hstrlen httl hvals json.arrindex json.arrlen json.debug json.get json.mget "
+    "json.objkeys json.objlen json.resp json.strlen json.type keys lcs lindex llen lolwut lpos lrange mget object "
+    "pexpiretime pfcount pttl randomkey scan scard sdiff sdiffcard sinter sintercard sismember smembers smismember "
+    "sort_ro srandmember sscan strlen substr sunion sunioncard touch ttl type xinfo xlen xpending xrange xread "
+    "xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange zrangebylex zrangebyscore "
+    "zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion "
 )
 # fmt: on
 READS: Final = frozenset(_READS.split())

@@ -9,13 +9,18 @@ from trivet_wire.units import MS_PER_S
 _POPS: Final[dict[bytes, int]] = {
     **dict.fromkeys([b"blmove", b"blpop", b"brpop", b"brpoplpush", b"bzpopmax", b"bzpopmin"], -1),
     **dict.fromkeys([b"blmpop", b"bzmpop"], 1),
+    b"blmovem": 5,
 }
 _REPLICA_WAITS: Final = (b"wait", b"waitaof")
 _STREAM_READS: Final = (b"xread", b"xreadgroup")
 NAMES: Final[tuple[bytes, ...]] = (*_POPS, *_REPLICA_WAITS, *_STREAM_READS)
 
 # The options of XREAD and XREADGROUP, with the numbers of their values.
-_STREAM_OPTIONS: Final[dict[bytes, int]] = {b"block": 1, b"count": 1, b"claim": 1, b"group": 2, b"noack": 0}
+_STREAM_OPTIONS: Final[dict[bytes, int]] = {
+    **dict.fromkeys([b"block", b"claim", b"count", b"maxcount", b"maxsize"], 1),
+    b"group": 2,
+    b"noack": 0,
+}
 # Redis 7.0 rounds 0.001 seconds down to no timeout.
 SHORTEST_MS: Final = 2
 _SECONDS: Final = re.compile(rb"([0-9]{1,12}(\.[0-9]*)?|\.[0-9]+)([eE][-+]?0?[0-9])?")
@@ -71,7 +76,8 @@ def wait_of(arguments: list[bytes]) -> Wait | None:
     if name in _STREAM_READS:
         return _stream_wait(arguments)
     if name in _POPS or name in _REPLICA_WAITS:
-        return Wait(arguments, _POPS.get(name, -1), len(arguments))
+        timeout_at = _POPS.get(name, -1)
+        return Wait(arguments, timeout_at, len(arguments)) if timeout_at < len(arguments) else None
     return None
 
 

@@ -19,13 +19,16 @@ from trivet_client.commands.base import (
 from trivet_client.commands.bitmaps import BitField, Overflow, RangeUnit
 from trivet_client.commands.connections import ClientType
 from trivet_client.commands.geo import GeoOrder, GeoQuery, Unit
-from trivet_client.commands.indexes import Clause, QueryOptions, Row
+from trivet_client.commands.indexes import Clause, Parameters, QueryOptions, Row
 from trivet_client.commands.json_documents import Documents
 from trivet_client.commands.keys import ExpiryCondition
 from trivet_client.commands.lists import Side
 from trivet_client.commands.sorted_sets import Aggregate, Scored, WeightedKeys
 from trivet_client.commands.sorting import SortOrder
-from trivet_client.commands.streams import Entries, RefPolicy
+from trivet_client.commands.streams import (
+    Entries,
+    RefPolicy,
+)
 from trivet_client.commands.times import (
     Duration,
     Instant,
@@ -640,6 +643,29 @@ class _SearchCommands(_CommandRunner[V], metaclass=ABCMeta):
     def ft_aggregate(self, index: Key, query: str, *steps: Clause, **options: Unpack[QueryOptions]) -> list[Row]:
         """FT.AGGREGATE: pass the matches through the steps, and return all rows. See also ft_aggregate_iter()."""
 
+    def ft_hybrid(
+        self,
+        index: Key,
+        query: str,
+        field: str,
+        vector: bytes | Iterable[float],
+        *steps: Clause,
+        nearest: int = 10,
+        radius: float | None = None,
+        vector_filter: str | None = None,
+        window: int = 20,
+        weights: tuple[float, float] | None = None,
+        scorer: str | None = None,
+        params: Parameters | None = None,
+        timeout: Duration | None = None,
+    ) -> list[Row]:
+        """FT.HYBRID: rank documents by `query` and by their vector in `field`, and fuse the first `window` of each.
+
+        The second ranking has the `nearest` vectors that match `vector_filter`, or those within `radius`. Their ranks
+        decide, or with `weights` the weighted sum of the two scores. The best rows come first: 10 without a Limit. A
+        row has `__key` and `__score`, or what the steps load. `timeout` is in milliseconds.
+        """
+
 class _JsonCommands(_CommandRunner[V], metaclass=ABCMeta):
     """JSON.SET and its family. A value is anything that `json.dumps()` accepts, except NaN and infinity."""
 
@@ -897,6 +923,37 @@ class _ListCommands(_CommandRunner[V], metaclass=ABCMeta):
     ) -> V | None:
         """BLMOVE: lmove() that waits up to `timeout` seconds for a value."""
 
+    def lmovem(
+        self,
+        source: Key,
+        destination: Key,
+        src: Side = "LEFT",
+        dest: Side = "RIGHT",
+        *,
+        count: int | None = None,
+        mode: Literal["COUNT", "EXACTLY"] | None = None,
+        ordering: Literal["OBO", "BULK"] | None = None,
+    ) -> list[V] | None:
+        """LMOVEM: lmove() for up to `count` values. Return them in their new order, or None if none has moved.
+
+        With the mode "EXACTLY", none moves unless there are `count`. A `count` needs an `ordering`: "BULK" keeps the
+        order of the values, and "OBO" pushes them one by one.
+        """
+
+    def blmovem(
+        self,
+        source: Key,
+        destination: Key,
+        timeout: Timeout,
+        src: Side = "LEFT",
+        dest: Side = "RIGHT",
+        *,
+        count: int | None = None,
+        mode: Literal["COUNT", "EXACTLY"] | None = None,
+        ordering: Literal["OBO", "BULK"] | None = None,
+    ) -> list[V] | None:
+        """BLMOVEM: lmovem() that waits up to `timeout` seconds for a value, or with "EXACTLY" for `count` values."""
+
     def rpoplpush(self, source: Key, destination: Key) -> V | None:
         """RPOPLPUSH: lmove() from the right to the left."""
 
@@ -1073,6 +1130,12 @@ class _SetCommands(_CommandRunner[V], metaclass=ABCMeta):
 
     def sintercard(self, numkeys: int, keys: Keys, limit: int = 0) -> int:
         """SINTERCARD: count the members that all sets have, up to `limit` unless that is 0."""
+
+    def sunioncard(self, numkeys: int, keys: Keys, limit: int = 0, *, approx: bool = False) -> int:
+        """SUNIONCARD: count the result of sunion(), up to `limit` unless that is 0. `approx` allows an estimate."""
+
+    def sdiffcard(self, numkeys: int, keys: Keys, limit: int = 0) -> int:
+        """SDIFFCARD: count the result of sdiff(), up to `limit` unless that is 0."""
 
     def sscan(
         self, key: Key, cursor: int = 0, match: Key | None = None, count: int | None = None
@@ -1515,6 +1578,8 @@ class _StreamGroupCommands(_CommandRunner[V], metaclass=ABCMeta):
         *,
         noack: bool = False,
         claim_min_idle_time: None = None,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> dict[V, Entries[V]]:
         """XREADGROUP: xread() for a consumer. The ID ">" asks for new entries, any other for its pending ones.
 
@@ -1533,6 +1598,8 @@ class _StreamGroupCommands(_CommandRunner[V], metaclass=ABCMeta):
         *,
         noack: bool = False,
         claim_min_idle_time: Duration,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> dict[V, list[DeliveredEntry[V]]]: ...
     @overload
     def xreadgroup(
@@ -1545,6 +1612,8 @@ class _StreamGroupCommands(_CommandRunner[V], metaclass=ABCMeta):
         *,
         noack: bool = False,
         claim_min_idle_time: Duration | None,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> dict[V, Entries[V]] | dict[V, list[DeliveredEntry[V]]]: ...
     def xack(self, key: Key, groupname: Value, *ids: Value) -> int:
         """XACK: acknowledge the entries and return how many were pending."""
@@ -1740,11 +1809,20 @@ class _StreamCommands(_CommandRunner[V], metaclass=ABCMeta):
     def xrevrange(self, key: Key, max: Value = "+", min: Value = "-", count: int | None = None) -> Entries[V]:
         """XREVRANGE: xrange() from the newest entry back."""
 
-    def xread(self, streams: Pairs, count: int | None = None, block: Duration | None = None) -> dict[V, Entries[V]]:
+    def xread(
+        self,
+        streams: Pairs,
+        count: int | None = None,
+        block: Duration | None = None,
+        *,
+        max_count: int | None = None,
+        max_size: int | None = None,
+    ) -> dict[V, Entries[V]]:
         """XREAD: return by key up to `count` entries after the ID that `streams` has for the key ("$": its last).
 
         If there are none, wait for `block` milliseconds (0: forever). The result omits streams without entries.
-        The ID "+" asks for the last entry.
+        The ID "+" asks for the last entry. `max_count` limits the entries of all streams together. With `max_size`,
+        the result ends with the entry at which the reply reaches this many bytes.
         """
 
     def xsetid(

@@ -2,6 +2,7 @@
 
 from typing import Any, Literal, overload
 
+from trivet_client.arguments import Argument
 from trivet_client.commands.base import (
     CommandRunner,
     Key,
@@ -92,6 +93,40 @@ class ListCommands(CommandRunner[V]):
         """BLMOVE: lmove() that waits up to `timeout` seconds for a value."""
         return self._run(unchanged, "BLMOVE", source, destination, src, dest, to_timeout_s(timeout))
 
+    def lmovem(
+        self,
+        source: Key,
+        destination: Key,
+        src: Side = "LEFT",
+        dest: Side = "RIGHT",
+        *,
+        count: int | None = None,
+        mode: Literal["COUNT", "EXACTLY"] | None = None,
+        ordering: Literal["OBO", "BULK"] | None = None,
+    ) -> Result[list[V] | None]:
+        """LMOVEM: lmove() for up to `count` values. Return them in their new order, or None if none has moved.
+
+        With the mode "EXACTLY", none moves unless there are `count`. A `count` needs an `ordering`: "BULK" keeps the
+        order of the values, and "OBO" pushes them one by one.
+        """
+        return self._run(unchanged, "LMOVEM", source, destination, src, dest, *_amount(count, mode, ordering))
+
+    def blmovem(
+        self,
+        source: Key,
+        destination: Key,
+        timeout: Timeout,
+        src: Side = "LEFT",
+        dest: Side = "RIGHT",
+        *,
+        count: int | None = None,
+        mode: Literal["COUNT", "EXACTLY"] | None = None,
+        ordering: Literal["OBO", "BULK"] | None = None,
+    ) -> Result[list[V] | None]:
+        """BLMOVEM: lmovem() that waits up to `timeout` seconds for a value, or with "EXACTLY" for `count` values."""
+        amount = _amount(count, mode, ordering)
+        return self._run(unchanged, "BLMOVEM", source, destination, src, dest, to_timeout_s(timeout), *amount)
+
     def rpoplpush(self, source: Key, destination: Key) -> Result[V | None]:
         """RPOPLPUSH: lmove() from the right to the left."""
         return self._run(unchanged, "RPOPLPUSH", source, destination)
@@ -149,3 +184,15 @@ class ListCommands(CommandRunner[V]):
     def ltrim(self, key: Key, start: int, end: int) -> Result[bool]:
         """LTRIM: keep only the values from `start` to `end`, both included."""
         return self._run(is_ok, "LTRIM", key, start, end)
+
+
+def _amount(count: int | None, mode: str | None, ordering: str | None) -> list[Argument]:
+    """Return the options of LMOVEM. If only some of them are given, the server refuses the request."""
+    words: list[Argument] = []
+    if count is not None:
+        words += [mode or "COUNT", count]
+    elif mode is not None:
+        words.append(mode)
+    if ordering is not None:
+        words.append(ordering)
+    return words

@@ -11,6 +11,7 @@ from trivet_client.commands.base import (
     V,
     Value,
     Values,
+    flag,
     listed,
     option,
     optional,
@@ -97,6 +98,14 @@ class SetCommands(CommandRunner[V]):
     def sintercard(self, numkeys: int, keys: Keys, limit: int = 0) -> Result[int]:
         """SINTERCARD: count the members that all sets have, up to `limit` unless that is 0."""
         return self._run(int, "SINTERCARD", numkeys, *listed(keys), "LIMIT", limit)
+
+    def sunioncard(self, numkeys: int, keys: Keys, limit: int = 0, *, approx: bool = False) -> Result[int]:
+        """SUNIONCARD: count the result of sunion(), up to `limit` unless that is 0. `approx` allows an estimate."""
+        return self._run(int, "SUNIONCARD", numkeys, *listed(keys), *flag("APPROX", approx), "LIMIT", limit)
+
+    def sdiffcard(self, numkeys: int, keys: Keys, limit: int = 0) -> Result[int]:
+        """SDIFFCARD: count the result of sdiff(), up to `limit` unless that is 0."""
+        return self._run(int, "SDIFFCARD", numkeys, *listed(keys), "LIMIT", limit)
 
     def sscan(
         self, key: Key, cursor: int = 0, match: Key | None = None, count: int | None = None

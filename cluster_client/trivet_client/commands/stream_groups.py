@@ -63,6 +63,8 @@ class StreamGroupCommands(CommandRunner[V]):
         *,
         noack: bool = False,
         claim_min_idle_time: None = None,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> Result[dict[V, Entries[V]]]: ...
 
     @overload
@@ -76,6 +78,8 @@ class StreamGroupCommands(CommandRunner[V]):
         *,
         noack: bool = False,
         claim_min_idle_time: Duration,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> Result[dict[V, list[DeliveredEntry[V]]]]: ...
 
     @overload
@@ -89,6 +93,8 @@ class StreamGroupCommands(CommandRunner[V]):
         *,
         noack: bool = False,
         claim_min_idle_time: Duration | None,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> Result[dict[V, Entries[V]] | dict[V, list[DeliveredEntry[V]]]]: ...
 
     def xreadgroup(
@@ -101,6 +107,8 @@ class StreamGroupCommands(CommandRunner[V]):
         *,
         noack: bool = False,
         claim_min_idle_time: Duration | None = None,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> Result[Any]:
         """XREADGROUP: xread() for a consumer. The ID ">" asks for new entries, any other for its pending ones.
 
@@ -108,7 +116,7 @@ class StreamGroupCommands(CommandRunner[V]):
         pending entries that were delivered at least so many ms ago, oldest first.
         """
         words = flag("NOACK", noack) + milliseconds_option("CLAIM", claim_min_idle_time)
-        words += read_arguments(streams, count, block)
+        words += read_arguments(streams, count, block, max_count, max_size)
         convert = entries_by_stream if claim_min_idle_time is None else _delivered_by_stream
         return self._run(convert, "XREADGROUP", "GROUP", groupname, consumername, *words)
 

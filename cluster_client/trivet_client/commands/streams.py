@@ -123,14 +123,21 @@ class StreamCommands(CommandRunner[V]):
         return self._run(as_entries, "XREVRANGE", key, max, min, *option("COUNT", count))
 
     def xread(
-        self, streams: Pairs, count: int | None = None, block: Duration | None = None
+        self,
+        streams: Pairs,
+        count: int | None = None,
+        block: Duration | None = None,
+        *,
+        max_count: int | None = None,
+        max_size: int | None = None,
     ) -> Result[dict[V, Entries[V]]]:
         """XREAD: return by key up to `count` entries after the ID that `streams` has for the key ("$": its last).
 
         If there are none, wait for `block` milliseconds (0: forever). The result omits streams without entries.
-        The ID "+" asks for the last entry.
+        The ID "+" asks for the last entry. `max_count` limits the entries of all streams together. With `max_size`,
+        the result ends with the entry at which the reply reaches this many bytes.
         """
-        return self._run(entries_by_stream, "XREAD", *read_arguments(streams, count, block))
+        return self._run(entries_by_stream, "XREAD", *read_arguments(streams, count, block, max_count, max_size))
 
     def xsetid(
         self, key: Key, id: Value, *, entries_added: int | None = None, max_deleted_id: Value | None = None
@@ -155,10 +162,13 @@ class StreamCommands(CommandRunner[V]):
         return self._run(_info, "XINFO", "STREAM", key)
 
 
-def read_arguments(streams: Pairs, count: int | None, block: Duration | None) -> list[Argument]:
+def read_arguments(
+    streams: Pairs, count: int | None, block: Duration | None, max_count: int | None, max_size: int | None
+) -> list[Argument]:
     """Return the last arguments of XREAD and XREADGROUP."""
     words = flatten(streams)
-    return [*option("COUNT", count), *milliseconds_option("BLOCK", block), "STREAMS", *words[::2], *words[1::2]]
+    limits = option("COUNT", count) + option("MAXCOUNT", max_count) + option("MAXSIZE", max_size)
+    return [*limits, *milliseconds_option("BLOCK", block), "STREAMS", *words[::2], *words[1::2]]
 
 
 def as_entries(reply: Reply) -> Entries[Any]:

@@ -37,7 +37,7 @@ _WRITES_TO_ANY_KEY: Final = frozenset(
 # Their time can be far more than that of reading their keys once. MULTI stands for a transaction.
 _LONG_COMMANDS: Final = frozenset(
     {"MULTI", "EVAL", "EVALSHA", "FCALL", "EVAL_RO", "EVALSHA_RO", "FCALL_RO", "KEYS", "SORT", "SORT_RO", "LCS"}
-    | {"SUNION", "SUNIONSTORE", "SINTER", "SINTERSTORE", "SINTERCARD", "SDIFF", "SDIFFSTORE"}
+    | {"SUNION", "SUNIONSTORE", "SUNIONCARD", "SINTER", "SINTERSTORE", "SINTERCARD", "SDIFF", "SDIFFSTORE", "SDIFFCARD"}
     | {"ZUNION", "ZUNIONSTORE", "ZINTER", "ZINTERSTORE", "ZINTERCARD", "ZDIFF", "ZDIFFSTORE"}
 )
 _INDEX_COMMANDS: Final = frozenset(

@@ -26,12 +26,10 @@ def has_idle(stream: Stream, group: Group, until_ms: int) -> bool:
     return found
 
 
-def take_idle(stream: Stream, group: Group, until_ms: int, count: int) -> list[int]:
-    """Return the IDs of such entries, oldest first, at most `count` unless it is 0. The caller must assign them."""
+def take_idle(stream: Stream, group: Group, until_ms: int) -> int | None:
+    """Return the ID of the oldest such entry that was not taken yet, or None. The caller must assign it."""
     before = group.order_bytes()
-    found: list[int] = []
-    while (count == 0 or len(found) < count) and _seek_idle(stream, group, until_ms):
-        found.append(_order_of(group).oldest.pop()[1])
+    found = _order_of(group).oldest.pop()[1] if _seek_idle(stream, group, until_ms) else None
     group.tally.total += group.order_bytes() - before
     return found
 

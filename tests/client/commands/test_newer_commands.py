@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.client.commands.samples import ABOUT_AN_HOUR_S, HOUR, A, B, C
+from tests.client.commands.samples import ABOUT_AN_HOUR_S, HOUR, INSTANT, A, B, C
+from trivet_client.results import StreamEntry
 
 pytestmark = pytest.mark.parametrize("shared_server", ["trivet"], indirect=True)
 
@@ -45,3 +46,32 @@ async def test_young_connections_are_not_killed_by_age(shell, server):
         identity = await other.client_id()
         assert await client.client_kill_filter(maxage=24 * HOUR) == 0
         assert await other.client_id() == identity
+
+
+async def test_moves_of_several_values(single, check):
+    await check(single.rpush(A, 1, 2, 3, 4, 5, 6), 6)
+    await check(single.lmovem(A, B), [b"1"])
+    await check(single.lmovem(A, B, "LEFT", "LEFT", count=2, ordering="OBO"), [b"3", b"2"])
+    await check(single.lmovem(A, B, count=4, mode="EXACTLY", ordering="BULK"), None)
+    await check(single.blmovem(A, B, INSTANT, count=4, mode="EXACTLY", ordering="BULK"), None)
+    await check(single.blmovem(A, B, HOUR, "RIGHT", count=4, ordering="BULK"), [b"4", b"5", b"6"])
+
+
+async def test_counts_of_members(single, check):
+    await check(single.sadd(A, 1, 2, 3), 3)
+    await check(single.sadd(B, 3, 4), 2)
+    await check(single.sunioncard(2, [A, B], approx=True), 4)
+    await check(single.sunioncard(2, [A, B], 3), 3)
+    await check(single.sdiffcard(2, [A, B]), 2)
+    await check(single.sdiffcard(2, [A, B], limit=1), 1)
+
+
+async def test_limits_for_all_streams_of_a_read(single, check):
+    entry = StreamEntry(b"1-0", {b"n": b"1"})
+    for key in (A, B):
+        await check(single.xgroup_create(key, "g", mkstream=True), True)
+        await check(single.xadd(key, entry.fields, entry.id), entry.id)
+    await check(single.xread({A: 0, B: 0}, max_count=1), {A: [entry]})
+    await check(single.xread({A: 0, B: 0}, max_size=1), {A: [entry]})
+    await check(single.xreadgroup("g", "ann", {A: ">", B: ">"}, max_count=1), {A: [entry]})
+    await check(single.xreadgroup("g", "ann", {B: ">", A: 0}, max_size=1), {B: [entry]})

@@ -7,6 +7,7 @@ from trivet_wire.waits import NAMES, wait_of
 # Each has a timeout of five seconds, which is `{}`.
 IN_SECONDS = [
     "BLMOVE a b LEFT RIGHT {}",
+    "BLMOVEM a b LEFT RIGHT {} EXACTLY 3 BULK",
     "BLMPOP {} 2 a b LEFT COUNT 3",
     "BLPOP a b {}",
     "brpop a {}",
@@ -20,6 +21,7 @@ IN_MILLISECONDS = [
     "WAITAOF 1 1 {}",
     "XREAD COUNT 2 block {} STREAMS a b 0 0",
     "XREAD BLOCK 1 BLOCK {} STREAMS block 0",
+    "XREAD MAXCOUNT 2 MAXSIZE 100 BLOCK {} STREAMS a 0",
     "XREAD NEWOPTION BLOCK {} STREAMS a 0",
     "XREADGROUP GROUP block streams NOACK BLOCK {} STREAMS a >",
     "XREADGROUP BLOCK {} CLAIM 7 GROUP g c STREAMS a >",
@@ -71,6 +73,7 @@ def test_an_endless_or_invalid_timeout_stays_as_it_is(line):
     [
         "BLPOP",
         "BLPOP 5",
+        "BLMOVEM a b LEFT RIGHT",
         "LPOP a 5",
         "XREAD STREAMS a $",
         "XREAD STREAMS BLOCK 5 0 0",

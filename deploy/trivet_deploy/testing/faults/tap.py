@@ -26,7 +26,7 @@ _UNSEEN: Final = frozenset(
     b"select sentinel".split()
 )
 _BLOCKING: Final = frozenset(
-    b"blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin wait waitaof xread xreadgroup".split()
+    b"blmove blmovem blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin wait waitaof xread xreadgroup".split()
 )
 
 

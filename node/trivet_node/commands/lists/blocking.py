@@ -1,7 +1,8 @@
-"""BLPOP, BRPOP, BLMPOP, BLMOVE and BRPOPLPUSH. (Redis: group "list"; t_list.c, blocked.c.)
+"""BLPOP, BRPOP, BLMPOP, BLMOVE, BLMOVEM and BRPOPLPUSH. (Redis: group "list"; t_list.c, blocked.c.)
 
 If a list has elements, these commands act as LPOP, LMOVE and so on. Otherwise the client waits for the keys. A pushed
 element goes to the client that has waited longest. The pop is propagated as LPOP, RPOP, LMOVE or RPOPLPUSH.
+BLMOVEM is propagated like LMOVEM. While it waits for EXACTLY more elements than the list has, later clients go first.
 
 Inside EXEC a client must not wait. It then gets the timeout reply at once, except for BLMOVE and BRPOPLPUSH.
 """
@@ -13,7 +14,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import BLOCKING, DENYOOM, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import MultiPopRequest, parse_timeout_seconds
 from trivet_node.commands.lists.lists import find_list
-from trivet_node.commands.lists.moves import Move, move_element
+from trivet_node.commands.lists.moves import BatchMove, Move, move_batch, move_element
 from trivet_node.commands.lists.pops import ENDS, Pop, parse_is_left, pop_first_list, pop_from, pop_many, pop_one
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.state import Server
@@ -78,7 +79,7 @@ class PopWait(KeyWait):
         self.client.reply.null_array()
 
 
-def _wait_for_pop(server: Server, wait: PopWait) -> None:
+def _wait_for_pop(server: Server, wait: KeyWait) -> None:
     if may_block(server):
         server.blocking.block_on_keys(wait)
     else:
@@ -147,6 +148,39 @@ def _wait_for_move(server: Server, wait: MoveWait) -> None:
         wait.client.reply.null()
 
 
+def blmovem(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """BLMOVEM source destination LEFT | RIGHT LEFT | RIGHT timeout [COUNT | EXACTLY count OBO | BULK]."""
+    batch = BatchMove(arguments, 6)
+    timeout_at_ms = parse_timeout_seconds(server, arguments[5])
+    if not move_batch(server, client, find_list(client.database, batch.move.source), batch):
+        _wait_for_pop(server, BatchMoveWait(client, timeout_at_ms, batch))
+
+
+@final
+class BatchMoveWait(KeyWait):
+    """A client that waits until a list has enough elements to move."""
+
+    def __init__(self, client: Client, timeout_at_ms: int, batch: BatchMove) -> None:
+        super().__init__(client, timeout_at_ms, client.database, [batch.move.source])
+        self.batch: BatchMove = batch
+
+    def demand(self, key: bytes) -> object:
+        return self.batch.fewest
+
+    def serve(self, server: Server, key: bytes, value: object) -> bool:
+        """Move the elements if there are enough. If the target is not a list, the wait then ends with an error."""
+        if not isinstance(value, List):
+            return False
+        try:
+            return move_batch(server, self.client, value, self.batch)
+        except CommandError as error:
+            self.client.reply.error(error.text)
+            return True
+
+    def time_out(self) -> None:
+        self.client.reply.null_array()
+
+
 COMMANDS: Final[tuple[Command, ...]] = (
     Command("blpop", -3, blpop, WRITE | BLOCKING, "list", KeySpec("RW access delete", last=-2)),
     Command("brpop", -3, brpop, WRITE | BLOCKING, "list", KeySpec("RW access delete", last=-2)),
@@ -154,6 +188,15 @@ COMMANDS: Final[tuple[Command, ...]] = (
         "blmove",
         6,
         blmove,
+        WRITE | DENYOOM | BLOCKING,
+        "list",
+        KeySpec("RW access delete"),
+        KeySpec("RW insert", begin=2),
+    ),
+    Command(
+        "blmovem",
+        -6,
+        blmovem,
         WRITE | DENYOOM | BLOCKING,
         "list",
         KeySpec("RW access delete"),

@@ -1,4 +1,4 @@
-"""SINTER, SUNION, SDIFF and their variants that store the result. (Redis: group "set"; t_set.c.)
+"""SINTER, SUNION, SDIFF and their variants that store or count the result. (Redis: group "set"; t_set.c.)
 
 A missing key counts as an empty set. A stored result is built in the same order as in Redis, so that it gets the same
 encoding.
@@ -38,15 +38,8 @@ def sinterstore(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def sintercard(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SINTERCARD numkeys key [key ...] [LIMIT limit]."""
-    count = integer_in(arguments[1], 1, INTEGER_MAX, errors.NUMKEYS_NOT_POSITIVE)
-    if count > len(arguments) - 2:
-        raise CommandError(b"ERR Number of keys can't be greater than number of args")
-    limit = _UNLIMITED
-    for position in range(2 + count, len(arguments), 2):
-        if option(arguments[position]) != b"LIMIT" or position + 1 == len(arguments):
-            raise CommandError(errors.SYNTAX)
-        limit = integer_in(arguments[position + 1], 0, INTEGER_MAX, errors.LIMIT_NEGATIVE)
-    sets = _read_sets(client.database, arguments[2 : 2 + count])
+    keys, limit = _keys_and_limit(arguments, False)
+    sets = _read_sets(client.database, keys)
     common = _common_integers(sets) if limit == _UNLIMITED else None
     client.reply.integer(len(_intersection(sets, limit)) if common is None else intset.length(common))
 
@@ -61,14 +54,47 @@ def sunionstore(server: Server, client: Client, arguments: list[bytes]) -> None:
     _store(server, client, arguments[1], _union(server, client.database, arguments[2:]), b"sunionstore")
 
 
+def sunioncard(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """SUNIONCARD numkeys key [key ...] [APPROX] [LIMIT limit]. The count is exact with APPROX, too."""
+    keys, limit = _keys_and_limit(arguments, True)
+    sets = [members for members in _read_sets(client.database, keys) if members is not None]
+    client.reply.integer(_count_union(server, sets, limit or INTEGER_MAX))
+
+
 def sdiff(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SDIFF key [key ...]."""
-    reply_members(client, _difference(server, client.database, arguments[1:]).members())
+    reply_members(client, _difference(server, _read_sets(client.database, arguments[1:])).members())
 
 
 def sdiffstore(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SDIFFSTORE destination key [key ...]."""
-    _store(server, client, arguments[1], _difference(server, client.database, arguments[2:]), b"sdiffstore")
+    result = _difference(server, _read_sets(client.database, arguments[2:]))
+    _store(server, client, arguments[1], result, b"sdiffstore")
+
+
+def sdiffcard(server: Server, client: Client, arguments: list[bytes]) -> None:
+    """SDIFFCARD numkeys key [key ...] [LIMIT limit]."""
+    keys, limit = _keys_and_limit(arguments, False)
+    client.reply.integer(_count_difference(server, _read_sets(client.database, keys), limit or INTEGER_MAX))
+
+
+def _keys_and_limit(arguments: list[bytes], allows_approx: bool) -> tuple[list[bytes], int]:
+    """Parse the arguments of a command that counts members."""
+    count = integer_in(arguments[1], 1, INTEGER_MAX, errors.NUMKEYS_NOT_POSITIVE)
+    if count > len(arguments) - 2:
+        raise CommandError(b"ERR Number of keys can't be greater than number of args")
+    limit = _UNLIMITED
+    position = 2 + count
+    while position < len(arguments):
+        word = option(arguments[position])
+        if word == b"APPROX" and allows_approx:
+            position += 1
+        elif word == b"LIMIT" and position + 1 < len(arguments):
+            limit = integer_in(arguments[position + 1], 0, INTEGER_MAX, errors.LIMIT_NEGATIVE)
+            position += 2
+        else:
+            raise CommandError(errors.SYNTAX)
+    return arguments[2 : 2 + count], limit
 
 
 def _read_sets(database: Database, keys: list[bytes]) -> list[Set | None]:
@@ -145,19 +171,56 @@ def _union(server: Server, database: Database, keys: list[bytes]) -> Set:
     return result
 
 
-def _difference(server: Server, database: Database, keys: list[bytes]) -> Set:
+def _count_union(server: Server, sets: list[Set], most: int) -> int:
+    """Count the members of the union, up to `most`. Only those that the largest set lacks are collected."""
+    if not sets:
+        return 0
+    largest = max(sets, key=len)
+    wanted = most - len(largest)
+    if wanted <= 0:
+        return most
+    further = Set()
+    for members in sets:
+        if members is largest:
+            continue
+        for member in members.members():
+            PROGRESS.step()
+            if not largest.has(member):
+                further.add(member, server.encoding_limits.set_max_intset_entries)
+                if len(further) == wanted:
+                    return most
+    return len(largest) + len(further)
+
+
+def _count_difference(server: Server, sets: list[Set | None], most: int) -> int:
+    """Count the members of the first set that no other set has, up to `most`."""
+    first = sets[0]
+    if first is None:
+        return 0
+    others = [members for members in sets[1:] if members is not None]
+    if not _are_lookups_cheaper(first, others):
+        return min(len(_difference(server, sets)), most)
+    count = 0
+    for member in first.members():
+        if not _is_in_any(member, others):
+            count += 1
+            if count == most:
+                break
+    return count
+
+
+def _difference(server: Server, sets: list[Set | None]) -> Set:
     """Return the members of the first set that no other set has.
 
     There are two ways: look up each member in all other sets, or remove the members of all other sets from a copy. The
     cheaper one is chosen. The encoding of the copy is chosen before members are removed.
     """
-    first, *rest = _read_sets(database, keys)
+    first, *rest = sets
     limit = server.encoding_limits.set_max_intset_entries
     if first is None:
         return Set()
     others = [members for members in rest if members is not None]
-    size = len(first)
-    if size * (len(others) + 1) // 2 <= size + sum([len(members) for members in others]):
+    if _are_lookups_cheaper(first, others):
         packs = _intsets(rest) if first.is_intset else None
         if packs is None:
             return from_members([member for member in first.members() if not _is_in_any(member, others)], limit)
@@ -171,6 +234,11 @@ def _difference(server: Server, database: Database, keys: list[bytes]) -> Set:
             PROGRESS.step()
             result.remove(member)
     return result
+
+
+def _are_lookups_cheaper(first: Set, others: list[Set]) -> bool:
+    size = len(first)
+    return size * (len(others) + 1) // 2 <= size + sum([len(members) for members in others])
 
 
 def _is_in_any(member: bytes, sets: list[Set]) -> bool:
@@ -200,6 +268,8 @@ COMMANDS: Final[tuple[Command, ...]] = (
         KeySpec("OW update"),
         KeySpec("RO access", begin=2, last=-1),
     ),
+    Command("sunioncard", -3, sunioncard, READONLY, "set", KeySpec("RO access", keynum=0)),
+    Command("sdiffcard", -3, sdiffcard, READONLY, "set", KeySpec("RO access", keynum=0)),
     Command("sdiff", -2, sdiff, READONLY, "set", KeySpec("RO access", last=-1)),
     Command(
         "sdiffstore",

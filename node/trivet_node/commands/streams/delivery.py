@@ -3,7 +3,7 @@
 from typing import final
 
 from trivet_node.clients.client import Client
-from trivet_node.commands.streams.entry_reply import EntryReply, add_entry
+from trivet_node.commands.streams.entry_reply import EntryReply, Quota, add_entry
 from trivet_node.commands.streams.groups import GroupEffects, active_consumer
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
@@ -49,31 +49,41 @@ class Delivery:
             self._effects.set_last_id()
         return self._effects.commands
 
-    def deliver_idle(self, min_idle_ms: int, count: int) -> None:
-        """Claim and deliver idle entries of the whole group, at most `count` unless it is 0.
+    def deliver_idle(self, min_idle_ms: int, quota: Quota) -> None:
+        """Claim and deliver idle entries of the whole group, while the quota has room.
 
         They stay pending even with NOACK. New entries that follow get the same form in the reply.
         """
         self._shows_deliveries = True
         group = self._group
-        for entry_id in take_idle(self._stream, group, self._now_ms - min_idle_ms, count):
+        taken: list[int] = []
+        while quota.has_room(self.entries):
             PROGRESS.step()
+            entry_id = take_idle(self._stream, group, self._now_ms - min_idle_ms)
+            if entry_id is None:
+                break
             pending = group.find(entry_id)
             assert pending is not None
             walk = EntryCursor(self._stream, entry_id, entry_id, backwards=False)
             walk.next()
             idle_ms = signed(self._now_ms - pending.delivered_ms)
             self.entries.add_with_deliveries(walk.node, idle_ms, signed(pending.deliveries))
+            taken.append(entry_id)
+        # With CLAIM 0, an entry is idle again as soon as it is assigned. So the search above must have ended.
+        for taken_id in taken:
+            PROGRESS.step()
+            pending = group.find(taken_id)
+            assert pending is not None
             self._consumer.active_ms = self._now_ms
-            self._assign(entry_id, pending, pending.deliveries + 1)
+            self._assign(taken_id, pending, pending.deliveries + 1)
 
-    def deliver_new(self, walk: EntryCursor, more: bool, count: int) -> None:
-        """Deliver entries that the group has not read, until the reply has `count` unless it is 0.
+    def deliver_new(self, walk: EntryCursor, more: bool, quota: Quota) -> None:
+        """Deliver entries that the group has not read, while the quota has room.
 
         `walk` is at the first one. `more` is False if there is none.
         """
         group = self._group
-        more = more and (count == 0 or self.entries.number < count)
+        more = more and quota.has_room(self.entries)
         while more:
             PROGRESS.step()
             entry_id = walk.entry_id()
@@ -86,14 +96,14 @@ class Delivery:
                 self._consumer.active_ms = self._now_ms
                 # It may be pending already: XGROUP SETID can send a group back.
                 self._assign(entry_id, group.find(entry_id), 1)
-            more = (count == 0 or self.entries.number < count) and walk.next()
+            more = quota.has_room(self.entries) and walk.next()
 
-    def deliver_pending(self, start: int, count: int) -> None:
-        """Deliver the consumer's pending entries from `start` on again, at most `count` unless it is 0."""
+    def deliver_pending(self, start: int, quota: Quota) -> None:
+        """Deliver the consumer's pending entries from `start` on again, while the quota has room."""
         entries = self.entries
         cursor = PendingCursor(self._consumer.pending)
         more = cursor.seek(start)
-        while more and (count == 0 or entries.number < count):
+        while more and quota.has_room(entries):
             PROGRESS.step()
             entry_id = cursor.entry_id()
             if add_entry(entries, self._stream, entry_id):

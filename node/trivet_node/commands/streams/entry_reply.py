@@ -78,3 +78,20 @@ class EntryReply:
         reply.array(self.number)
         for part in self.elements.take_parts():
             reply.raw(part)
+
+
+@final
+class Quota:
+    """How many entries and bytes the reply may have of one stream. 0 means no limit.
+
+    The entry that reaches `size_bytes` is the last one, so there is always room for the first.
+    """
+
+    def __init__(self, count: i64, size_bytes: i64) -> None:
+        self._count: i64 = count
+        self._size_bytes: i64 = size_bytes
+
+    def has_room(self, entries: EntryReply) -> bool:
+        if self._count != 0 and entries.number >= self._count:
+            return False
+        return self._size_bytes == 0 or len(entries.elements) < self._size_bytes

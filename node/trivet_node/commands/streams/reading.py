@@ -6,6 +6,9 @@ consumer's pending entries again. Each delivery of a pending entry is propagated
 group as XGROUP SETID. Redis 7.0 propagates less, so its replicas have other counts than their primary.
 
 With CLAIM, `>` first takes over the group's idle entries, which is also propagated as XCLAIM.
+
+COUNT limits the entries of each stream. MAXCOUNT and MAXSIZE limit the whole reply, which the streams fill in the order
+of the request. The entry that reaches MAXSIZE is the last one, so a reply can exceed that size by one entry.
 """
 
 from typing import Final, final
@@ -13,10 +16,10 @@ from typing import Final, final
 from trivet_node.clients.blocking import KeyWait
 from trivet_node.clients.client import Client
 from trivet_node.command import BLOCKING, READONLY, WRITE, Command, CommandError, KeySpec
-from trivet_node.commands.arguments import integer, option, parse_timeout_ms
+from trivet_node.commands.arguments import INTEGER_MAX, integer, integer_in, option, parse_timeout_ms
 from trivet_node.commands.streams.arguments import parse_entry_id
 from trivet_node.commands.streams.delivery import Delivery
-from trivet_node.commands.streams.entry_reply import EntryReply
+from trivet_node.commands.streams.entry_reply import EntryReply, Quota
 from trivet_node.commands.streams.lookup import read_stream, read_to_change
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.execution.blocking import may_block
@@ -35,7 +38,7 @@ _NEW_ENTRIES: Final = LARGEST_ID
 # The parsed form of `+`.
 _LAST_ENTRY: Final = -1
 _NO_CLAIM: Final = -1
-# Without COUNT, a client that has waited gets at most this many entries.
+# Without COUNT and MAXCOUNT, a client that has waited gets at most this many entries.
 _COUNT_AFTER_WAIT: Final = 1000
 
 _UNBALANCED: Final = b"ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
@@ -51,6 +54,7 @@ _NEW_WITHOUT_GROUP: Final = (
 )
 _IDLE_NOT_INTEGER: Final = b"ERR min-idle-time is not an integer or out of range"
 _IDLE_NEGATIVE: Final = b"ERR min-idle-time must be a positive integer"
+_MAXCOUNT_BELOW_COUNT: Final = b"ERR MAXCOUNT must be greater than or equal to COUNT"
 _GROUP_IS_GONE: Final = b"NOGROUP the consumer group this client was blocked on no longer exists"
 _KEY_IS_GONE: Final = b"UNBLOCKED the stream key no longer exists"
 
@@ -67,6 +71,8 @@ class _Request:
         self.waits: bool = False
         self.timeout_at_ms: int = 0
         self.count: int = 0
+        self.max_count: int = 0
+        self.max_size_bytes: int = 0
         self.group: bytes = b""
         self.consumer: bytes = b""
         self.acknowledges: bool = False
@@ -82,6 +88,8 @@ class _Request:
             raise CommandError(errors.SYNTAX)
         if for_group and not self._has_group:
             raise CommandError(_NO_GROUP_OPTION)
+        if 0 < self.max_count < self.count:
+            raise CommandError(_MAXCOUNT_BELOW_COUNT)
 
     def can_claim(self, database: Database, key: bytes, stream: Stream) -> bool:
         """Return whether CLAIM is given and finds an entry."""
@@ -106,6 +114,10 @@ class _Request:
             self.waits = True
         elif word == b"COUNT" and left:
             self.count = max(integer(arguments[place + 1]), 0)
+        elif word == b"MAXCOUNT" and left:
+            self.max_count = _parse_maximum(word, arguments[place + 1])
+        elif word == b"MAXSIZE" and left:
+            self.max_size_bytes = _parse_maximum(word, arguments[place + 1])
         elif word == b"STREAMS" and left:
             if left % 2 == 1:
                 raise CommandError(_UNBALANCED)
@@ -140,18 +152,39 @@ class _Request:
         return place + 2
 
 
+def _parse_maximum(name: bytes, text: bytes) -> int:
+    return integer_in(text, 1, INTEGER_MAX, b"ERR %s must be a positive integer" % name)
+
+
 @final
 class _StreamsReply:
     """The reply: the names and entries of all streams that have entries."""
 
     def __init__(self, reply: ReplyBuffer) -> None:
         self.streams: int = 0
+        self._entries: int = 0
         self._reply: ReplyBuffer = reply
         self._body: ReplyBuffer = ReplyBuffer()
         self._body.protocol = reply.protocol
 
+    def is_full(self, request: _Request) -> bool:
+        """Return whether the reply has reached MAXCOUNT or MAXSIZE. A reply without entries never has."""
+        if self._entries == 0:
+            return False
+        return self._entries == request.max_count or 0 < request.max_size_bytes <= len(self._body)
+
+    def quota(self, request: _Request, key: bytes, count: int) -> Quota:
+        """Return what the next stream may add to a reply that is not full. `count` is its own limit, 0 for none."""
+        if request.max_count != 0:
+            entries_left = request.max_count - self._entries
+            count = entries_left if count == 0 else min(count, entries_left)
+        if request.max_size_bytes == 0:
+            return Quota(count, 0)
+        return Quota(count, max(1, request.max_size_bytes - len(self._body) - len(key)))
+
     def add(self, key: bytes, entries: EntryReply) -> None:
         self.streams += 1
+        self._entries += int(entries.number)
         if self._body.protocol == RESP2:
             self._body.array(2)
         self._body.bulk(key)
@@ -168,7 +201,7 @@ class _StreamsReply:
 
 
 def xread(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id|$|+ [id|$|+ ...]."""
+    """XREAD [COUNT count] [MAXCOUNT count] [MAXSIZE bytes] [BLOCK ms] STREAMS key [...] id|$|+ [...]."""
     request = _Request(server, arguments, False)
     for key, text in zip(request.keys, request.texts, strict=True):
         stream = read_stream(client.database, key)
@@ -183,15 +216,19 @@ def xread(server: Server, client: Client, arguments: list[bytes]) -> None:
             request.after.append(parse_entry_id(text))
     found = _StreamsReply(client.reply)
     for key, last_read in zip(request.keys, request.after, strict=True):
+        if found.is_full(request):
+            break
         stream = read_stream(client.database, key)
-        entries = None if stream is None else _entries_after(client, stream, last_read, request.count)
-        if entries is not None and entries.number > 0:
+        if stream is None:
+            continue
+        entries = _entries_after(client, stream, last_read, found.quota(request, key, request.count))
+        if entries.number > 0:
             found.add(key, entries)
     _finish(server, client, found, request)
 
 
 def xreadgroup(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS key [...] id|> [...]."""
+    """XREADGROUP GROUP group consumer [the options of XREAD] [CLAIM ms] [NOACK] STREAMS key [...] id|> [...]."""
     request = _Request(server, arguments, True)
     for key, text in zip(request.keys, request.texts, strict=True):
         stream = read_stream(client.database, key)
@@ -207,10 +244,13 @@ def xreadgroup(server: Server, client: Client, arguments: list[bytes]) -> None:
     found = _StreamsReply(client.reply)
     commands: list[list[bytes]] = []
     for key, last_read in zip(request.keys, request.after, strict=True):
+        if found.is_full(request):
+            break
         # As in Redis, the second look-up counts as another hit.
         stream = read_to_change(client.database, key)
         if stream is None:
             continue
+        quota = found.quota(request, key, request.count)
         if last_read == _NEW_ENTRIES:
             walk = _walk_after(stream, stream.groups[request.group].last_id)
             has_new = walk.next()
@@ -218,11 +258,11 @@ def xreadgroup(server: Server, client: Client, arguments: list[bytes]) -> None:
                 continue
             delivery = request.delivery(server, client, key, stream)
             if request.min_idle_ms != _NO_CLAIM:
-                delivery.deliver_idle(request.min_idle_ms, request.count)
-            delivery.deliver_new(walk, has_new, request.count)
+                delivery.deliver_idle(request.min_idle_ms, quota)
+            delivery.deliver_new(walk, has_new, quota)
         else:
             delivery = request.delivery(server, client, key, stream)
-            delivery.deliver_pending(last_read + 1, request.count)
+            delivery.deliver_pending(last_read + 1, quota)
         found.add(key, delivery.entries)
         commands += delivery.finish()
         client.database.count_changes(key)
@@ -235,7 +275,7 @@ def _walk_after(stream: Stream, last_read: int) -> EntryCursor:
     return EntryCursor(stream, last_read + 1, LARGEST_ID, backwards=False)
 
 
-def _entries_after(client: Client, stream: Stream, last_read: int, count: int) -> EntryReply:
+def _entries_after(client: Client, stream: Stream, last_read: int, quota: Quota) -> EntryReply:
     entries = EntryReply(client.reply.protocol)
     if last_read == _LAST_ENTRY:
         walk = EntryCursor(stream, SMALLEST_ID, LARGEST_ID, backwards=True)
@@ -243,7 +283,7 @@ def _entries_after(client: Client, stream: Stream, last_read: int, count: int) -
             entries.add(walk.node)
     elif last_read < stream.last_id():
         walk = _walk_after(stream, last_read)
-        while (count == 0 or entries.number < count) and walk.next():
+        while quota.has_room(entries) and walk.next():
             PROGRESS.step()
             entries.add(walk.node)
     return entries
@@ -306,19 +346,19 @@ class _StreamWait(KeyWait):
             last_read = group.last_id
         if not self._has_new_entry(key, value, last_read) and not request.can_claim(self.database, key, value):
             return False
-        count = request.count or _COUNT_AFTER_WAIT
         found = _StreamsReply(self.client.reply)
+        quota = found.quota(request, key, request.count or request.max_count or _COUNT_AFTER_WAIT)
         if request.for_group:
             walk = _walk_after(value, last_read)
             delivery = request.delivery(server, self.client, key, value)
             if request.min_idle_ms != _NO_CLAIM:
-                delivery.deliver_idle(request.min_idle_ms, count)
-            delivery.deliver_new(walk, walk.next(), count)
+                delivery.deliver_idle(request.min_idle_ms, quota)
+            delivery.deliver_new(walk, walk.next(), quota)
             self.database.count_changes(key, 1 if self.depends_on_time else 0)
             found.add(key, delivery.entries)
             server.propagation.rewrite_as(delivery.finish())
         else:
-            found.add(key, _entries_after(self.client, value, last_read, count))
+            found.add(key, _entries_after(self.client, value, last_read, quota))
         found.finish()
         return True
 

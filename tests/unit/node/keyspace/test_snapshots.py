@@ -164,6 +164,7 @@ CHANGES = """\
 APPEND text more
 BITFIELD text SET u8 0 1
 BITOP NOT text text
+BLMOVEM list other-list LEFT LEFT 0 COUNT 2 OBO
 BRPOPLPUSH list list 0
 COPY list other-list REPLACE
 DELEX text IFNE other
