@@ -38,6 +38,10 @@ _PUNCTUATION_OR_SPACE: Final = re.compile(r"[\t-\r -/:-@\[-^`{-~]")
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0e-\x1f\x7f]")
 # ASCII's punctuation, spaces and control characters separate words. An underscore does not.
 _WORD: Final = re.compile(r"[0-9A-Za-z_\x80-\U0010ffff]+")
+# In a document, a backslash protects the next character, and control characters other than a tab separate nothing.
+_INDEXED_WORD: Final = re.compile(r"(?:[^\t -/:-@\[-^`{-~]|\\.?)+", re.DOTALL)
+_ESCAPE: Final = re.compile(r"\\(.?)", re.DOTALL)
+_INVISIBLE: Final = re.compile(r"[\x00-\x1f\x7f]")
 # The syntax has no empty query. A text contains this word only if it has the backslash, too.
 _NO_WORD: Final = r"\?"
 
@@ -207,8 +211,23 @@ def escape_tag(text: str) -> str:
 def escape_words(text: str, match: Literal["all", "any", "phrase"] = "all") -> str:
     """Return a query for the words of a text: `f"@title:{escape_words(question)}"`.
 
-    Punctuation only separates words, as it does in documents, so no character acts as syntax. A text without words
-    finds nothing.
+    No character acts as syntax, and the query finds a document with this text. In a document, a line break joins two
+    words, and a backslash makes the next character a part of its word. The query also finds documents that have spaces
+    in these places. A text without words finds nothing, and an index ignores its stop words.
     """
     form, separator = {"all": ("({})", " "), "any": ("({})", "|"), "phrase": ('"{}"', " ")}[match]
-    return form.format(separator.join(_WORD.findall(text)) or _NO_WORD)
+    indexed, plain = _indexed_words(text), _WORD.findall(text)
+    if match == "any":
+        known = set(indexed)
+        readings = [indexed + [word for word in plain if word not in known]]
+    else:
+        readings = [indexed] if indexed == plain else [indexed, plain]
+    queries = [form.format(separator.join(words)) for words in readings if words] or [form.format(_NO_WORD)]
+    return queries[0] if len(queries) == 1 else f"({'|'.join(queries)})"
+
+
+def _indexed_words(text: str) -> list[str]:
+    """Return the words that a server makes of a document with this text, escaped for a query. A NUL ends the text."""
+    words = [_ESCAPE.sub(r"\1", word) for word in _INDEXED_WORD.findall(text.partition("\0")[0])]
+    visible = [_INVISIBLE.sub("", word) for word in words]
+    return [_PUNCTUATION_OR_SPACE.sub(r"\\\g<0>", word) for word in visible if word]

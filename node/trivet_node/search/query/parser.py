@@ -194,7 +194,7 @@ class _Parser:
     def _next_word(self) -> Node | None:
         token = self._tokens.next
         text = lower_case(unescaped(self._tokens.term()))
-        if token.kind == lexer.WORD and self._is_stop_word(text):
+        if token.kind in (lexer.WORD, lexer.NUMBER) and self._is_stop_word(text):
             return None
         return self._word(text, token.kind != lexer.NUMBER and not self._options.is_verbatim)
 

@@ -59,7 +59,7 @@ def shown_pattern(pattern: tree.Pattern) -> str:
         ("(x) y|z", "(x (y|z))", "((x y)|z)"),
         ("@t:{x} | @t:{y} @n:[1 2]", "(({x}|{y}) [1 2])", "({x}|({y} [1 2]))"),
         ("-@t:{x} @n:[1 2]", "-({x} [1 2])", "(-{x} [1 2])"),
-        ('"X the y"', "<x y>", "<x the y>"),
+        ('"X the y"', "<x y>", "<x y>"),
         ('"x-y"', None, "<x y>"),
         ("'x y'", "(x y)", "<x y>"),
         ("w'x?*'", None, "w'x?*'"),
