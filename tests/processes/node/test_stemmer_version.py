@@ -1,0 +1,35 @@
+"""All nodes stem alike, because they accept only one line of PyStemmer."""
+
+import os
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from trivet_node.search.words import STEMMER_LINE
+
+ROOT = Path(__file__).parents[3]
+PROGRAM = """
+from tests.support.node import TestNode
+node = TestNode()
+for line in ("FT.CREATE docs SCHEMA t TEXT", "FT.CREATE docs SCHEMA t TEXT", "FT._LIST"):
+    print(node.run(line))
+"""
+
+
+def test_the_extra_allows_only_the_line_that_a_node_accepts():
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    major, minor = STEMMER_LINE.split(".")
+    assert f"PyStemmer>={STEMMER_LINE},<{major}.{int(minor) + 1}" in extras["search"]
+
+
+@pytest.mark.parametrize("version", ["3.0.0", "3.10.0"])
+def test_a_node_with_another_line_names_it_and_makes_no_index(tmp_path, version):
+    (tmp_path / "Stemmer.py").write_text(f"def version():\n    return {version!r}\n")
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(tmp_path), str(ROOT)])}
+    output = subprocess.check_output([sys.executable, "-c", PROGRAM], env=environment, text=True, timeout=120)
+    first, second, indexes = output.splitlines()
+    assert f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has {version}" in first
+    assert (second, indexes) == (first, "[]")
