@@ -5,7 +5,7 @@ The commands have no keys, so in a cluster any primary gets them, and it answers
 
 from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import Any, Literal, Protocol, TypedDict, Unpack
+from typing import Any, Final, Literal, Protocol, TypedDict, Unpack
 
 from trivet_client.arguments import Argument
 from trivet_client.commands.base import (
@@ -31,6 +31,8 @@ from trivet_client.vectors import pack_vector
 Parameters = Mapping[str, Argument | Iterable[float]]
 # A row of an aggregation. A value is text, also if it is a number, or a list of texts, or None.
 Row = dict[str, Any]
+# The parameter in which ft_hybrid() sends its vector.
+_HYBRID_VECTOR: Final = "__vector"
 
 
 class Clause(Protocol):
@@ -138,6 +140,38 @@ class SearchCommands(CommandRunner[V]):
         """FT.AGGREGATE: pass the matches through the steps, and return all rows. See also ft_aggregate_iter()."""
         return self._run(as_rows, *aggregation(index, query, steps, options))
 
+    def ft_hybrid(
+        self,
+        index: Key,
+        query: str,
+        field: str,
+        vector: bytes | Iterable[float],
+        *steps: Clause,
+        nearest: int = 10,
+        radius: float | None = None,
+        vector_filter: str | None = None,
+        window: int = 20,
+        weights: tuple[float, float] | None = None,
+        scorer: str | None = None,
+        params: Parameters | None = None,
+        timeout: Duration | None = None,
+    ) -> Result[list[Row]]:
+        """FT.HYBRID: rank documents by `query` and by their vector in `field`, and fuse the first `window` of each.
+
+        The second ranking has the `nearest` vectors that match `vector_filter`, or those within `radius`. Their ranks
+        decide, or with `weights` the weighted sum of the two scores. The best rows come first: 10 without a Limit. A
+        row has `__key` and `__score`, or what the steps load. `timeout` is in milliseconds.
+        """
+        words: list[Argument] = ["SEARCH", query, *option("SCORER", scorer)]
+        words += ["VSIM", "@" + field.removeprefix("@"), "$" + _HYBRID_VECTOR]
+        words += ["KNN", 2, "K", nearest] if radius is None else ["RANGE", 2, "RADIUS", radius]
+        words += option("FILTER", vector_filter)
+        # COMBINE is always sent. Without it, a server would take a first step FILTER for the filter of the vectors.
+        fusion: list[Argument] = [] if weights is None else ["ALPHA", weights[0], "BETA", weights[1]]
+        words += ["COMBINE", "LINEAR" if fusion else "RRF", *counted([*fusion, "WINDOW", window]), *_words(steps)]
+        words += [*_parameters({**(params or {}), _HYBRID_VECTOR: vector}), *milliseconds_option("TIMEOUT", timeout)]
+        return self._run(_hybrid_rows, "FT.HYBRID", index, *words)
+
 
 def aggregation(index: Key, query: str, steps: Iterable[Clause], options: QueryOptions) -> list[Argument]:
     """Return the words of an FT.AGGREGATE."""
@@ -167,16 +201,24 @@ def _returned(fields: Values | Mapping[str, str] | None) -> list[Argument] | Non
 def _query_options(options: QueryOptions) -> list[Argument]:
     if unknown := options.keys() - QueryOptions.__optional_keys__:
         raise TypeError(f"a query has no option {min(unknown)!r}")
-    parameters: list[Argument] = []
-    for name, value in options.get("params", {}).items():
-        parameters += [name, value if isinstance(value, Argument) else pack_vector(value)]
     return [
         *flag("VERBATIM", options.get("verbatim", False)),
         *option("SCORER", options.get("scorer")),
         *milliseconds_option("TIMEOUT", options.get("timeout")),
-        *_counted_option("PARAMS", parameters or None),
+        *_parameters(options.get("params", {})),
         *("DIALECT", options.get("dialect", 2)),
     ]
+
+
+def _parameters(parameters: Parameters) -> list[Argument]:
+    words: list[Argument] = []
+    for name, value in parameters.items():
+        words += [name, value if isinstance(value, Argument) else pack_vector(value)]
+    return _counted_option("PARAMS", words or None)
+
+
+def _hybrid_rows(reply: Reply) -> list[Row]:
+    return [_fields(each) for each in as_record(reply)["results"]]
 
 
 def _fields(reply: Reply) -> dict[str, Any]:
