@@ -31,6 +31,8 @@ _STEP_PIECES: Final = 100
 # A query does so many steps before it lets its client wait, which can take until the next tick.
 _QUERY_STEPS: Final = 5
 _SHOWN_BYTES: Final = 128
+# After FT.ALTER, an index with at most this many documents is not kept, because the new one is built at once.
+_FEW_DOCUMENTS: Final = 100
 
 
 def resolve(server: Server, command: bytes, name: bytes) -> Entry:
@@ -86,7 +88,8 @@ def follow_catalog(server: Server) -> None:
         return
     if state.indexes is not None:
         for name, live in list(state.indexes.live.items()):
-            if state.catalog.find(INDEX, name) is not live.entry:
+            current = state.catalog.find(INDEX, name)
+            if current is not live.entry and not _begin_successor(server, live, current):
                 state.indexes.drop(name)
     state.followed_generation = state.catalog.generation
     for entry in state.catalog.living(INDEX):
@@ -97,6 +100,14 @@ def follow_catalog(server: Server) -> None:
                 reason = error.text.decode(errors="replace")
                 server.log.warning(f"Keeping the definition of the index {entry.name!r} without building it: {reason}")
             PROGRESS.report()
+
+
+def serving_index(server: Server, live: "LiveIndex", needed_fields: int | None) -> "LiveIndex":
+    """Return the index from before FT.ALTER if it is up to date and has the fields for a query, or else `live`."""
+    previous = live.previous
+    if previous is None or previous.has_failed or needed_fields is None:
+        return live
+    return previous if needed_fields <= len(previous.definition.fields) and catch_up(server, previous) else live
 
 
 def catch_up(server: Server, live: "LiveIndex") -> bool:
@@ -144,13 +155,29 @@ def _step(server: Server, indexes: "Indexes", live: "LiveIndex | None") -> bool:
     return has_more
 
 
+def _begin_successor(server: Server, old: "LiveIndex", entry: Entry | None) -> bool:
+    """If `entry` only adds fields to an index that can serve queries, begin its index beside that one."""
+    is_useful = old.previous is not None or (old.is_built() and len(old.index) > _FEW_DOCUMENTS)
+    if entry is None or not is_useful or not old.definition.is_part_of(entry.words):
+        return False
+    try:
+        _indexes(server).succeed(_new_index(server, entry))
+    except CommandError:
+        return False
+    return True
+
+
 def _begin(server: Server, entry: Entry) -> "LiveIndex":
+    live = _new_index(server, entry)
+    _indexes(server).add(live)
+    return live
+
+
+def _new_index(server: Server, entry: Entry) -> "LiveIndex":
     definition = load_definition(server, entry.words)
     from trivet_node.server.search.live import LiveIndex  # noqa: PLC0415 (needs the extra)
 
-    live = LiveIndex(entry, definition, server.keyspace.database(0), server.log)
-    _indexes(server).add(live)
-    return live
+    return LiveIndex(entry, definition, server.keyspace.database(0), server.log)
 
 
 def _indexes(server: Server) -> "Indexes":

@@ -38,7 +38,7 @@ def node():
         ("FT.ALIASUPDATE docs docs", "Alias conflicts with an existing index name"),
         ("FT.ALIASDEL docs", "Alias does not exist"),
         ("FT.SUGADD a b 1", "ERR Trivet does not support FT.SUGADD"),
-        ("FT.HYBRID", "ERR unknown command 'FT.HYBRID', with args beginning with: "),
+        ("FT.HYBRID none SEARCH * VSIM @v $v", "No such index none"),
         ("FT.CONFIG SET MINPREFIX 1", "ERR Trivet does not support the option MINPREFIX"),
     ],
 )
