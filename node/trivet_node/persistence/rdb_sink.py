@@ -28,13 +28,12 @@ _LONGEST_INT32: Final = 11
 # Longer strings are compressed if that saves at least _LEAST_SAVING bytes.
 _UNCOMPRESSED_MAX: Final = 20
 _LEAST_SAVING: Final = 4
-# Interpreted, LZF needs about a second for a megabyte, and DUMP and MIGRATE would stop the node for so long.
-_INTERPRETED_COMPRESSED_MAX: Final = 256 * 1024
-# An interpreted sink also has a credit, in bytes that it may try to compress. Saved bytes earn much credit, and skipped
-# ones a little. So strings that shrink by less than a third, such as tokens and hashes, are mostly skipped.
-_CREDIT_MAX: Final = 64 * 1024
-_CREDIT_PER_SAVED: Final = 3
-_SKIPPED_PER_CREDIT: Final = 64
+# Interpreted, LZF takes dozens of times as long as the rest of a snapshot. So an interpreted sink tries to compress
+# only this many bytes, and writes all further strings as they are. A payload of DUMP within this size has Redis' bytes.
+_PAYLOAD_CREDIT_BYTES: Final = 256 * 1024
+# The same for a snapshot. The snapshots of `trivet simulate` must stay within it: their size decides how long they
+# travel, and a seed must run alike in both builds.
+SNAPSHOT_CREDIT_BYTES: Final = 8 * 1024
 # When a sink has this size, the writer must take its bytes, even inside a value.
 CHUNK_BYTES: Final = 64 * 1024
 # In frames, longer strings are not copied.
@@ -56,10 +55,12 @@ class RdbSink:
     """An output buffer. `compress` is the setting `rdbcompression`.
 
     `crc` is the checksum of all bytes taken, or 0 without `checksum`. With `in_frames`, use take_frames() in place of
-    take().
+    take(). `credit_bytes` limits the strings that an interpreted node tries to compress.
     """
 
-    def __init__(self, compress: bool, checksum: bool = True, in_frames: bool = False) -> None:
+    def __init__(
+        self, compress: bool, checksum: bool = True, in_frames: bool = False, credit_bytes: int = _PAYLOAD_CREDIT_BYTES
+    ) -> None:
         self.crc: int = 0
         # The nodes of a list that is partly written.
         self.list_nodes: list[Node] = []
@@ -68,7 +69,7 @@ class RdbSink:
         self._frames: list[bytes] = []
         self._checksum: bool = checksum
         self._compress: bool = compress
-        self._credit: int = _CREDIT_MAX
+        self._credit_bytes: int = credit_bytes
         self._out: BytesWriter = BytesWriter()
 
     def __len__(self) -> int:
@@ -107,7 +108,7 @@ class RdbSink:
         """Write the contents of a frame, and compress the marked strings."""
         done: i64 = 0
         index: i64 = 0
-        while index < len(marks):
+        while index < len(marks) and self._compress:
             start = i64(read_i32_le(marks, index))
             head: i64 = data[start]
             # A marked string is longer than 20 and shorter than 2**32 bytes.
@@ -128,7 +129,9 @@ class RdbSink:
     def _compress_string(self, text: bytes, before: bytes = b"") -> bool:
         """Write `before` and the compressed string if that saves space. Return whether they were written."""
         PROGRESS.step_bytes(len(text))
-        compressed = _compressor.compress(text, len(text) - _LEAST_SAVING) if IS_COMPILED else self._try_if_cheap(text)
+        if not IS_COMPILED and not self._spend_credit(len(text)):
+            return False
+        compressed = _compressor.compress(text, len(text) - _LEAST_SAVING)
         if not compressed:
             return False
         self._out.write(before)
@@ -138,18 +141,11 @@ class RdbSink:
         self._out.write(compressed)
         return True
 
-    def _try_if_cheap(self, text: bytes) -> bytes:
-        """Return the compressed string; b"" if it is no shorter, or would cost an interpreted node too much time."""
-        size = len(text)
-        if size > _INTERPRETED_COMPRESSED_MAX:
-            return b""
-        if self._credit <= 0:
-            self._credit += size // _SKIPPED_PER_CREDIT + 1
-            return b""
-        compressed = _compressor.compress(text, size - _LEAST_SAVING)
-        saved = size - len(compressed) if compressed else 0
-        self._credit = min(self._credit - size + saved * _CREDIT_PER_SAVED, _CREDIT_MAX)
-        return compressed
+    def _spend_credit(self, size: int) -> bool:
+        """Return whether an interpreted sink may try to compress a string. After the first that it may not, none."""
+        self._credit_bytes -= size
+        self._compress = self._credit_bytes >= 0
+        return self._compress
 
     def raw(self, data: bytes) -> None:
         """Write bytes as they are."""

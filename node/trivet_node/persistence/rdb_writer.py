@@ -26,7 +26,7 @@ from trivet_node.persistence.rdb_format import (
     VERSION,
     VERSION_FIELD_EXPIRY,
 )
-from trivet_node.persistence.rdb_sink import RdbSink
+from trivet_node.persistence.rdb_sink import SNAPSHOT_CREDIT_BYTES, RdbSink
 from trivet_node.persistence.rdb_types import rdb_type_of, write_part
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -81,7 +81,7 @@ class RdbWriter:
         self._libraries: Sequence[bytes] = libraries
         self.snapshot: KeyspaceSnapshot = start_snapshot(keyspace, options.slots)
         self._is_open: bool = True
-        self.sink: RdbSink = RdbSink(options.compress, options.checksum, options.in_frames)
+        self.sink: RdbSink = RdbSink(options.compress, options.checksum, options.in_frames, SNAPSHOT_CREDIT_BYTES)
         self.keys_written: int = 0
         # The next key of the open segment, and the next part of its value.
         self._position: i64 = 0

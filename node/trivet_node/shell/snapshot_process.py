@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from trivet_node.persistence.rdb_sink import FRAME_END, FRAME_HEAD_BYTES, FRAME_STRING, RdbSink
+from trivet_node.persistence.rdb_sink import FRAME_END, FRAME_HEAD_BYTES, FRAME_STRING, SNAPSHOT_CREDIT_BYTES, RdbSink
 from trivet_wire.host.disk import Disk
 from trivet_wire.process.job_main import job_main
 
@@ -37,7 +37,7 @@ def write_snapshot(disk: Disk, arguments: list[str], frames: BinaryIO, output: B
 
 def complete_chunks(frames: BinaryIO, checksum: str) -> Iterator[bytes]:
     """Yield the file that the frames describe."""
-    sink = RdbSink(True, checksum == CRC64)
+    sink = RdbSink(True, checksum == CRC64, credit_bytes=SNAPSHOT_CREDIT_BYTES)
     while True:
         head = _read(frames, FRAME_HEAD_BYTES)
         kind = int.from_bytes(head[:4], "little", signed=True)

@@ -11,8 +11,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from trivet_node.persistence.rdb_sink import RdbSink, end_frame, plain_frame
+from trivet_node.persistence.rdb_sink import SNAPSHOT_CREDIT_BYTES, RdbSink, end_frame, plain_frame
 from trivet_node.shell import snapshot_process
+from trivet_wire.build import IS_COMPILED
 from trivet_wire.host.jobs import JobFailed
 from trivet_wire.process.child import Child
 from trivet_wire.process.job_main import job_main
@@ -33,7 +34,7 @@ async def send(child: Child, *frames: bytes) -> None:
 @pytest.mark.parametrize("compress", [True, False])
 async def test_a_child_writes_a_file_with_a_checksum(tmp_path: Path, compress: bool) -> None:
     short, long = b"compressible " * 10, b"long " * 40_000
-    sinks = RdbSink(compress, in_frames=True), RdbSink(compress)
+    sinks = RdbSink(compress, in_frames=True), RdbSink(compress, credit_bytes=SNAPSHOT_CREDIT_BYTES)
     for sink in sinks:
         for text in (b"12", b"x" * 21, short, b"\x00" * 20_000, long, short):
             sink.string(text)
@@ -43,7 +44,8 @@ async def test_a_child_writes_a_file_with_a_checksum(tmp_path: Path, compress: b
     await send(child, *sinks[0].take_frames(), end_frame())
     await child.wait()
     assert path.read_bytes() == whole + sinks[1].crc.to_bytes(8, "little")
-    assert (len(whole) < len(long) // 10) is compress
+    assert (whole.count(short) < 2) is compress
+    assert (len(whole) < len(long) // 10) is (compress and IS_COMPILED)
 
 
 async def test_an_incomplete_file_does_not_replace_the_old_one(tmp_path: Path) -> None:

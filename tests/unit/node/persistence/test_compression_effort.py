@@ -1,17 +1,22 @@
-"""An interpreted node spends little work on strings that do not shrink, and still compresses the others."""
+"""An interpreted node spends a limited amount of work on compression, whatever the data."""
 
-import base64
+import io
+import json
 import random
 
 import pytest
 
 from tests.support.amount import scaled
+from tests.support.node import TestNode
 from tests.support.string_samples import sample
+from trivet_node.commands.debug.digest import keyspace_digest
 from trivet_node.persistence import lzf
-from trivet_node.persistence.rdb_sink import RdbSink
+from trivet_node.persistence.rdb_sink import RdbSink, end_frame
+from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
+from trivet_node.persistence.slot_migration import load_file
+from trivet_node.shell.snapshot_process import CRC64, complete_chunks
 
 pytestmark = pytest.mark.interpreted
-MEGABYTE = 1024 * 1024
 
 
 @pytest.fixture
@@ -33,25 +38,42 @@ def test_random_bytes_never_reach_the_slow_loop(scanned, size):
     assert scanned == []
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("encode", [bytes, base64.b64encode, base64.b16encode])
-@pytest.mark.parametrize("size", [64, 8000])
-def test_a_snapshot_skips_most_random_values(scanned, encode, size):
-    rng, sink = random.Random(size), RdbSink(True)
-    while len(sink) < 2 * MEGABYTE:
-        sink.string(encode(rng.randbytes(size)))
-    assert sum(scanned) < MEGABYTE / 2
+def embedding(rng, size):
+    return json.dumps([rng.random() for _ in range(size // 20)]).encode()
 
 
-@pytest.mark.long
-def test_values_that_shrink_are_compressed_again_after_random_ones():
-    rng, sink = random.Random(0), RdbSink(True)
-    for _ in range(500):
-        sink.string(rng.randbytes(1000))
-    sink.take()
+def snapshot(node, in_frames):
+    """Return the file that a node writes by itself, or through its child process."""
+    writer = RdbWriter(node.keyspace, [], node.server.encoding_limits, WriterOptions(in_frames=in_frames))
+    if not in_frames:
+        return b"".join(writer.chunks())
+    frames = b"".join(piece for pieces in writer.frames() for piece in pieces) + end_frame()
+    return b"".join(complete_chunks(io.BytesIO(frames), CRC64))
+
+
+@pytest.mark.parametrize("in_frames", [False, True])
+@pytest.mark.parametrize("size", [1000, 100_000])
+@pytest.mark.parametrize("command", ["JSON.SET {} $", "SET {}"])
+def test_a_snapshot_compresses_only_its_first_strings(scanned, command, size, in_frames):
+    node, text = TestNode(), embedding(random.Random(size), size)
+    keys = range(1 + 30_000 // size)
+    for key in keys:
+        node.call(*command.format(key).split(), text)
+    file = snapshot(node, in_frames)
+    assert sum(scanned) <= 8 * 1024
+    assert bool(scanned) == (size == 1000)
+    loaded = TestNode()
+    load_file(file, loaded.keyspace, loaded.server.encoding_limits)
+    assert (loaded.run("DBSIZE"), keyspace_digest(loaded.keyspace)) == (len(keys), keyspace_digest(node.keyspace))
+
+
+def test_strings_that_shrink_earn_no_further_compression(monkeypatch):
+    sizes = []
+    monkeypatch.setattr(lzf.Compressor, "compress", lambda self, data, limit: sizes.append(len(data)) or b"short")
+    sink = RdbSink(True)
     for _ in range(1000):
-        sink.string(b"one and the same line\n" * 50)
-    assert len(sink) < 200_000
+        sink.string(b"x" * 1024)
+    assert sum(sizes) == 256 * 1024
 
 
 @pytest.mark.parametrize("seed", range(scaled(5)))
