@@ -8,13 +8,14 @@ from trivet_node.commands.json.lookup import (
     NO_PATH,
     READS,
     UPDATES,
+    allowance_of,
     begin_edit,
     finish_edit,
     no_path_or,
     optional_path,
     parse_index,
     parse_operand,
-    parse_value,
+    parse_values,
     read_document,
     wrong_arity,
     wrong_value_type,
@@ -38,7 +39,7 @@ from trivet_node.values.json.edits import (
     require_few_repeats,
 )
 from trivet_node.values.json.paths import locate, parse_path, select
-from trivet_node.values.json.sizes import tree_bytes
+from trivet_node.values.json.sizes import Allowance, tree_bytes
 from trivet_node.values.json.steps import Place
 from trivet_node.values.json.text import Layout, copy_tree, json_text
 from trivet_node.values.json.trees import are_equal
@@ -88,11 +89,11 @@ class _Arrays:
             return self.targets[-1]
         return max(reversed(self.targets), key=lambda target: change_rank(target.place))
 
-    def require_fit(self, values: list[object]) -> None:
+    def require_fit(self, values: list[object], allowance: Allowance) -> None:
         """Raise an error unless each array can take `values`."""
         if self.targets:
             require_depth(values, greatest_depth([target.place for target in self.targets]))
-            self.edit.require_room(len(self.targets) * int(tree_bytes(values)))
+            self.edit.require_room(len(self.targets) * int(tree_bytes(values)), allowance)
 
     def insert(self, target: _Target, index: int, values: list[object]) -> None:
         """Insert `values`, or a copy if a later array needs them, too."""
@@ -120,9 +121,10 @@ def json_arrappend(server: Server, client: Client, arguments: list[bytes]) -> No
     """JSON.ARRAPPEND key path value [value ...]."""
     if len(arguments) < 4:
         raise wrong_arity(arguments)
-    values = [parse_value(text) for text in with_progress(arguments[3:])]
+    allowance = allowance_of(server, client)
+    values = parse_values(arguments[3:], allowance)
     arrays = _Arrays(client, arguments[1], arguments[2], only_appends=True)
-    arrays.require_fit(values)
+    arrays.require_fit(values, allowance)
     for target in arrays.targets:
         arrays.insert(target, len(target.elements), values)
     arrays.finish_with_lengths(server, b"json.arrappend")
@@ -131,11 +133,12 @@ def json_arrappend(server: Server, client: Client, arguments: list[bytes]) -> No
 def json_arrinsert(server: Server, client: Client, arguments: list[bytes]) -> None:
     """JSON.ARRINSERT key path index value [value ...]."""
     index = parse_index(arguments[3])
-    values = [parse_value(text) for text in with_progress(arguments[4:])]
+    allowance = allowance_of(server, client)
+    values = parse_values(arguments[4:], allowance)
     arrays = _Arrays(client, arguments[1], arguments[2])
     if any(abs(index) > len(target.elements) for target in arrays.targets):
         raise CommandError(b"ERR index out of bounds")
-    arrays.require_fit(values)
+    arrays.require_fit(values, allowance)
     require_few_repeats([target.place for target in arrays.targets], len(values) * REFERENCE_BYTES)
     for target in arrays.targets:
         arrays.insert(target, index if index >= 0 else len(target.elements) + index, values)
@@ -205,7 +208,7 @@ def json_arrindex(server: Server, client: Client, arguments: list[bytes]) -> Non
         raise wrong_arity(arguments)
     start = parse_index(arguments[4]) if len(arguments) > 4 else 0
     stop = parse_index(arguments[5]) if len(arguments) > 5 else 0
-    wanted = parse_operand(arguments[3])
+    wanted = parse_operand(arguments[3], allowance_of(server, client))
     document = read_document(client, arguments[1])
     if document is None:
         raise CommandError(NO_PATH)

@@ -2,14 +2,26 @@
 
 from typing import Final
 
-from trivet_node.clients.client import Client
+from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import CommandError, KeySpec
+from trivet_node.keyspace.memory import SLACK_BYTES
 from trivet_node.server.connections.notifications import MODULE, notify
+from trivet_node.server.scripting.gateway import ScriptGateway
 from trivet_node.server.state import Server
 from trivet_node.values.json.documents import JsonDocument
 from trivet_node.values.json.edits import Edit
 from trivet_node.values.json.errors import NOT_UTF8
+from trivet_node.values.json.sizes import (
+    MAX_DOCUMENT_BYTES,
+    MOST_BYTES_PER_TEXT_BYTE,
+    OVER_MAXMEMORY,
+    UNLIMITED,
+    Allowance,
+    tree_bytes,
+)
 from trivet_node.values.json.text import parse_json
+from trivet_node.values.json.trees import MAX_DEPTH
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 
@@ -59,19 +71,58 @@ def optional_path(arguments: list[bytes], position: int = 2) -> bytes:
     return arguments[position] if len(arguments) > position else b"."
 
 
-def parse_value(text: bytes) -> object:
-    """Return the tree of an argument."""
-    if len(text) > MAX_VALUE_BYTES:
+def allowance_of(server: Server, client: Client) -> Allowance:
+    """Return the limits for one command of a client.
+
+    What comes from the primary or from a file has none, because it must not be lost. For example, a rewritten
+    append-only file has each document in one request, however large it has grown.
+    """
+    if _is_replayed(server, client):
+        return Allowance(UNLIMITED, UNLIMITED)
+    maximum_bytes = int(server.memory.maximum_bytes)
+    if maximum_bytes == 0 or (server.role.is_replica and server.config.replica_ignore_maxmemory):
+        return Allowance(UNLIMITED, MAX_DOCUMENT_BYTES)
+    # Under a tiny maxmemory, small values are left to the check before the command, which a script can switch off.
+    return Allowance(max(maximum_bytes, SLACK_BYTES), MAX_DOCUMENT_BYTES)
+
+
+def _is_replayed(server: Server, client: Client) -> bool:
+    gateway = server.scripts.gateway
+    if isinstance(gateway, ScriptGateway) and client is gateway.client:
+        client = gateway.caller or client
+    return client.flags & PRIMARY != 0
+
+
+def parse_value(text: bytes, allowance: Allowance) -> object:
+    """Return the tree of an argument. A caller that stores it must still check its size against `allowance`."""
+    if len(text) > MAX_VALUE_BYTES and allowance.document_bytes != UNLIMITED:
         raise CommandError(b"ERR the JSON text is longer than 64 MB")
-    return parse_json(text)
+    return parse_json(text, MAX_DEPTH, allowance)
 
 
-def parse_operand(text: bytes) -> object:
+def parse_values(texts: list[bytes], allowance: Allowance) -> list[object]:
+    """Like parse_value(), for several values that go into one document."""
+    values: list[object] = []
+    text_bytes = 0
+    # The first `counted` values need `size_bytes`. Counting begins only when the texts could be too much.
+    counted = size_bytes = 0
+    for text in texts:
+        PROGRESS.step()
+        while counted < len(values) and text_bytes * MOST_BYTES_PER_TEXT_BYTE > allowance.value_bytes():
+            size_bytes += int(tree_bytes(values[counted]))
+            counted += 1
+            allowance.require(size_bytes)
+        values.append(parse_value(text, allowance))
+        text_bytes += len(text)
+    return values
+
+
+def parse_operand(text: bytes, allowance: Allowance) -> object:
     """Like parse_value(), for a value that is not stored as it is. RedisJSON gives these errors a code."""
     try:
-        return parse_value(text)
+        return parse_value(text, allowance)
     except CommandError as error:
-        if error.text.startswith(b"ERR ") or error.text == NOT_UTF8:
+        if error.text.startswith(b"ERR ") or error.text in (NOT_UTF8, OVER_MAXMEMORY):
             raise
         raise CommandError(b"ERR " + error.text) from None
 

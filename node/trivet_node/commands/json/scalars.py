@@ -9,6 +9,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, WRITE, Command, CommandError
 from trivet_node.commands.json.lookup import (
     UPDATES,
+    allowance_of,
     begin_edit,
     finish_edit,
     no_path_or,
@@ -20,7 +21,7 @@ from trivet_node.server.state import Server
 from trivet_node.values.json.edits import Edit, require_few_repeats
 from trivet_node.values.json.numbers import ADD, MULTIPLY, POWER, calculate
 from trivet_node.values.json.paths import locate, parse_path
-from trivet_node.values.json.sizes import tree_bytes
+from trivet_node.values.json.sizes import Allowance, tree_bytes
 from trivet_node.values.json.steps import Place
 from trivet_node.values.json.text import json_text, utf8_length
 from trivet_node.values.json.trees import is_number
@@ -87,7 +88,7 @@ def _calculate(server: Server, client: Client, arguments: list[bytes], operation
         value = changes.value_at(place)
         result: object = None
         if is_number(value):
-            operand = _parse_number(arguments[3]) if operand is None else operand
+            operand = _parse_number(arguments[3], allowance_of(server, client)) if operand is None else operand
             result = calculate(operation, value, operand, isinstance(place.key, int))
             changes.plan(place, result)
         results.append(result)
@@ -100,8 +101,8 @@ def _calculate(server: Server, client: Client, arguments: list[bytes], operation
         reply_scalar(client.reply, number)
 
 
-def _parse_number(text: bytes) -> object:
-    number = parse_operand(text)
+def _parse_number(text: bytes, allowance: Allowance) -> object:
+    number = parse_operand(text, allowance)
     if not is_number(number):
         raise CommandError(b"bad input number")
     return number
@@ -128,10 +129,11 @@ def json_strappend(server: Server, client: Client, arguments: list[bytes]) -> No
     has_path = len(arguments) > 3
     changes = _Changes(client, arguments[1], arguments[2] if has_path else b".")
     strings = [place for place in changes.places if isinstance(place.value, str)]
-    suffix = parse_operand(arguments[3 if has_path else 2]) if strings else ""
+    allowance = allowance_of(server, client)
+    suffix = parse_operand(arguments[3 if has_path else 2], allowance) if strings else ""
     if not isinstance(suffix, str):
         raise wrong_value_type(b"string")
-    changes.edit.require_room(len(strings) * int(tree_bytes(suffix)))
+    changes.edit.require_room(len(strings) * int(tree_bytes(suffix)), allowance)
     require_few_repeats(strings, utf8_length(suffix))
     lengths: list[int | None] = []
     for place in changes.places:

@@ -5,10 +5,11 @@ A path that has matches replaces them. Otherwise it must name one new member of 
 
 from typing import Final, final
 
-from trivet_node.clients.client import PRIMARY, Client
+from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.json.lookup import (
     UPDATES,
+    allowance_of,
     begin_edit,
     find_document,
     finish_edit,
@@ -20,12 +21,12 @@ from trivet_node.commands.json.lookup import (
 from trivet_node.server.connections.notifications import MODULE, notify
 from trivet_node.server.state import Server
 from trivet_node.values.json.documents import JsonDocument, new_document
-from trivet_node.values.json.edits import MAX_DOCUMENT_BYTES, TOO_LARGE, Edit, greatest_depth, outermost, require_depth
+from trivet_node.values.json.edits import Edit, greatest_depth, outermost, require_depth
 from trivet_node.values.json.numbers import NARROW_TYPES, narrow_arrays
 from trivet_node.values.json.paths import JsonPath, locate, parse_path
-from trivet_node.values.json.sizes import most_member_bytes, tree_bytes
+from trivet_node.values.json.sizes import Allowance, most_member_bytes, tree_bytes
 from trivet_node.values.json.steps import Names, Place, Walk
-from trivet_node.values.json.text import copy_tree, parse_json
+from trivet_node.values.json.text import copy_tree
 from trivet_node.values.json.trees import is_number
 from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_wire import errors
@@ -76,8 +77,9 @@ class _Assignment:
         self._places: list[Place] = places
         self._name: str | None = name
         self._value: object = value
+        self.value_bytes: int = int(tree_bytes(value))
         # The most by which the document grows, in bytes.
-        self.growth: int = len(places) * int(tree_bytes(value) + (0 if name is None else most_member_bytes(name)))
+        self.growth: int = len(places) * (self.value_bytes + (0 if name is None else int(most_member_bytes(name))))
         if name is None and self.growth > 0:
             self.growth -= sum([int(tree_bytes(place.value)) for place in places])
 
@@ -118,10 +120,9 @@ def _is_root(text: bytes) -> bool:
     return text in (b"$", b".")
 
 
-def _checked_document(tree: object) -> JsonDocument:
+def _checked_document(tree: object, allowance: Allowance) -> JsonDocument:
     document = new_document(tree)
-    if document.tree_bytes > MAX_DOCUMENT_BYTES:
-        raise CommandError(TOO_LARGE)
+    allowance.spend(int(document.tree_bytes) + len(document.small_text))
     return document
 
 
@@ -135,9 +136,8 @@ def json_set(server: Server, client: Client, arguments: list[bytes]) -> None:
     """JSON.SET key path value [NX | XX] [FPHA BF16 | FP16 | FP32 | FP64] [FORMAT JSON | STRING]."""
     key, options = arguments[1], _SetOptions(arguments, False)
     document = find_document(client, key)
-    # A rewritten append-only file has each document in one request, however large it has grown.
-    is_replayed = client.flags & PRIMARY != 0
-    value = parse_json(arguments[3]) if is_replayed else parse_value(arguments[3])
+    allowance = allowance_of(server, client)
+    value = parse_value(arguments[3], allowance)
     if options.float_type != b"FP64":
         narrow_arrays(value, options.float_type)
     if document is None and options.condition == b"XX":
@@ -147,16 +147,16 @@ def json_set(server: Server, client: Client, arguments: list[bytes]) -> None:
             raise CommandError(_NOT_AT_ROOT)
         edit = Edit(document)
         plan = _plan(edit.root, parse_path(arguments[2]), value, options.condition)
+        edit.require_room(plan.growth, allowance)
         _assign(server, client, key, edit, plan, event=b"json.set")
     elif document is not None and options.condition == b"NX":
         client.reply.null()
     else:
-        _store(server, client, key, new_document(value) if is_replayed else _checked_document(value), b"json.set")
+        _store(server, client, key, _checked_document(value, allowance), b"json.set")
         client.reply.ok()
 
 
 def _assign(server: Server, client: Client, key: bytes, edit: Edit, plan: _Assignment, *, event: bytes) -> None:
-    edit.require_room(plan.growth)
     if plan.apply(edit):
         finish_edit(server, client, key, edit, event)
         client.reply.ok()
@@ -170,19 +170,22 @@ def json_mset(server: Server, client: Client, arguments: list[bytes]) -> None:
         raise wrong_arity(arguments)
     plans: list[JsonDocument | _Assignment] = []
     growths: dict[bytes, int] = {}
+    allowance = allowance_of(server, client)
     for position in with_progress(range(1, len(arguments), 3)):
         key, path = arguments[position], arguments[position + 1]
         document = find_document(client, key)
         if _is_root(path):
-            whole = _checked_document(parse_value(arguments[position + 2]))
+            whole = _checked_document(parse_value(arguments[position + 2], allowance), allowance)
             growths[key] = growths.get(key, 0) + int(whole.tree_bytes)
             plans.append(whole)
         elif document is None:
             raise CommandError(_NOT_AT_ROOT)
         else:
-            plan = _plan(document.root(), parse_path(path), parse_value(arguments[position + 2]), b"")
+            plan = _plan(document.root(), parse_path(path), parse_value(arguments[position + 2], allowance), b"")
+            # The new value exists beside the old one until all plans are made.
+            allowance.spend(max(plan.growth, plan.value_bytes))
             growths[key] = growths.get(key, 0) + max(plan.growth, 0)
-            Edit(document).require_room(growths[key])
+            Edit(document).require_size(growths[key], allowance.document_bytes)
             plans.append(plan)
     for index, planned in enumerate(plans):
         PROGRESS.step()
@@ -201,20 +204,23 @@ def json_merge(server: Server, client: Client, arguments: list[bytes]) -> None:
     key = arguments[1]
     _SetOptions(arguments, True)
     document = find_document(client, key)
-    patch = parse_value(arguments[3])
+    allowance = allowance_of(server, client)
+    patch = parse_value(arguments[3], allowance)
     if document is None:
         if not _is_root(arguments[2]):
             raise CommandError(_NOT_AT_ROOT)
-        _store(server, client, key, _checked_document(patch), b"json.merge")
+        _store(server, client, key, _checked_document(patch, allowance), b"json.merge")
         client.reply.ok()
         return
     edit, path = Edit(document), parse_path(arguments[2])
     places = locate(path, edit.root)
     if not places:
-        _assign(server, client, key, edit, _plan(edit.root, path, patch, b""), event=b"json.merge")
+        plan = _plan(edit.root, path, patch, b"")
+        edit.require_room(plan.growth, allowance)
+        _assign(server, client, key, edit, plan, event=b"json.merge")
         return
     require_depth(patch, greatest_depth(places))
-    edit.require_room(len(places) * int(tree_bytes(patch)))
+    edit.require_room(len(places) * int(tree_bytes(patch)), allowance)
     for place in places:
         current = edit.find(place.location())
         if current is not None:

@@ -1,7 +1,7 @@
 """JSON documents and their paths. (Redis: RedisJSON 8.8.)
 
     documents.py                  the value of a key: text if it is small, else a tree
-    trees.py sizes.py             trees of plain Python objects; their memory
+    trees.py sizes.py             trees of plain Python objects; their memory and its limits
     text.py text_errors.py        between text and tree; what is wrong with a text
     pieces.py                     parses a long text in steps
     paths.py                      what callers need to parse a path, and to find its matches

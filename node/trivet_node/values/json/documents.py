@@ -16,7 +16,7 @@ from trivet_node.values.allocation import bytes_object_size, instance_bytes
 from trivet_node.values.digests import MODULE_TYPE, mix, mix_type
 from trivet_node.values.json.freeing import freeing_steps
 from trivet_node.values.json.sizes import tree_bytes
-from trivet_node.values.json.text import copy_tree, json_text, parse_canonical, parse_json
+from trivet_node.values.json.text import copy_tree, json_text, parse_canonical, parse_json, text_to_keep
 from trivet_node.values.json.trees import MAX_LOADED_DEPTH
 from trivet_node.values.value import NOT_PACKED, TypeName, Value
 
@@ -70,6 +70,7 @@ class JsonDocument(Value):
         """Hold `tree` from now on. `size` is its memory, or 0 if that is unknown."""
         text = json_text(tree) if size < MAX_TEXT_BYTES else b""
         if 0 < len(text) <= MAX_TEXT_BYTES:
+            text = text_to_keep(text)
             self.small_text, self._tree, self.tree_bytes = text, None, 0
             _LATEST.text, _LATEST.tree = text, tree
         else:

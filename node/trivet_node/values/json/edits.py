@@ -19,14 +19,12 @@ from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_node.values.json.budget import TOO_MUCH_WORK
 from trivet_node.values.json.documents import JsonDocument
 from trivet_node.values.json.errors import TOO_DEEP, JsonError
-from trivet_node.values.json.sizes import member_bytes, table_bytes, tree_bytes
+from trivet_node.values.json.sizes import TOO_LARGE, Allowance, member_bytes, table_bytes, tree_bytes
 from trivet_node.values.json.steps import Place
 from trivet_node.values.json.text import copy_tree
 from trivet_node.values.json.trees import MAX_DEPTH, nests_deeper
 from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
 
-MAX_DOCUMENT_BYTES: Final = 512 * 1024 * 1024
-TOO_LARGE: Final = b"ERR the document would need more than 512 MB of memory"
 _MAX_RECOPIED_BYTES: Final = 1 << 30
 # More elements leave an array in one pass, instead of one by one.
 _FEW_REMOVALS: Final = 16
@@ -45,10 +43,15 @@ class Edit:
         # A small document is measured by its new text.
         self._counts: bool = self._size > 0
 
-    def require_room(self, growth: int) -> None:
-        """Raise JsonError if the document cannot grow by so many bytes."""
-        is_far_below = not self._counts and growth < MAX_DOCUMENT_BYTES // 2
-        if not is_far_below and growth > MAX_DOCUMENT_BYTES - int(self._size or tree_bytes(self.root)):
+    def require_room(self, growth: int, allowance: Allowance) -> None:
+        """Raise JsonError if the document cannot grow by this many bytes."""
+        allowance.require(growth)
+        self.require_size(growth, allowance.document_bytes)
+
+    def require_size(self, growth: int, limit_bytes: int) -> None:
+        """The part of require_room() that concerns the size of the whole document."""
+        is_far_below = not self._counts and growth < limit_bytes // 2
+        if not is_far_below and growth > limit_bytes - int(self._size or tree_bytes(self.root)):
             raise JsonError(TOO_LARGE)
 
     def find(self, location: list[object]) -> Place | None:

@@ -15,6 +15,7 @@ import hashlib
 from collections.abc import Callable
 from typing import Any, Final
 
+from trivet_node.values.json.sizes import MOST_BYTES_PER_TEXT_BYTE, Allowance, tree_bytes
 from trivet_node.values.json.trees import MAX_LOADED_DEPTH, children
 from trivet_node.values.progress import PROGRESS
 
@@ -22,8 +23,16 @@ _PIECE_BYTES: Final = 256 * 1024
 _NO_STRUCTURE: Final = bytes([byte for byte in range(256) if byte not in b'"[]{}'])
 
 
-def parse_in_pieces(text: bytes, parse: Callable[[bytes], object], piece_bytes: int = _PIECE_BYTES) -> object:
-    """Return the same as parse(text), for a text that is not empty. Raises ValueError, and the errors of `parse`."""
+def parse_in_pieces(
+    text: bytes, parse: Callable[[bytes], object], piece_bytes: int = _PIECE_BYTES, allowance: Allowance | None = None
+) -> object:
+    """Return the same as parse(text), for a text that is not empty. Raises ValueError, and the errors of `parse`.
+
+    Raises JsonError soon after the tree has outgrown `allowance`. The caller must still check the finished tree.
+    """
+    if allowance is not None and len(text) * MOST_BYTES_PER_TEXT_BYTE <= allowance.value_bytes():
+        allowance = None
+    estimate_bytes = 0
     masked = _mask_escapes(text)
     root: object = None
     # The containers in which the next piece begins, outermost first, and their opening brackets.
@@ -44,7 +53,14 @@ def parse_in_pieces(text: bytes, parse: Callable[[bytes], object], piece_bytes: 
         if start == 0:
             root = tree
         unfinished = _take_end_marks(tree, end_mark)
+        if allowance is not None:
+            estimate_bytes += tree_bytes(tree)
         _graft(tree, begin_mark, containers, unfinished)
+        # The sum of the pieces also counts their heads, and values that a repeated name has replaced. So only a count
+        # of the whole tree may refuse it. The margin of an eighth keeps these counts rare.
+        if allowance is not None and estimate_bytes > allowance.value_bytes() * 9 // 8:
+            estimate_bytes = tree_bytes(root)
+            allowance.require(estimate_bytes)
         containers, start = unfinished, stop
     return root
 

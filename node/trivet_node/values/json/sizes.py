@@ -1,4 +1,4 @@
-"""The memory of trees.
+"""The memory of trees, and its limits.
 
 The figures follow CPython's layout, but depend only on the contents. So a primary and its replicas agree on whether a
 document is too large, and an edit can correct a document's figure by a difference.
@@ -7,11 +7,12 @@ The parser gives equal short names one shared string. The names in small objects
 count as free. Those in large objects are mostly unique, and count in full.
 """
 
-from typing import Any, Final
+from typing import Any, Final, final
 
 from mypy_extensions import i64
 
 from trivet_node.values.allocation import LIST_BYTES, NUMBER_BYTES, REFERENCE_BYTES, allocated_bytes
+from trivet_node.values.json.errors import JsonError
 from trivet_node.values.progress import PROGRESS
 
 # An object with more members is no record.
@@ -20,10 +21,48 @@ _SHARED_NAME_LENGTH: Final = 32
 _FIRST_SHARED: Final = -5
 _LAST_SHARED: Final = 256
 _ASCII_BYTES: Final = 49
-_UNICODE_BYTES: Final = 76
+_UNICODE_BYTES: Final = 72
 _DICT_BYTES: Final = 64
 _TABLE_BYTES: Final = 32
 _ENTRY_BYTES: Final = 16
+
+MAX_DOCUMENT_BYTES: Final = 512 * 1024 * 1024
+TOO_LARGE: Final = b"ERR the document would need more than 512 MB of memory"
+OVER_MAXMEMORY: Final = b"OOM the JSON values would need more memory than 'maxmemory' allows"
+UNLIMITED: Final = 1 << 60
+# No tree needs more memory for a byte of its text. The worst is `{"":{"":...}}`, with about 40.
+MOST_BYTES_PER_TEXT_BYTE: Final = 48
+
+
+@final
+class Allowance:
+    """The limits of one command: for all its values together, and for each document.
+
+    A tree can need forty times the memory of its text, and a path can store one value in many places. So the check of
+    maxmemory before a command is not enough: 60 MB of `[[],[],...]` would become 1.4 GB. A command is therefore refused
+    if its values alone need more than maxmemory, and the parser stops soon after it has built that much. A smaller
+    value may take the node beyond maxmemory, as that of SET may.
+    """
+
+    def __init__(self, command_bytes: int, document_bytes: int) -> None:
+        self._left_bytes: int = command_bytes
+        self.document_bytes: int = document_bytes
+
+    def value_bytes(self) -> int:
+        """Return the memory that the next value may need."""
+        return min(self._left_bytes, self.document_bytes)
+
+    def require(self, size_bytes: int) -> None:
+        """Raise JsonError if a value of this size exceeds a limit."""
+        if size_bytes > self._left_bytes:
+            raise JsonError(OVER_MAXMEMORY)
+        if size_bytes > self.document_bytes:
+            raise JsonError(TOO_LARGE)
+
+    def spend(self, size_bytes: int) -> None:
+        """Like require(), and leave that much less for the command's further values."""
+        self.require(size_bytes)
+        self._left_bytes -= size_bytes
 
 
 def tree_bytes(tree: object) -> i64:
@@ -94,5 +133,14 @@ def _is_shared(name: str) -> bool:
 def _string_bytes(text: str) -> i64:
     if text.isascii():
         return allocated_bytes(_ASCII_BYTES + len(text))
-    # Most such strings need two bytes for a character, and the encoder leaves a copy in UTF-8 with them.
-    return allocated_bytes(_UNICODE_BYTES + 2 * len(text)) + allocated_bytes(len(text.encode()))
+    # The encoder leaves a copy in UTF-8 with such a string. Both end with a zero.
+    own_bytes: i64 = allocated_bytes(_UNICODE_BYTES + _character_bytes(text) * (len(text) + 1))
+    return own_bytes + allocated_bytes(len(text.encode()) + 1)
+
+
+def _character_bytes(text: str) -> i64:
+    """Return the memory of each character, which the widest decides: one emoji makes all of them need four bytes."""
+    if len(text.encode("latin-1", "ignore")) == len(text):
+        return 1
+    # UTF-16 begins with a mark of two bytes, and needs four for just these widest characters.
+    return 2 if len(text.encode("utf-16")) == 2 * len(text) + 2 else 4

@@ -15,6 +15,7 @@ from mypy_extensions import i64
 
 from trivet_node.values.json.errors import JsonError, decoded
 from trivet_node.values.json.pieces import parse_in_pieces
+from trivet_node.values.json.sizes import Allowance
 from trivet_node.values.json.text_errors import describe_error
 from trivet_node.values.json.trees import MAX_DEPTH, nests_deeper
 from trivet_node.values.progress import PROGRESS, with_progress
@@ -59,10 +60,13 @@ class _Codec:
 _CODEC: Final = _Codec()
 
 
-def parse_json(text: bytes, max_depth: int = MAX_DEPTH) -> object:
-    """Return the tree of a text from outside. Raises JsonError."""
+def parse_json(text: bytes, max_depth: int = MAX_DEPTH, allowance: Allowance | None = None) -> object:
+    """Return the tree of a text from outside. Raises JsonError, also if a long text's tree outgrows `allowance`."""
     try:
-        tree = parse_in_pieces(text, _parse_at_once) if len(text) > _AT_ONCE_MAX_BYTES else _parse_at_once(text)
+        if len(text) > _AT_ONCE_MAX_BYTES:
+            tree = parse_in_pieces(text, _parse_at_once, allowance=allowance)
+        else:
+            tree = _parse_at_once(text)
     except (ValueError, OverflowError, RecursionError):
         decoded(text)
         raise JsonError(describe_error(text, max_depth)) from None
@@ -92,6 +96,11 @@ def json_text(tree: object) -> bytes:
     if len(text) > _LONG_TEXT_BYTES:
         PROGRESS.report()
     return text
+
+
+def text_to_keep(text: bytes) -> bytes:
+    """Return a copy of a result of json_text(), which itself occupies msgspec's buffer: up to half as much again."""
+    return memoryview(text).tobytes()
 
 
 def require_reply_room(values: list[object]) -> None:
