@@ -68,6 +68,7 @@ from trivet_deploy.tables import Terminal, echo
 from trivet_node.system.installation import interpreted_notice
 from trivet_wire.addresses import Address
 from trivet_wire.failures import unwrap_group
+from trivet_wire.process.linux import usable_processors
 
 _ADVICE = "\nWith --detach, the servers keep running, and `trivet cluster check` says what they wait for"
 _SYNC_ADVICE = (
@@ -77,6 +78,8 @@ _SYNC_ADVICE = (
 _PROXY_HINT = "for one address that outlasts failovers, as Celery and rq need it: trivet up --no-cluster --proxy --sync"
 # redis-py gives up on a reply after 5 s, and repeats the request. A failover behind the proxy must end well before.
 _DOWN_AFTER_WITH_PROXY_MS = 1000
+# On two processors of 2 GHz, 60 idle nodes work, but 100 may not form, or their sentinels stop answering.
+_NODES_PER_PROCESSOR = 30
 
 
 class _Incomplete(click.ClickException):
@@ -152,8 +155,21 @@ def up(
             state = attrs.evolve(state, plan=_same_plan(folder, state, options, given))
         state = attrs.evolve(state, plan=_plan_with_proxy(state, options))
         check_ports(state.plan)
+        _warn_of_size(len(state.plan.nodes))
         mode = {None: "", True: SYNC, False: ASYNC}[sync]
         _start_or_undo(folder or folder_of(state.plan.nodes[0].port), state, detach, mode)
+
+
+def _warn_of_size(node_count: int) -> None:
+    processors = usable_processors()
+    carried = max(1, int(processors * _NODES_PER_PROCESSOR))
+    if node_count > carried:
+        echo(
+            f"warning: {node_count} nodes may overload this machine, whose usable processors ({processors:.3g}) carry "
+            f"about {carried}. The cluster may not form, or replace primaries that work. "
+            "Use fewer nodes, more processors, or a longer --down-after-ms",
+            err=True,
+        )
 
 
 def _default_port(shape: Shape) -> int:

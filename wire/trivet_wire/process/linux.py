@@ -8,6 +8,7 @@
     CPU time of a thread                       that of the process
     CPU clock of another process               psutil, which may count in ticks
     CPU affinity, OOM score, prlimit           an error for the user who asks for them
+    processors of a process, and its quota     all processors of the machine
     boot ID, creation time of a file           unknown
     the sender of a signal                     the terminal, if the process is in its foreground
     huge pages, madvise, pipe size, OFD locks  not used
@@ -227,6 +228,37 @@ def set_affinity(pid: int, processors: set[int]) -> None:
     """Raises OSError."""
     _require_linux()
     os.sched_setaffinity(pid, processors)
+
+
+def usable_processors() -> float:
+    """Return how many processors this process can keep busy, given its CPU affinity and the quota of a container."""
+    if IS_PORTABLE:
+        return os.cpu_count() or 1
+    return min([len(os.sched_getaffinity(0)), *cpu_quotas(Path("/proc/self/cgroup"), Path("/sys/fs/cgroup"))])
+
+
+def cpu_quotas(membership_file: Path, mount: Path) -> list[float]:
+    """Return the quotas, in processors, of a process's control group and of the groups above it."""
+    try:
+        lines = membership_file.read_text(errors="surrogateescape").splitlines()
+    except OSError:
+        return []
+    quotas: list[float] = []
+    for line in lines:
+        controllers, _, path = line.partition(":")[2].partition(":")
+        # Version 2 names no controllers. Version 1 has a directory for each set of them.
+        if controllers and "cpu" not in controllers.split(","):
+            continue
+        names = ("cpu.cfs_quota_us", "cpu.cfs_period_us") if controllers else ("cpu.max",)
+        group = Path(path.lstrip("/"))
+        for each in (group, *group.parents):
+            # A container may have only its own group, at the top. No quota is `max` or -1.
+            with contextlib.suppress(OSError, ValueError):
+                texts = [(mount / controllers / each / name).read_text() for name in names]
+                quota_us, period_us = map(int, " ".join(texts).split())
+                if quota_us > 0 and period_us > 0:
+                    quotas.append(quota_us / period_us)
+    return quotas
 
 
 def oom_score_file(pid: int = 0) -> Path:
