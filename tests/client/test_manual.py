@@ -27,4 +27,5 @@ def test_the_recipes(own_cluster):
 
 def test_json_and_search():
     with LocalCluster(replicas=0, down_after_ms=10_000) as cluster:
-        run(examples("docs/search.md", "python"), cluster.nodes[0].port)
+        blocks = examples("docs/search.md", "python", "Store documents", "Search them", "Combine words and vectors")
+        run(blocks, cluster.nodes[0].port)

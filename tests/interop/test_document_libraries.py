@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.manual import examples
 from tests.support.tools import install_apart
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 
@@ -40,6 +41,16 @@ def test_a_library_finds_its_documents(program, packages):
     with LocalServer() as server:
         variables = environment(packages, REDIS_URL=server.url, REDIS_OM_URL=server.url)
         command = [sys.executable, PROGRAMS / program]
+        done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=300, check=False)
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.release
+def test_the_example_of_langgraph_in_the_manual():
+    [program] = examples("docs/search.md", "python", "Give a LangGraph agent a memory")
+    variables = environment(AGENTS)
+    with LocalCluster(replicas=0, down_after_ms=10_000) as cluster:
+        command = [sys.executable, "-c", program.replace(":7000", f":{cluster.nodes[0].port}")]
         done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=300, check=False)
     assert done.returncode == 0, done.stderr
 
