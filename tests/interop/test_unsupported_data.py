@@ -16,8 +16,8 @@ _DATA = b"\xfe\x00" + b"\x17\x03odd" + b"\xff" + bytes(8)
     [
         # A value of type 23, which only newer servers have.
         (b"REDIS0011" + _DATA, "key 'odd': unknown value type 23"),
-        (b"VALKEY080" + _DATA, "key 'odd': unknown value type 23"),
-        (b"VALKEY081" + _DATA, "can't handle RDB format version 81"),
+        (b"VALKEY081" + _DATA, "key 'odd': a path hash cannot be loaded"),
+        (b"REDIS0080" + _DATA, "can't handle RDB format version 80"),
     ],
 )
 def test_it_says_so_once(snapshot: bytes, reason: str, tmp_path: Path) -> None:

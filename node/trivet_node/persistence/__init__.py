@@ -3,6 +3,7 @@
 rdb_writer.py rdb_reader.py    a whole keyspace
 value_format.py                the interface for a type of value
 rdb_types.py rdb_*.py          values of any type; the format of each
+rdb_unsupported.py             the errors for data that Trivet cannot store
 rdb_modules.py                 the data of Redis' modules, such as RedisJSON
 rdb_sink.py rdb_source.py      buffers with the format's lengths and strings
 rdb_format.py aux_fields.py    the constants of the format; fields about the file itself

@@ -4,7 +4,8 @@
     version: 2                    of the RDB format, little-endian
     checksum: 8                   of all bytes before, little-endian
 
-Redis 7.0 refuses payloads of newer servers. Trivet reads them, so that MIGRATE can move keys from there.
+Redis 7.0 refuses payloads of newer servers. Trivet reads those whose type it knows, so that MIGRATE can move keys from
+there.
 (Redis 7.0: cluster.c createDumpPayload, verifyDumpPayload.)
 """
 
@@ -19,17 +20,21 @@ from trivet_node.persistence.rdb_format import (
     OPCODE_FUNCTION_BEFORE_RELEASE,
     VALKEY_TYPE,
     VERSION,
-    VERSION_REDIS_8_8,
+    VERSION_MAX,
+    VERSION_REDIS_8_10,
     VERSION_VALKEY_9,
     RdbError,
+    is_unknown_version,
 )
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import PIECE_BYTES, RdbSource
 from trivet_node.persistence.rdb_types import format_version, rdb_type_of, read_value, write_part
+from trivet_node.persistence.rdb_unsupported import judged_by_version
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.progress import PROGRESS
 
 _FOOTER_BYTES: Final = 10
+_NO_CHECKSUM: Final = b"\0\0\0\0\0\0\0\0"
 
 
 def dump_value(value: object, limits: EncodingLimits, compress: bool) -> bytes:
@@ -65,12 +70,15 @@ def _write(sink: RdbSink, value: object, limits: EncodingLimits) -> None:
 
 
 def is_intact(payload: bytes, verify_checksum: bool = True) -> bool:
-    """Return whether a payload has a supported version and, unless `verify_checksum` is False, a correct checksum."""
+    """Return whether a payload has a possible version and, unless `verify_checksum` is False, a correct checksum."""
     if len(payload) < _FOOTER_BYTES:
         return False
     version = _version(payload)
-    if version > VERSION_REDIS_8_8 and version != VERSION_VALKEY_9:
+    if version > VERSION_MAX:
         return False
+    # Redis 8.10 propagates HIMPORT SET as a RESTORE whose checksum it has not computed.
+    if VERSION_REDIS_8_10 <= version < VERSION_VALKEY_9 and payload.endswith(_NO_CHECKSUM):
+        return True
     # Bytes that end with their own checksum have the checksum 0.
     return not verify_checksum or crc64(payload) == 0
 
@@ -79,9 +87,17 @@ def restore_value(payload: bytes, limits: EncodingLimits) -> object:
     """Return the value in an intact payload; None for an empty collection. Raises RdbError."""
     source = _source(payload)
     rdb_type = int(source.byte())
-    if rdb_type >= FIRST_OWN_TYPE_OF_VALKEY and _version(payload) == VERSION_VALKEY_9:
+    version = _version(payload)
+    if rdb_type >= FIRST_OWN_TYPE_OF_VALKEY and version >= VERSION_VALKEY_9:
         rdb_type += VALKEY_TYPE
-    return read_value(rdb_type, source, limits)
+    try:
+        value = read_value(rdb_type, source, limits)
+        # Redis ignores further bytes, but in an unknown version they may be a part of the value.
+        if is_unknown_version(version) and source.offset() != len(payload) - _FOOTER_BYTES:
+            raise source.error("further data follows the value")
+    except RdbError as error:
+        raise judged_by_version(error, version) from None
+    return value
 
 
 def is_of_newer_server(payload: bytes) -> bool:

@@ -1,7 +1,8 @@
 """Hashes in RDB files: a listpack, or separate fields and values. Older files have ziplists or zipmaps.
 
-rdb_hash_expiry.py handles hashes with expiring fields. As in Redis, a small hash may have a field twice, but not in the
-older formats, and not if it is too large for a listpack. Then its first value counts.
+rdb_hash_expiry.py handles hashes with expiring fields, and rdb_hash_templates.py those with templates. As in Redis, a
+small hash may have a field twice, but not in the older formats, and not if it is too large for a listpack. Then its
+first value counts.
 (Redis 7.0: rdb.c, RDB_TYPE_HASH, RDB_TYPE_HASH_LISTPACK and others.)
 """
 
@@ -19,6 +20,7 @@ from trivet_node.persistence.rdb_hash_expiry import (
     read_expiring,
     write_expiring,
 )
+from trivet_node.persistence.rdb_hash_templates import PACKED_WITH_NAMES, SEPARATE_WITH_NAMES, read_with_names
 from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueFormat, bucket_texts, in_groups
@@ -41,7 +43,8 @@ _TWICE: Final = "a hash has a field twice"
 @final
 class HashFormat(ValueFormat[Hash | ExpiringHash]):
     def readable_types(self) -> list[int]:
-        return [HASH, HASH_ZIPMAP, HASH_ZIPLIST, HASH_LISTPACK, HASH_LISTPACK_EX, HASH_METADATA, HASH_VALKEY]
+        plain = [HASH, HASH_ZIPMAP, HASH_ZIPLIST, HASH_LISTPACK]
+        return [*plain, HASH_LISTPACK_EX, HASH_METADATA, HASH_VALKEY, PACKED_WITH_NAMES, SEPARATE_WITH_NAMES]
 
     def rdb_type(self, value: Hash | ExpiringHash) -> i64:
         if isinstance(value, ExpiringHash):
@@ -91,6 +94,8 @@ def _read_hash(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Hash
         return _read_listpack(source, limits)
     if rdb_type == HASH:
         return _read_pairs(source, limits)
+    if rdb_type in (PACKED_WITH_NAMES, SEPARATE_WITH_NAMES):
+        return read_with_names(rdb_type, source, limits)
     pairs = _zipmap(source) if rdb_type == HASH_ZIPMAP else source.ziplist()
     _check_values(len(pairs), source)
     _check_fields(pairs, source)

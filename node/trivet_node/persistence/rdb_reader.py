@@ -6,8 +6,8 @@
     libraries      the function libraries read so far; the caller must compile them
     warnings       what the file has and the keyspace lacks; the caller must show them
 
-The versions 1 to 14 of Redis and 80 of Valkey are supported, from 11 on only with known types. Data that cannot be
-loaded raises RdbError with its byte offset. The caller must then discard the keyspace.
+A file of any version of Redis or Valkey loads if it has only known types and opcodes. Data that cannot be loaded
+raises RdbError with its byte offset. The caller must then discard the keyspace.
 (Redis 7.0: rdb.c rdbLoadRio.)
 """
 
@@ -21,14 +21,18 @@ from trivet_node.persistence.rdb_format import (
     FIRST_OWN_TYPE_OF_VALKEY,
     HEADER_BYTES,
     MAGIC,
+    MAGIC_COMPRESSED,
     MAGIC_VALKEY,
     OPCODE_AUX,
     OPCODE_END,
+    OPCODE_ENTERPRISE_SLOT,
+    OPCODE_ENTERPRISE_USAGE,
     OPCODE_EXPIRY_MS,
     OPCODE_EXPIRY_S,
     OPCODE_FREQUENCY,
     OPCODE_FUNCTION2,
     OPCODE_FUNCTION_BEFORE_RELEASE,
+    OPCODE_HASH_TEMPLATE,
     OPCODE_IDLE,
     OPCODE_MODULE_AUX,
     OPCODE_RESIZE_DATABASE,
@@ -39,10 +43,24 @@ from trivet_node.persistence.rdb_format import (
     VERSION_VALKEY_9,
     RdbError,
 )
+from trivet_node.persistence.rdb_hash_templates import (
+    PACKED_REFERENCE,
+    SEPARATE_REFERENCE,
+    Templates,
+    read_template,
+    read_with_reference,
+)
 from trivet_node.persistence.rdb_modules import skip_auxiliary_data
 from trivet_node.persistence.rdb_source import RdbSource
-from trivet_node.persistence.rdb_types import read_value
-from trivet_node.persistence.rdb_unsupported import OPCODE_KEY_METADATA, unsupported_type
+from trivet_node.persistence.rdb_types import is_readable, read_value
+from trivet_node.persistence.rdb_unsupported import (
+    LOWEST_OPCODE,
+    OPCODE_KEY_METADATA,
+    compressed_file,
+    judged_by_version,
+    unknown_opcode,
+    unsupported_type,
+)
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.progress import PROGRESS
@@ -98,6 +116,7 @@ class RdbReader:
         self._idle_s: int = _UNKNOWN
         self._version: int = 0
         self._is_of_valkey: bool = False
+        self._templates: Templates = {}
         # Only for read_records().
         self._records: list[Record] | None = None
         self._database_index: int = 0
@@ -106,16 +125,25 @@ class RdbReader:
         """Load about `keys` more keys. Return False at the end of the file, after the checksum is verified."""
         if self._version == 0:
             self._read_header()
+        try:
+            if self._read_keys(keys):
+                return True
+        except RdbError as error:
+            raise judged_by_version(error, self._version) from None
+        self._check_end()
+        return False
+
+    def _read_keys(self, keys: int) -> bool:
+        """Return False after the opcode for the end."""
         while keys > 0:
             PROGRESS.step()
             begin = self.source.offset()
             code = self.source.byte()
             if code == OPCODE_END:
-                self._check_end()
                 return False
             if code >= OPCODE_KEY_METADATA:
                 self._read_opcode(code, begin)
-            else:
+            elif code < OPCODE_ENTERPRISE_USAGE or not self._read_rare_opcode(code, begin):
                 self._read_key(int(code), begin)
                 # A replica must not take a loaded key for one of its own clients, and delete it by its own clock.
                 self._keyspace.replica_expiries.clear()
@@ -133,13 +161,16 @@ class RdbReader:
 
     def _read_header(self) -> None:
         header = self.source.take(HEADER_BYTES)
+        if header.startswith(MAGIC_COMPRESSED):
+            raise compressed_file()
         self._is_of_valkey = header.startswith(MAGIC_VALKEY)
         magic = MAGIC_VALKEY if self._is_of_valkey else MAGIC
         digits = header[len(magic) :]
         if not header.startswith(magic) or not digits.isdigit():
             raise RdbError(0, "not an RDB file: it does not begin with REDIS or VALKEY and a version")
         version = int(digits)
-        if version != VERSION_VALKEY_9 if self._is_of_valkey else not 1 <= version <= VERSION_REDIS_8_8:
+        # A version outside the range of its magic comes from another server, whose types are unknown.
+        if version == 0 or self._is_of_valkey != (version >= VERSION_VALKEY_9):
             raise RdbError(len(magic), f"can't handle RDB format version {version}", is_unsupported=True)
         self._version = version
 
@@ -163,6 +194,22 @@ class RdbReader:
             self._idle_s = min(source.length(), _IDLE_MAX_S)
         else:
             self._read_beside_keys(code, begin)
+
+    def _read_rare_opcode(self, code: i64, begin: int) -> bool:
+        """Read a record that only some servers write. Return False if `code` must be the type of a key instead."""
+        if not self._is_of_valkey and code == OPCODE_HASH_TEMPLATE:
+            read_template(self.source, self._templates)
+        elif not self._is_of_valkey and int(code) in (OPCODE_ENTERPRISE_USAGE, OPCODE_ENTERPRISE_SLOT):
+            self.source.number()
+        elif code >= LOWEST_OPCODE and self._is_recent():
+            raise unknown_opcode(int(code), begin)
+        else:
+            return False
+        return True
+
+    def _is_recent(self) -> bool:
+        """Return whether servers may write types or opcodes into this version that are not known here."""
+        return self._version > VERSION_REDIS_8_8
 
     def _read_beside_keys(self, code: i64, begin: int) -> None:
         """Read a record that belongs to no database."""
@@ -204,11 +251,16 @@ class RdbReader:
         self._database = self._keyspace.database(index)
 
     def _read_key(self, rdb_type: int, begin: int) -> None:
-        key = self.source.string()
         if self._is_of_valkey and rdb_type >= FIRST_OWN_TYPE_OF_VALKEY:
             rdb_type += VALKEY_TYPE
+        has_reference = rdb_type in (PACKED_REFERENCE, SEPARATE_REFERENCE)
+        key = self.source.string() if has_reference or rdb_type < FIRST_OWN_TYPE_OF_VALKEY else self._key(rdb_type)
+        value: object
         try:
-            value = read_value(rdb_type, self.source, self._limits)
+            if has_reference:
+                value = read_with_reference(rdb_type, self.source, self._limits, self._templates)
+            else:
+                value = read_value(rdb_type, self.source, self._limits)
         except RdbError as error:
             reason = f"key {_quoted(key)}: {error.reason}"
             raise RdbError(error.offset, reason, error.is_unsupported) from None
@@ -225,6 +277,16 @@ class RdbReader:
         self._expires_at_ms = _NO_EXPIRY
         self._frequency = _UNKNOWN
         self._idle_s = _UNKNOWN
+
+    def _key(self, rdb_type: int) -> bytes:
+        """Read the key of a type that may be unknown. If no key follows, the byte may have been a new opcode."""
+        begin = self.source.offset()
+        try:
+            return self.source.string()
+        except RdbError:
+            if self._is_recent() and not is_readable(rdb_type):
+                raise unknown_opcode(rdb_type % VALKEY_TYPE, begin - 1) from None
+            raise
 
     def _store(self, key: bytes, value: object, expires_at_ms: int, begin: int) -> None:
         expires_at_ms = NO_EXPIRY if expires_at_ms == _NO_EXPIRY else max(expires_at_ms, 0)

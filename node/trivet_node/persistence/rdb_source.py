@@ -18,6 +18,7 @@ from trivet_node.persistence.rdb_format import (
     ENCODING_INT16,
     ENCODING_INT32,
     ENCODING_LZF,
+    END_OF_FILE,
     LENGTH_6_BITS,
     LENGTH_14_BITS,
     LENGTH_32_BITS,
@@ -170,4 +171,4 @@ class RdbSource:
         self._piece = self._read(PIECE_BYTES)
         self._position = 0
         if not self._piece:
-            raise RdbError(self._piece_offset, "unexpected end of file")
+            raise RdbError(self._piece_offset, END_OF_FILE)

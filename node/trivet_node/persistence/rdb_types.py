@@ -105,6 +105,10 @@ def _write_long_string(sink: RdbSink, value: PreservedString, part: i64) -> i64:
     return part + 1 if part + 1 < value.piece_count() else DONE
 
 
+def is_readable(rdb_type: int) -> bool:
+    return rdb_type == _STRING or rdb_type in _READERS
+
+
 def read_value(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> object:
     """Read a value. Return None for an empty collection. Raises RdbError."""
     if rdb_type == _STRING:

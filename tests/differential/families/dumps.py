@@ -49,7 +49,7 @@ _OLD: Final = [
 ]
 _MADE: Final = _made()
 _REFUSED: Final = [
-    *[b"", b"x", _MADE[0][:-1], _MADE[1] + b"x", _MADE[2][1:], _footed(b"\x00\x01a", 15)],
+    *[b"", b"x", _MADE[0][:-1], _MADE[1] + b"x", _MADE[2][1:], _footed(b"\x00\x01a", 1000)],
     # The checksum is correct, but the contents are not.
     *[_footed(body) for body in (b"", b"\x02\x00", b"\x04\x00", b"\x12\x00", b"\x16\x01a", b"\xff", b"\x00\x3fabc")],
     *[_footed(body) for body in (b"\x10\x01a", b"\x0b\x03abc", b"\x0d\x03abc", b"\x12\x01\x05\x01a", b"\x06\x01")],

@@ -115,7 +115,7 @@ def test_other_payloads_stay_as_they_were() -> None:
         assert struct.unpack("<H", payload[-10:-8]) == (10,)
         # Newer servers write a higher version.
         assert all(is_intact(footed(payload[:-10], version)) for version in (10, 11, 12, 80))
-    assert not is_intact(footed(SMALL_PAYLOAD[:-10], 15))
+    assert not is_intact(footed(SMALL_PAYLOAD[:-10], 1000))
 
 
 def test_without_expiry_times_a_hash_is_a_plain_one() -> None:
@@ -223,8 +223,8 @@ def test_payloads_of_valkey_are_read() -> None:
         # In files of Redis, this number means a hash with expiring fields.
         (b"VALKEY080\xfe\x00\x18\x01k\x00", "key 'k': unknown value type 24"),
         (b"REDIS0012\xfe\x00\x16\x01k\x00", "key 'k': unknown value type 22"),
-        (b"VALKEY081\xff", "can't handle RDB format version 81"),
-        (b"REDIS0015\xff", "can't handle RDB format version 15"),
+        (b"VALKEY079\xff", "can't handle RDB format version 79"),
+        (b"REDIS0080\xff", "can't handle RDB format version 80"),
     ],
 )
 def test_what_only_newer_servers_have_is_refused_by_name(data: bytes, reason: str) -> None:

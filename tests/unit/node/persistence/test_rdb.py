@@ -204,7 +204,7 @@ def test_old_versions_have_no_checksum() -> None:
     [
         (b"", 0, "unexpected end of file"),
         (b"NOTREDIS0", 0, "not an RDB file"),
-        (b"REDIS0015\xff", 5, "version 15"),
+        (b"REDIS1006\xff", 5, "version 1006"),
         (rdb(b"\x07\x04list\x01x"), 15, "key 'list': data of the module type AAAAAAAAA cannot be loaded"),
         (b"REDIS0013\xf3\x01", 9, "a key with metadata of a module"),
         (b"VALKEY080\xf3\x01", 9, "an unfinished import of slots"),

@@ -287,5 +287,5 @@ def test_payloads_that_are_not_intact(make: Callable[[bytes], bytes]) -> None:
     payload = dump_value(b"VALUE", LIMITS, True)
     assert is_intact(payload)
     assert not is_intact(make(payload))
-    assert not is_intact(footed(payload[:-10], 15))
+    assert not is_intact(footed(payload[:-10], 1000))
     assert is_intact(footed(payload[:-10], 9))
