@@ -99,7 +99,7 @@ INTERPRETED = [
     "node/trivet_node/replication/handshake.py",
     "node/trivet_node/scripting/bridge_loader.py",
     "node/trivet_node/server/config.py",
-    *(f"node/trivet_node/server/search/{name}.py" for name in ("changes", "sharing")),
+    *(f"node/trivet_node/server/search/{name}.py" for name in ("changes", "redis_changes", "sharing")),
     "node/trivet_node/server/search/cluster/*.py",
     "node/trivet_node/server/modules.py",
     # Of INFO, only the section `replication` is compiled: a lock of the client asks for it.

@@ -59,6 +59,7 @@ from trivet_node.server.persistence.snapshots import replace_snapshot
 from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
+from trivet_node.server.search.redis_changes import look_up_change
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_CLUSTER,
@@ -491,7 +492,7 @@ class Engine:
         """Run a command of the primary, or queue it. Its writes need no admission."""
         command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
         if command is None:
-            command = look_up(self.server.propagated_commands, arguments)
+            command = look_up(self.server.propagated_commands, arguments) or look_up_change(arguments)
         is_queued = client.flags & IN_TRANSACTION != 0
         if is_queued and command is not None and command.flags & WRITE != 0 and command.accepts(arguments):
             client.queue(command, arguments)

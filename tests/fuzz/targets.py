@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from tests.fuzz import aggregations, json_documents, search
+from tests.support.newer_snapshots import VALUES_WITH_NAMES, WITH_TEMPLATES
 from tests.support.node import TestNode
 from tests.support.snapshots import snapshot_of
 from trivet_node.config.settings import Config
@@ -31,6 +32,11 @@ XTRIM stream MAXLEN ~ 1|SORT list ALPHA LIMIT 0 2|COPY list copy|RENAME copy oth
 OBJECT ENCODING hash|MULTI|EXPIRE text 5|EXEC|CLIENT LIST|ACL SETUSER u +@read ~a* on|CONFIG GET max*|COMMAND DOCS get
 SUBSCRIBE c|HELLO 3
 """
+# As Redis 8 writes them to its append-only file.
+_CHANGES_OF_INDEXES: Final = (
+    "_FT._CREATEIFNX i SCHEMA n NUMERIC|_FT._ALTERIFNX i SCHEMA ADD t TAG|_FT._ALIASADDIFNX a i|FT.ALIASUPDATE a i|"
+    "_FT._ALIASDELIFX a|FT.DICTADD d word|_FT._DROPINDEXIFX i _FORCEKEEPDOCS"
+)
 Target = Callable[[bytes], None]
 
 
@@ -112,7 +118,8 @@ def examples(target: str) -> list[bytes]:
     if target == "requests":
         return [*requests, b"".join(requests), "\r\n".join(lines).encode()]
     if target == "restore":
-        return [node.call("DUMP", key)[:-10] for key in node.run("KEYS *")]
+        return [node.call("DUMP", key)[:-10] for key in node.run("KEYS *")] + VALUES_WITH_NAMES
     if target == "snapshots":
-        return [snapshot_of(node.server)]
-    return [b"".join(AofWriter(node.keyspace).chunks()), snapshot_of(node.server), b"".join(requests[:9])]
+        return [snapshot_of(node.server), WITH_TEMPLATES, WITH_TEMPLATES.replace(b"REDIS0015", b"REDIS0016")]
+    changes = b"".join([encode_request(line.split()) for line in _CHANGES_OF_INDEXES.split("|")])
+    return [b"".join(AofWriter(node.keyspace).chunks()), snapshot_of(node.server), b"".join(requests[:9]), changes]

@@ -2,12 +2,13 @@
 
 from typing import Final
 
-from trivet_node.clients.client import Client
+from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import DENYOOM, READONLY, WRITE, WRITES_ON_PRIMARIES, Command, CommandError
 from trivet_node.search.catalog import INDEX
 from trivet_node.server.search import deletion, upkeep, waiting
 from trivet_node.server.search.changes import deletes_documents, plan_change, require_access
 from trivet_node.server.search.cluster.usage import needs_shards, wake
+from trivet_node.server.search.redis_changes import set_alias
 from trivet_node.server.search.rights import rights_of, rights_to_change
 from trivet_node.server.search.sharing import store_entries
 from trivet_node.server.state import Server
@@ -45,7 +46,10 @@ def aliasadd(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def aliasupdate(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FT.ALIASUPDATE alias index."""
-    run_change(server, client, [b"FT.ALIASUPDATE", *arguments[1:]])
+    if client.flags & PRIMARY != 0:
+        set_alias(server, client, arguments)
+    else:
+        run_change(server, client, [b"FT.ALIASUPDATE", *arguments[1:]])
 
 
 def aliasdel(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -16,7 +16,7 @@ from trivet_node.command import Command, CommandError, look_up
 from trivet_node.keyspace.keyspace import EXPIRE_WAITS
 from trivet_node.persistence.aof_reader import AofReader, MalformedAof
 from trivet_node.persistence.aux_fields import HistoryPoint, annotated_point
-from trivet_node.persistence.rdb_format import MAGIC, MAGIC_VALKEY, RdbError
+from trivet_node.persistence.rdb_format import MAGIC, MAGIC_COMPRESSED, MAGIC_VALKEY, RdbError
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_node.receipts.records import MARK
 from trivet_node.replication.writes import is_write
@@ -24,6 +24,7 @@ from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
 from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
+from trivet_node.server.search.redis_changes import look_up_change
 from trivet_node.server.state import Server
 from trivet_wire import errors
 
@@ -65,7 +66,7 @@ class AofLoader:
         self._read: Callable[[int], bytes] = read
         self._head: bytes = read(len(MAGIC_VALKEY))
         self._snapshot: RdbReader | None = None
-        if self._head.startswith((MAGIC, MAGIC_VALKEY)):
+        if self._head.startswith((MAGIC, MAGIC_VALKEY, MAGIC_COMPRESSED)):
             self._snapshot = RdbReader(
                 self._read_all, server.keyspace, server.encoding_limits, KEEP_EXPIRED, not server.debug.skips_checksums
             )
@@ -202,7 +203,7 @@ class AofLoader:
 
     def _run(self, arguments: list[bytes]) -> None:
         self._has_write = self._has_write or is_write(self._client.database, arguments)
-        command = look_up(self._server.propagated_commands, arguments)
+        command = look_up(self._server.propagated_commands, arguments) or look_up_change(arguments)
         if command is None:
             name = arguments[0].decode(errors="replace")
             raise AofError(f"Unknown command '{name}' reading the append only file {self.name}", is_unsupported=True)

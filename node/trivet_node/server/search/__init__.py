@@ -6,6 +6,7 @@ index up to date before each query. So a query sees all earlier writes, and no e
     state.py        the catalog and the indexes of a node
     changes.py      which entries FT.CREATE, FT.ALTER, FT.DROPINDEX and the commands for aliases change
     sharing.py      stores and propagates entries
+    redis_changes.py    the changes in the files and streams of Redis, such as _FT._CREATEIFNX
     deletion.py     FT.DROPINDEX DD
     upkeep.py       loads the extra "search", and works on the indexes in steps
     indexes.py      all indexes: takes the changed keys from the keyspace, and counts the memory

@@ -3,12 +3,16 @@
 import json
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner, Result
 
+from tests.support.newer_snapshots import COMPRESSED, WITH_TEMPLATES
 from tests.support.node import TestNode
 from tests.support.snapshots import snapshot_of
+from trivet_deploy.admin.backup.contents import RdbFile
+from trivet_deploy.admin.backup.reporting import BackupError
 from trivet_deploy.cli.group import trivet
 from trivet_node.persistence.aof_manifest import Manifest
 from trivet_wire.connection import encode_request
@@ -122,3 +126,23 @@ def test_a_key_has_the_size_that_a_node_reports(tmp_path: Path) -> None:
     path = tmp_path / "dump.rdb"
     path.write_bytes(snapshot_of(node.server))
     assert document("rdb", path)["memory"] == node.call("MEMORY", "USAGE", "user:1")
+
+
+def test_a_snapshot_of_redis_8_10_is_summarized_and_can_be_restored(tmp_path: Path) -> None:
+    path = tmp_path / "dump.rdb"
+    path.write_bytes(WITH_TEMPLATES)
+    assert document("rdb", path)["keys"] == 3
+    keys = [record[1] for batch in RdbFile(path, Mock()).batches() for record in batch]
+    assert keys == [b"text", b"packed", b"separate"]
+
+
+def test_a_compressed_file_of_valkey_is_not_called_damaged(tmp_path: Path) -> None:
+    folder = aof_folder(tmp_path, COMPRESSED, b"")
+    before = {path: path.read_bytes() for path in folder.iterdir() if path.is_file()}
+    (base,) = folder.glob("*.rdb")
+    for result in (run("rdb", base), run("aof", folder), run("aof", "--repair", folder)):
+        assert result.exit_code == 1
+        assert "not supported" in result.stderr
+    assert {path: path.read_bytes() for path in before} == before
+    with pytest.raises(BackupError, match=r"is not supported: .*'rdbcompression yes'"):
+        list(RdbFile(base, Mock()).batches())
