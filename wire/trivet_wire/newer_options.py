@@ -1,4 +1,4 @@
-"""Options in the configuration files of Redis 7.2 to 8.8 and of Valkey 9.1 that Redis 7.0 lacks.
+"""Options in the configuration files of Redis 7.2 to 8.10 and of Valkey 9.2 that Redis 7.0 lacks.
 
 Nodes and sentinels accept them in files and on the command line. CONFIG GET and CONFIG SET do not know them.
 """
@@ -24,10 +24,28 @@ _NAMES_BY_REASON: Final = {
     "sets have the encodings of Redis 7.0": "set-max-listpack-entries set-max-listpack-value",
     "there are no arrays": "array-slice-size array-sparse-kmax array-sparse-kmin",
     "there are no vector sets": "vset-force-single-threaded-execution",
+    "hashes have no templates": """
+        hash-max-template-entries hash-min-template-entries hash-rdb-load-max-template-entries
+        hash-rdb-load-min-template-entries hash-rdb-load-template-disassembly-threshold""",
+    "snapshots never need a fork": "bgsave-default-method forkless-infrastructure-enabled",
+    "the replication stream is not compressed": "repl-compression",
+    "for Redis' own module for search": """
+        search-_free-resource-on-thread search-_numeric-compress search-_numeric-ranges-parents
+        search-_print-profile-clock search-_prioritize-intersect-union-children search-bg-index-sleep-duration-us
+        search-bg-index-sleep-gap search-conn-per-shard search-connect-timeout search-cursor-max-idle
+        search-cursor-reply-threshold search-default-scorer search-enable-unstable-features search-ext-load
+        search-fork-gc-clean-threshold search-fork-gc-retry-interval search-fork-gc-run-interval
+        search-fork-gc-sleep-before-exit search-friso-ini search-gc-scan-size search-index-cursor-limit
+        search-indexer-yield-every-ops search-io-threads search-max-aggregate-groups search-max-aggregate-results
+        search-max-doctablesize search-max-prefix-expansions search-max-search-results search-min-operation-workers
+        search-min-phonetic-term-len search-min-prefix search-min-stem-len search-multi-text-slop search-no-gc
+        search-no-mem-pools search-on-oom search-on-timeout search-partial-indexed-docs search-raw-docid-encoding
+        search-threads search-tiered-hnsw-buffer-limit search-topology-validation-timeout search-union-iterator-heap
+        search-vss-max-resize search-workers search-workers-priority-bias-threshold""",
     "XADD has no IDMP": "stream-idmp-duration stream-idmp-maxsize",
     "a replica uses one connection": "dual-channel-replication-enabled repl-rdb-channel replica-full-sync-buffer-limit",
     "a damaged file is never loaded": "aof-load-corrupt-tail-max-size",
-    "unknown versions are always refused": "rdb-version-check",
+    "a file is judged by what it contains": "rdb-version-check",
     "the log has the format of Redis": "log-format log-timestamp-format",
     "there is no RDMA or MPTCP": "rdma-bind rdma-completion-vector rdma-port rdma-rx-size mptcp repl-mptcp",
     "the sandbox of scripts is fixed": "lua-enable-deprecated-api lua-enable-insecure-api",
@@ -64,6 +82,8 @@ FIXED_OPTIONS: Final = {
 _OLDER_VALUES: Final = {
     ("maxmemory-policy", "allkeys-lrm"): "allkeys-lru",
     ("maxmemory-policy", "volatile-lrm"): "volatile-lru",
+    ("rdbcompression", "lz4"): "yes",
+    ("rdbcompression", "lzf"): "yes",
     ("repl-diskless-load", "flushdb"): "disabled",
     ("repl-diskless-load", "flush-before-load"): "disabled",
 }

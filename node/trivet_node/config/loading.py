@@ -29,12 +29,11 @@ STANDARD_INPUT: Final = "-"
 _NESTED_INCLUDES_MAX: Final = 16
 _BLANKS: Final = " \t\r\n"
 _SECRET_LINE: Final = re.compile(r"^(cluster-secret(?!-required)[a-z-]*).+", re.IGNORECASE)
-# Directives of Redis that Trivet does not support, and the reasons.
-_UNSUPPORTED: Final = {
-    "loadmodule": "Trivet loads no modules",
-}
-# With fewer words Redis reports a wrong number of arguments.
-_WORDS_MIN: Final = {"loadmodule": 2}
+# The files of the modules for JSON and search of Redis and Valkey, such as rejson.so, libsearch.so, or
+# redisearch.Linux-x86_64.2.10.20.so. Trivet has their commands itself.
+_BUILT_IN_MODULE: Final = re.compile(
+    r"(lib)?(rejson|redisjson|redisearch|json|search|valkey-?json|valkey-?search)([.-].*)?\.(so|dylib)", re.IGNORECASE
+)
 # Settings of older versions. Redis 7.0 ignores them. (Redis: config.c deprecated_configs.)
 _FORMER: Final = frozenset(["list-max-ziplist-entries", "list-max-ziplist-value", "lua-replicate-commands"])
 
@@ -137,8 +136,19 @@ class _Loader:
             self._include(values[0])
         elif name == "rename-command" and len(values) == 2:
             self._rename(values[0], values[1])
+        elif name == "loadmodule" and values:
+            self._skip_module(os.path.basename(values[0]))
         else:
             self._ignore(name, values)
+
+    def _skip_module(self, file_name: str) -> None:
+        """Accept a module whose commands Trivet has. Raises SettingError for others, which clients would miss."""
+        if _BUILT_IN_MODULE.fullmatch(file_name) is None:
+            raise SettingError(
+                "Trivet loads no modules, and has only JSON and search built in. "
+                f"Remove this line if no client needs {file_name}"
+            )
+        self.ignored[f"loadmodule {file_name}"] = "JSON and search are built in"
 
     def _ignore(self, name: str, values: list[str]) -> None:
         """Accept an option of an older or a newer server. Raises SettingError for all others."""
@@ -198,8 +208,6 @@ class _Loader:
 
 
 def _directive_error(name: str, word_count: int) -> str:
-    if name in _UNSUPPORTED and word_count >= _WORDS_MIN[name]:
-        return _UNSUPPORTED[name]
     if name == "sentinel" and word_count > 1:
         return "sentinel directive while not in sentinel mode"
     return "Bad directive or wrong number of arguments"
