@@ -7,6 +7,7 @@ a cluster merges its own single part. No result depends on the order in which ke
     definitions    FT.CREATE and FT.ALTER. Imports nothing of the extra "search"
     catalog        the definitions and aliases that a node stores
     requests       what all requests have in common
+    turns          work that can pause for other clients
     parsers        the parser of each request
     views          what a request may see of the keyspace
     words          splits text into words and tags; stems

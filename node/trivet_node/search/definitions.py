@@ -123,6 +123,11 @@ class IndexDefinition:
         """Return an FT.CREATE, with the command's name, from which parse_create() makes the same definition."""
         return self._arguments[:]
 
+    def is_part_of(self, words: list[bytes]) -> bool:
+        """Return whether an FT.CREATE gives this definition, perhaps with further fields, as after FT.ALTER."""
+        size = len(self._arguments)
+        return words[:size] == self._arguments and (len(words) == size or words[size].upper() not in _FIELD_OPTIONS)
+
 
 def parse_create(arguments: list[bytes]) -> IndexDefinition:
     """Parse `FT.CREATE name ...`. Raises CommandError."""

@@ -124,6 +124,8 @@ class Index:
         self._score_reader: FieldReader | None = None
         if definition.score_field:
             self._score_reader = FieldReader(definition, definition.score_field)
+        # For each query that takes turns, by any number: the keys that have changed since its last turn.
+        self.watchers: dict[int, dict[bytes, None]] = {}
         self._slots: _Slots | None = _Slots() if by_slot else None
 
     def __len__(self) -> int:
@@ -138,6 +140,8 @@ class Index:
 
     def put(self, key: bytes, value: object) -> None:
         """Index the value of a key. If it has another type or an unfit field, or fails the FILTER, remove the key."""
+        for changed in self.watchers.values():
+            changed[key] = None
         if not (
             isinstance(value, JsonDocument) if self.definition.on_json else isinstance(value, (Hash, ExpiringHash))
         ):

@@ -72,14 +72,34 @@ class Matches:
         return proximity.distance([part.positions(document, words) for part in parts if document in part.found])
 
 
-def find_matches(index: Index, query: Query, view: View) -> Matches:
-    """Raises CommandError if the time is up, or if a pattern fits too many words."""
+def find_matches(index: Index, query: Query, view: View, within: BitMap | None = None) -> Matches:
+    """Search all documents, or only those `within`. Raises CommandError, for example if the time is up."""
     search = Search(index, view)
     root = _finder(search, query.root)
-    documents = index.visible(root.find(None), view)
+    documents = index.visible(root.find(within), view)
     if query.nearest is not None:
         documents = _nearest(search, query.nearest, documents)
     return Matches(search, query, root, documents)
+
+
+def needed_fields(query: Query) -> int:
+    """Return how many leading fields of the schema an index must have for a query."""
+    return max(_last_field(query.root), -1 if query.nearest is None else query.nearest.field.position) + 1
+
+
+def _last_field(node: Node) -> int:
+    """Return the highest position of a field that a node reads, or -1."""
+    positions: list[int] = [-1]
+    if isinstance(node, (tree.Word, tree.Words)):
+        positions.extend(node.positions)
+    elif isinstance(node, (tree.And, tree.Or)):
+        for child in node.children:
+            positions.append(_last_field(child))
+    elif isinstance(node, (tree.Not, tree.Maybe)):
+        positions.append(_last_field(node.child))
+    elif isinstance(node, (tree.Tags, tree.Range, tree.Circle, tree.Missing, tree.VectorRange)):
+        positions.append(node.field.position)
+    return max(positions)
 
 
 def distance_order(distance: float) -> float:

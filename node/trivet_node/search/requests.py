@@ -30,6 +30,8 @@ class Request(Generic[PartT, ResultT]):
     def __init__(self, timeout_ms: int | None = None) -> None:
         # None if the request has no TIMEOUT. 0 means no limit.
         self.timeout_ms: int | None = timeout_ms
+        # The request reads the indexes of only this many leading fields of the schema. None: of any field.
+        self.needed_fields: int | None = None
 
     def run_part(self, index: "Index", view: View) -> PartT:
         """Return what this shard contributes. It refers to nothing that later writes change."""

@@ -15,7 +15,7 @@ from trivet_node.search.arguments import shown
 from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.fields import FieldReader, all_fields, number_text
 from trivet_node.search.index import Index
-from trivet_node.search.matching import Matches, find_matches
+from trivet_node.search.matching import Matches, find_matches, needed_fields
 from trivet_node.search.query.options import BM25STD_NORM
 from trivet_node.search.query.parser import parse_query
 from trivet_node.search.query.tree import Query
@@ -57,6 +57,8 @@ class SearchRequest(Request[Page, Page]):
         order = statement.order
         if order is not None and order.reader is None and order.name not in self.query.distance_names:
             raise CommandError(b"Property `%s` not loaded nor in schema" % shown(order.name))
+        sorted_field = None if order is None else definition.field(order.name)
+        self.needed_fields = max(needed_fields(self.query), 0 if sorted_field is None else sorted_field.position + 1)
         self._outputs: list[_Output] = self._plan_outputs(definition) if statement.has_content else []
         self._is_normalized: bool = statement.with_scores and self.query.scorer == BM25STD_NORM
 

@@ -20,6 +20,7 @@ class TagValuesRequest(Request[list[bytes], list[bytes]]):
     def __init__(self, field: FieldDefinition) -> None:
         super().__init__()
         self._field = field
+        self.needed_fields = field.position + 1
 
     def run_part(self, index: Index, view: View) -> list[bytes]:
         terms = cast(TagIndex, index.columns[self._field.position].index).terms

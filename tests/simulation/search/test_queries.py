@@ -209,11 +209,11 @@ def slow_down(monkeypatch, node, each_s):
     """Let each question take so long on one node. Return the list of those that it works on."""
     answer, answered = answers.answer, []
 
-    def slow_answer(server, state, question):
+    def slow_answer(server, state, question, turns):
         if server is node.server:
             answered.append(question)
             server.drivers.process.sleep(each_s)
-        return answer(server, state, question)
+        return answer(server, state, question, turns)
 
     monkeypatch.setattr(answers, "answer", slow_answer)
     return answered

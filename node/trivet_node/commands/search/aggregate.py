@@ -1,20 +1,22 @@
 """FT.AGGREGATE and FT.CURSOR. search/aggregation/ does their work, and is loaded at first use."""
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from trivet_node.clients.client import Client
 from trivet_node.command import FINDS_KEYS, LOADING, READONLY, STALE, Command, container
 from trivet_node.commands.documentation import help_
 from trivet_node.search.arguments import parse_integer, shown
-from trivet_node.server.search.queries import run_query
+from trivet_node.search.catalog import INDEX
+from trivet_node.server.search import queries, upkeep
 from trivet_node.server.search.rights import rights_of
 from trivet_node.server.state import Server
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
-    from trivet_node.search.aggregation.cursors import Cursors
+    from trivet_node.search.aggregation.cursors import Cursors, MakeRows, Unread
 
-# Unread rows count as used memory. They may take at most this part of maxmemory, so that they cannot evict all keys.
+# Unread rows cause no evictions, so they come on top of maxmemory. They may take at most this part of it.
 _PARTS_OF_MAXMEMORY: Final = 4
 
 
@@ -22,25 +24,59 @@ def aggregate(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FT.AGGREGATE index query [step or option ...]."""
     owner = _owner(client, arguments[1])
 
-    def finish(request: Any, table: Any) -> None:
+    def finish(request: Any, answer: Any) -> None:
         if request.cursor is None:
-            request.write_reply(client.reply, table)
-        else:
-            _cursors(server).open(request.index_name, owner, table, request.cursor).write(client.reply)
+            client.reply.raw(answer)
+            return
+        make = _row_maker(server, client, answer, arguments, arguments[1])
+        assert make is not None, "the aggregation has just brought its index up to date"
+        _cursors(server).open(request.definition.name, owner, answer, request.cursor, make).write(client.reply)
 
-    run_query(server, client, [b"FT.AGGREGATE", *arguments[1:]], finish)
+    queries.run_query(server, client, [b"FT.AGGREGATE", *arguments[1:]], finish)
 
 
 def cursor_read(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FT.CURSOR READ index id [COUNT rows]."""
     cursor_id, count = _parse_id(arguments[3]), _parse_count(arguments[4:])
-    _cursors(server).read(cursor_id, _owner(client, arguments[2]), count).write(client.reply)
+    cursors = _cursors(server)
+    unread = cursors.unread_of(cursor_id, _owner(client, arguments[2]))
+    if unread.request is not None:
+        from trivet_node.search.aggregation.cursors import not_found  # noqa: PLC0415 (loaded at first use)
+
+        # A full synchronization can replace an index by another of the same name.
+        entry = server.search.catalog.find(INDEX, unread.request.definition.name)
+        if entry is None or not unread.request.definition.is_part_of(entry.words):
+            raise not_found(cursor_id)
+    make = _row_maker(server, client, unread, arguments, arguments[2])
+    if make is not None:
+        cursors.read(cursor_id, count, make).write(client.reply)
 
 
 def cursor_del(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FT.CURSOR DEL index id."""
     _cursors(server).delete(_parse_id(arguments[3]), _owner(client, arguments[2]))
     client.reply.ok()
+
+
+def _row_maker(
+    server: Server, client: Client, unread: "Unread", arguments: list[bytes], given_name: bytes
+) -> "MakeRows | None":
+    """Return None if the client must wait for the index. Its handler then runs again with `arguments`."""
+    from trivet_node.search.aggregation.cursors import unpack  # noqa: PLC0415 (loaded at first use)
+
+    request = unread.request
+    if request is None:
+        return unpack
+    live = upkeep.open_index(server, upkeep.resolve(server, b"FT.AGGREGATE", request.definition.name))
+    ready = queries.ready_index(server, client, live, request, arguments)
+    if ready is None:
+        return None
+    view = queries.view_of(server, request, ready, rights_of(client, [b"FT.AGGREGATE", given_name]))
+    return partial(_make_rows, server, partial(request.rows_of, ready.index, view))
+
+
+def _make_rows(server: Server, make: Any, keys: list[bytes]) -> Any:
+    return queries.guarded(server, partial(make, keys))
 
 
 def _parse_id(text: bytes) -> int:
@@ -86,6 +122,6 @@ COMMANDS: Final[tuple[Command, ...]] = (
         "ft.cursor",
         Command("ft.cursor|del", 4, cursor_del, READONLY, "read search"),
         Command("ft.cursor|help", 2, help_, LOADING | STALE, "search"),
-        Command("ft.cursor|read", -4, cursor_read, READONLY, "read search"),
+        Command("ft.cursor|read", -4, cursor_read, READONLY | FINDS_KEYS, "read search"),
     ),
 )

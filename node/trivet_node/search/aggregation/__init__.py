@@ -10,6 +10,7 @@ syntax.py       the command's arguments -> steps
 columns.py      which names a step may use, and which of them come from the document
 loading.py      reads those from a hash or a JSON document
 request.py      runs a plan in two halves: a part on each shard, and the rest where the parts meet
+current_rows.py the rows of a part that takes turns, while their documents change
 replies.py      rows as RESP2 and RESP3
 cursors.py      rows that wait for FT.CURSOR READ
 

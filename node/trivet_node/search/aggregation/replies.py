@@ -2,21 +2,21 @@
 
 from trivet_node.search.aggregation.steps import Table
 from trivet_node.search.aggregation.values import Fields, Selection, Value, to_text
+from trivet_node.search.turns import Work, finished, mapped_in_turns
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.replies import RESP2, ReplyBuffer
 
 
 def write_table(reply: ReplyBuffer, table: Table) -> None:
+    finished(write_in_turns(reply, table))
+
+
+def write_in_turns(reply: ReplyBuffer, table: Table) -> Work[None]:
     if reply.protocol == RESP2:
         reply.array(1 + len(table.rows))
         reply.integer(table.total)
-        for _, fields in table.rows:
-            write_fields(reply, fields)
-    else:
-        _write_map(reply, table)
-
-
-def _write_map(reply: ReplyBuffer, table: Table) -> None:
+        yield from mapped_in_turns(table.rows, lambda row: write_fields(reply, row[1]))
+        return
     reply.map(5)
     reply.simple(b"attributes")
     reply.array(0)
@@ -24,15 +24,18 @@ def _write_map(reply: ReplyBuffer, table: Table) -> None:
     reply.simple(b"STRING")
     reply.simple(b"results")
     reply.array(len(table.rows))
-    for _, fields in table.rows:
-        reply.map(2)
-        reply.simple(b"extra_attributes")
-        write_fields(reply, fields)
-        reply.simple(b"values")
-        reply.array(0)
+    yield from mapped_in_turns(table.rows, lambda row: _write_result(reply, row[1]))
     reply.simple(b"total_results")
     reply.integer(table.total)
     reply.simple(b"warning")
+    reply.array(0)
+
+
+def _write_result(reply: ReplyBuffer, fields: Fields) -> None:
+    reply.map(2)
+    reply.simple(b"extra_attributes")
+    write_fields(reply, fields)
+    reply.simple(b"values")
     reply.array(0)
 
 

@@ -5,6 +5,9 @@ SORTBY or LIMIT behind them, of which it keeps all rows that may survive. It loa
 need only afterwards, for the rows that are left. The merge runs that SORTBY or LIMIT again, and all later steps.
 
 After a KNN query, a shard runs no step, because only the merge knows which rows are among the k nearest.
+
+The methods that return Work do the same in turns (search/turns.py). Only a part reads documents, which can change
+between two turns: current_rows.py follows them. The merge has rows of its own.
 """
 
 from collections.abc import Callable
@@ -14,15 +17,18 @@ from typing import TYPE_CHECKING, Any, Final, final
 
 from trivet_node.search import parts
 from trivet_node.search.aggregation.columns import Columns
+from trivet_node.search.aggregation.current_rows import CurrentRows
+from trivet_node.search.aggregation.cursors import Unread, pack
 from trivet_node.search.aggregation.loading import Loader
-from trivet_node.search.aggregation.replies import write_table
-from trivet_node.search.aggregation.steps import ROW_BYTES, Arrange, Budget, Group, Row, Step, Table
+from trivet_node.search.aggregation.replies import write_in_turns, write_table
+from trivet_node.search.aggregation.steps import ROW_BYTES, Arrange, Budget, Filter, Group, Row, Step, Table
 from trivet_node.search.aggregation.syntax import Statement
-from trivet_node.search.aggregation.values import Fields, Selection, sort_key
+from trivet_node.search.aggregation.values import Selection, sort_key
 from trivet_node.search.definitions import IndexDefinition
-from trivet_node.search.matching import find_matches
+from trivet_node.search.matching import find_matches, needed_fields
 from trivet_node.search.query.parser import parse_query
 from trivet_node.search.requests import Request
+from trivet_node.search.turns import Work, finished, mapped_in_turns, sorted_in_turns
 from trivet_node.search.views import View
 from trivet_node.values.progress import sort_in_runs, with_progress
 from trivet_wire.errors import CommandError
@@ -32,6 +38,10 @@ if TYPE_CHECKING:
     from trivet_node.search.index import Index
 
 _SCORE: Final = b"__score"
+# A part makes this many rows in one piece.
+_FEW_ROWS: Final = 1000
+# If a SORTBY or LIMIT keeps more than one in this many documents, a part that takes turns loads all rows in full.
+_LATE_SHARE: Final = 4
 # Only GROUPBY draws random numbers, and no shard runs it.
 _NO_DRAWS: Final = Random(0)
 # A part has the total and the rows. Its only lists are those of split(), because no shard runs GROUPBY.
@@ -40,34 +50,136 @@ _PART: Final[Any] = tuple[int, list[tuple[bytes, dict[bytes, float | bytes | tup
 
 @final
 class AggregateRequest(Request[Table, Table]):
-    def __init__(self, definition: IndexDefinition, statement: Statement) -> None:
+    def __init__(self, definition: IndexDefinition, statement: Statement, size_bytes: int = 0) -> None:
         super().__init__(statement.options.timeout_ms)
-        self.index_name = definition.name
+        self.definition = definition
+        # That of the arguments, which a cursor may keep.
+        self._size_bytes = size_bytes
         # None without WITHCURSOR. The caller keeps the cursors.
         self.cursor = statement.cursor
         self._adds_scores = statement.adds_scores
         self._query = parse_query(definition, statement.query, statement.options)
-        columns = Columns(definition, self._query.distance_names + ([_SCORE] if self._adds_scores else []))
+        self.needed_fields = needed_fields(self._query)
+        self._dialect = statement.options.dialect
+        self._defers_rows = False
+        columns = self._columns = Columns(
+            definition, self._query.distance_names + ([_SCORE] if self._adds_scores else [])
+        )
         for step in statement.steps:
             columns.add(step)
         self._names = list(columns.names)
         self._part_steps, self._merge_steps = (
             _divide(columns.steps) if self._query.nearest is None else ([], columns.steps)
         )
-        self._early, self._late = _loaders(definition, statement.options.dialect, columns, self._part_steps)
+        self._early, self._late = self._loaders(columns.steps if columns.is_grouped else None)
+
+    def defer_rows(self) -> None:
+        """Let a cursor keep only keys, if each row comes from one document. rows_of() makes the rows later.
+
+        The steps up to the last FILTER, SORTBY or LIMIT still run now, because they decide on the keys and the total.
+        """
+        if self.cursor is None or self._columns.is_grouped or self._query.nearest is not None:
+            return
+        steps = self._columns.steps
+        count = max((at + 1 for at, step in enumerate(steps) if isinstance(step, Filter | Arrange)), default=0)
+        self._defers_rows = True
+        self._part_steps, self._merge_steps = _divide(steps[:count])
+        self._early, self._late = self._loaders(steps[:count])
+
+    def rows_of(self, index: "Index", view: View, keys: list[bytes]) -> list[Row]:
+        """Return the finished rows of those keys that match now, in the same order."""
+        budget = Budget(view.check_time)
+        found = dict(self._matching_rows(index, view, budget, keys))
+        loader = Loader(self.definition, self._dialect, self._columns.sources, self._columns.loads_all)
+        steps = [step for step in self._columns.steps if not isinstance(step, Arrange)]
+        table = Table([(key, found[key]) for key in keys if key in found], 0)
+        _load_and_run(table, loader, steps, view, budget)
+        return [self._in_order(row) for row in with_progress(table.rows)]
+
+    def _loaders(self, steps: list[Step] | None) -> tuple[Loader, Loader]:
+        """Return the loaders that run before and after the steps of a shard. With `steps`, only for what those read."""
+        sources = self._columns.sources
+        needed_early = {name for step in self._part_steps for name in step.names()}
+        needed = set(sources) if steps is None else {name for step in steps for name in step.names()}
+        early = {name: source for name, source in sources.items() if name in needed_early}
+        late = {name: source for name, source in sources.items() if name in needed and name not in early}
+        loads_all = self._columns.loads_all and steps is None
+        return (
+            Loader(self.definition, self._dialect, early, False),
+            Loader(self.definition, self._dialect, late, loads_all),
+        )
 
     def run_part(self, index: "Index", view: View) -> Table:
         budget = Budget(view.check_time)
-        rows = self._matching_rows(index, view, budget)
+        rows = sort_in_runs(self._matching_rows(index, view, budget, None), itemgetter(0))
         table = Table(rows, len(rows))
-        self._early.load(table.rows, view, budget)
-        for step in self._part_steps:
-            step.run(table, budget, _NO_DRAWS)
+        _load_and_run(table, self._early, self._part_steps, view, budget)
         self._late.load(table.rows, view, budget)
         return table
 
-    def _matching_rows(self, index: "Index", view: View, budget: Budget) -> list[Row]:
-        matches = find_matches(index, self._query, view)
+    def part_in_turns(self, index: "Index", view: View) -> Work[Table]:
+        """The caller must bring the index up to date before each turn."""
+        if self._query.nearest is not None or len(index) <= _FEW_ROWS:
+            return self.run_part(index, view)
+        budget = Budget(view.check_time)
+        row_steps = [step for step in self._part_steps if not isinstance(step, Arrange)]
+        arrange = next((step for step in self._part_steps if isinstance(step, Arrange)), None)
+        keeps_few = arrange is not None and arrange.limit <= max(_FEW_ROWS, len(index) // _LATE_SHARE)
+
+        def complete(rows: list[Row]) -> list[Row]:
+            table = Table(rows, len(rows))
+            _load_and_run(table, self._early, row_steps, view, budget)
+            if not keeps_few:
+                self._late.load(table.rows, view, budget)
+            return table.rows
+
+        current = CurrentRows(lambda keys: self._matching_rows(index, view, budget, keys), complete)
+        index.watchers[id(current)] = current.changed
+        try:
+            yield from current.make_all()
+            if arrange is not None and keeps_few:
+                rows = yield from current.first(arrange, budget, _NO_DRAWS)
+                self._late.load(rows, view, budget)
+                return Table(rows, len(current.rows))
+        finally:
+            del index.watchers[id(current)]
+        rows = yield from sorted_in_turns(list(current.rows.items()), itemgetter(0))
+        table = Table(rows, len(rows))
+        if arrange is not None:
+            yield from arrange.work(table, budget, _NO_DRAWS)
+        return table
+
+    def answer_alone(self, index: "Index", view: View, random: Random, protocol: int) -> Work[bytes | Unread]:
+        """Do the whole request on the only shard. Return the encoded reply, or the rows for a cursor."""
+        part = yield from self.part_in_turns(index, view)
+        return (yield from self._answer([part], view.check_time, random, protocol))
+
+    def answer_from(
+        self, encoded_parts: list[bytes], check_time: Callable[[], None], random: Random, protocol: int
+    ) -> Work[bytes | Unread]:
+        """Do the same as answer_alone() with the parts of all shards."""
+        decoded = []
+        for data in encoded_parts:
+            decoded.append(self.decode_part(data))
+            yield
+        return (yield from self._answer(decoded, check_time, random, protocol))
+
+    def _answer(
+        self, parts: list[Table], check_time: Callable[[], None], random: Random, protocol: int
+    ) -> Work[bytes | Unread]:
+        table = yield from self._merge_in_turns(parts, check_time, random)
+        if self._defers_rows:
+            return Unread([key for key, _ in table.rows], table.total, self, self._size_bytes)
+        if self.cursor is not None:
+            return Unread((yield from mapped_in_turns(table.rows, pack)), table.total)
+        reply = ReplyBuffer()
+        reply.protocol = protocol
+        yield from write_in_turns(reply, table)
+        return reply.take()
+
+    def _matching_rows(self, index: "Index", view: View, budget: Budget, keys: list[bytes] | None) -> list[Row]:
+        """Return a row for each match, or for each among `keys`, in any order."""
+        matches = find_matches(index, self._query, view, None if keys is None else index.documents_of(keys))
         budget.spend(0, len(matches) * ROW_BYTES)
         rows: list[Row] = [(key, {}) for key in with_progress(matches.keys())]
         for name in self._query.distance_names:
@@ -77,7 +189,7 @@ class AggregateRequest(Request[Table, Table]):
         if self._adds_scores:
             for (_, fields), score in zip(with_progress(rows), matches.scores(), strict=True):
                 fields[_SCORE] = score
-        return sort_in_runs(rows, itemgetter(0))
+        return rows
 
     def encode_part(self, part: Table) -> bytes:
         return parts.encode((part.total, part.rows))
@@ -89,24 +201,32 @@ class AggregateRequest(Request[Table, Table]):
         return Table(rows, total)
 
     def merge(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Table:
+        return finished(self._merge_in_turns(parts, check_time, random))
+
+    def _merge_in_turns(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Work[Table]:
         budget = Budget(check_time)
-        table = self._joined(parts)
+        table = yield from self._joined(parts)
         for step in self._merge_steps:
-            step.run(table, budget, random)
-        table.rows = [(key, self._in_order(fields)) for key, fields in with_progress(table.rows)]
+            yield from step.work(table, budget, random)
+        if not self._defers_rows:
+            table.rows = yield from mapped_in_turns(table.rows, self._in_order)
         return table
 
-    def _joined(self, parts: list[Table]) -> Table:
-        rows = sort_in_runs([row for part in parts for row in part.rows], itemgetter(0))
+    def _joined(self, parts: list[Table]) -> Work[Table]:
+        rows = [row for part in parts for row in part.rows]
+        # A single part is in the order of its keys, or of the SORTBY that the merge begins with.
+        if len(parts) > 1:
+            rows = yield from sorted_in_turns(rows, itemgetter(0))
         nearest = self._query.nearest
         if nearest is None:
             return Table(rows, sum(part.total for part in parts))
-        rows = sort_in_runs(rows, lambda row: sort_key(row[1].get(nearest.name)))[: nearest.count]
-        return Table(rows, len(rows))
+        rows = yield from sorted_in_turns(rows, lambda row: sort_key(row[1].get(nearest.name)))
+        return Table(rows[: nearest.count], min(len(rows), nearest.count))
 
-    def _in_order(self, fields: Fields) -> Fields:
-        """Return the named fields in the order in which the pipeline has named them, and then those of LOAD *."""
-        return {name: fields[name] for name in self._names if name in fields} | fields
+    def _in_order(self, row: Row) -> Row:
+        """Put the named fields in the order in which the pipeline has named them, before those of LOAD *."""
+        key, fields = row
+        return key, {name: fields[name] for name in self._names if name in fields} | fields
 
     def write_reply(self, reply: ReplyBuffer, result: Table) -> None:
         write_table(reply, result)
@@ -122,16 +242,12 @@ def _divide(steps: list[Step]) -> tuple[list[Step], list[Step]]:
     return steps, []
 
 
-def _loaders(definition: IndexDefinition, dialect: int, columns: Columns, steps: list[Step]) -> tuple[Loader, Loader]:
-    """Return the loaders that run before and after the steps of a shard. What GROUPBY would discard is not loaded."""
-    needed_early = {name for step in steps for name in step.names()}
-    needed = {name for step in columns.steps for name in step.names()} if columns.is_grouped else set(columns.sources)
-    early = {name: source for name, source in columns.sources.items() if name in needed_early}
-    late = {name: source for name, source in columns.sources.items() if name in needed and name not in early}
-    loads_all = columns.loads_all and not columns.is_grouped
-    return Loader(definition, dialect, early, False), Loader(definition, dialect, late, loads_all)
+def _load_and_run(table: Table, loader: Loader, steps: list[Step], view: View, budget: Budget) -> None:
+    loader.load(table.rows, view, budget)
+    for step in steps:
+        step.run(table, budget, _NO_DRAWS)
 
 
 def parse_aggregate(definition: IndexDefinition, arguments: list[bytes], default_dialect: int = 1) -> AggregateRequest:
     """Parse a whole FT.AGGREGATE. Raises CommandError."""
-    return AggregateRequest(definition, Statement(arguments, default_dialect))
+    return AggregateRequest(definition, Statement(arguments, default_dialect), sum(map(len, arguments)))

@@ -16,7 +16,8 @@ from typing import Final, TypeAlias, final
 from trivet_node.search.aggregation.expressions import Formula
 from trivet_node.search.aggregation.reducers import Reducer
 from trivet_node.search.aggregation.values import Fields, Value, identity, is_true, members, sort_key, value_bytes
-from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
+from trivet_node.search.turns import Work, finished, sorted_in_turns
+from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 
 # The key of the row's document, which is empty for a group, and the row's fields.
@@ -43,6 +44,7 @@ class Budget:
         self._limit_bytes = memory_bytes
         self._spent_bytes = 0
         self._work = 0
+        self._has_ended_piece = False
 
     def spend(self, work: int, size_bytes: int = 0) -> None:
         """Raises CommandError if the time or the memory is used up."""
@@ -55,8 +57,14 @@ class Budget:
 
     def check_time(self) -> None:
         self._work = 0
+        self._has_ended_piece = True
         PROGRESS.report()
         self._check_time()
+
+    def ends_piece(self) -> bool:
+        """Return True about once in a millisecond of work. A step then yields."""
+        has_ended, self._has_ended_piece = self._has_ended_piece, False
+        return has_ended
 
     def spend_on(self, formula: Formula, fields: Fields) -> None:
         """Pay for an evaluation before it begins, because nothing interrupts it."""
@@ -79,8 +87,12 @@ class Step(ABC):
         """Return the properties that the step reads."""
 
     @abstractmethod
-    def run(self, table: Table, budget: Budget, random: Random) -> None:
+    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         """Raises CommandError."""
+
+    def run(self, table: Table, budget: Budget, random: Random) -> None:
+        """Do all the work without a pause."""
+        finished(self.work(table, budget, random))
 
 
 @dataclass
@@ -91,11 +103,13 @@ class Apply(Step):
     def names(self) -> list[bytes]:
         return self.formula.names
 
-    def run(self, table: Table, budget: Budget, random: Random) -> None:
+    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         for _, fields in table.rows:
             budget.spend_on(self.formula, fields)
             value = fields[self.alias] = self.formula.root.result(fields)
             budget.spend(0, value_bytes(value))
+            if budget.ends_piece():
+                yield
 
 
 @dataclass
@@ -105,12 +119,14 @@ class Filter(Step):
     def names(self) -> list[bytes]:
         return self.formula.names
 
-    def run(self, table: Table, budget: Budget, random: Random) -> None:
+    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         kept = []
         for row in table.rows:
             budget.spend_on(self.formula, row[1])
             if is_true(self.formula.root.evaluate(row[1])):
                 kept.append(row)
+            if budget.ends_piece():
+                yield
         table.total -= len(table.rows) - len(kept)
         table.rows = kept
 
@@ -125,10 +141,13 @@ class Rename(Step):
     def names(self) -> list[bytes]:
         return [self.old]
 
-    def run(self, table: Table, budget: Budget, random: Random) -> None:
-        for _, fields in with_progress(table.rows):
+    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
+        for _, fields in table.rows:
             if self.old in fields:
                 fields[self.new] = fields.pop(self.old)
+            budget.spend(1)
+            if budget.ends_piece():
+                yield
 
 
 @dataclass
@@ -150,20 +169,21 @@ class Arrange(Step):
         """Return the step that keeps all rows of one shard that this step may keep of all shards."""
         return Arrange(self.order, 0, self.offset + self.limit)
 
-    def run(self, table: Table, budget: Budget, random: Random) -> None:
+    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         rows = table.rows
         if self.order and self.limit:
-            rows = sort_in_runs(rows, itemgetter(0), reverse=self.order[-1][1])
+            rows = yield from sorted_in_turns(rows, itemgetter(0), reverse=self.order[-1][1])
             for name, descending in reversed(self.order):
                 budget.spend(len(rows))
-                rows = _sorted_by(rows, name, descending)
+                rows = yield from _sorted_by(rows, name, descending)
         table.rows = rows[self.offset : self.offset + self.limit]
 
 
-def _sorted_by(rows: list[Row], name: bytes, descending: bool) -> list[Row]:
+def _sorted_by(rows: list[Row], name: bytes, descending: bool) -> Work[list[Row]]:
     having = [row for row in rows if name in row[1]]
-    lacking = [row for row in rows if name not in row[1]]
-    return sort_in_runs(having, lambda row: sort_key(row[1][name]), descending) + lacking
+    yield
+    lacking = [row for row in rows if name not in row[1]] if len(having) < len(rows) else []
+    return (yield from sorted_in_turns(having, lambda row: sort_key(row[1][name]), descending)) + lacking
 
 
 @dataclass
@@ -176,17 +196,22 @@ class Group(Step):
     def names(self) -> list[bytes]:
         return self.properties + [name for reducer in self.reducers for name in reducer.names]
 
-    def run(self, table: Table, budget: Budget, random: Random) -> None:
+    def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         rows: list[Row] = []
-        for values, group in self._groups(table.rows, budget):
+        for values, group in (yield from self._groups(table.rows, budget)):
             fields: Fields = dict(zip(self.properties, values, strict=True))
             for reducer in self.reducers:
                 value = fields[reducer.alias] = reducer.reduce(group, random)
                 budget.spend(1 + len(group), value_bytes(value))
+                if budget.ends_piece():
+                    yield
             rows.append((b"", fields))
+            budget.spend(1)
+            if budget.ends_piece():
+                yield
         table.rows, table.total = rows, len(rows)
 
-    def _groups(self, rows: list[Row], budget: Budget) -> Iterable[tuple[tuple[Value, ...], list[Fields]]]:
+    def _groups(self, rows: list[Row], budget: Budget) -> Work[Iterable[tuple[tuple[Value, ...], list[Fields]]]]:
         groups: dict[object, tuple[tuple[Value, ...], list[Fields]]] = {}
         for _, fields in rows:
             for values in _combinations(tuple(map(fields.get, self.properties))):
@@ -197,6 +222,8 @@ class Group(Step):
                     groups[key] = (values, [])
                 groups[key][1].append(fields)
                 budget.spend(1 + len(values), 8)
+                if budget.ends_piece():
+                    yield
         return groups.values()
 
 

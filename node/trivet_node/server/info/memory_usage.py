@@ -51,7 +51,8 @@ class MemoryOverview:
         self.receipts: int = server.sessions.memory_bytes()
         self.imports: int = staged_bytes(server)
         self.unfreed: int = server.keyspace.lazyfree.pending_bytes() + server.search.unfreed_bytes
-        self.search: int = server.search.memory_bytes()
+        self.cursors: int = server.search.cursor_bytes()
+        self.search: int = int(server.search.memory_bytes()) + self.cursors
         self.snapshot_copies: int = sum([int(snapshot.view.held_bytes) for snapshot in server.keyspace.snapshots])
         self.scripts: int = server.scripts.script_bytes()
         self.libraries: int = server.scripts.library_bytes()
@@ -76,7 +77,8 @@ class MemoryOverview:
 
     def exempt(self) -> int:
         """Return the part of `used` that causes no evictions."""
-        return self.held_for_replicas + self.replica_clients + self.imports + self.unfreed + self.snapshot_copies
+        old_values = self.unfreed + self.snapshot_copies
+        return self.held_for_replicas + self.replica_clients + self.imports + old_values + self.cursors
 
     def fragmentation_bytes(self) -> int:
         """Return the resident memory that is neither used nor the interpreter's."""

@@ -2,6 +2,9 @@
 
 A write only notes its key (keyspace/changed_keys.py). The key is indexed before the next query or eviction, in the next
 tick, or when too many keys wait. If the whole table is replaced, all indexes are dropped and built again.
+
+FT.ALTER builds a new index. Until that is complete, the old one stays as its `previous`, also follows the keys, and
+serves the queries that need no new field. Its memory counts like that of a dropped index, so it causes no evictions.
 """
 
 from itertools import islice
@@ -38,11 +41,34 @@ class Indexes(KeyFollower):
         self.live[live.entry.name] = live
         self._follow_prefixes()
 
+    def succeed(self, live: LiveIndex) -> None:
+        """Replace the index of the same name, which has only some of the fields of `live`."""
+        old = self.live[live.entry.name]
+        if old.previous is None:
+            live.previous, live.previous_bytes = old, int(old.used_bytes())
+            self._state.unfreed_bytes += live.previous_bytes
+        else:
+            live.previous, live.previous_bytes = old.previous, old.previous_bytes
+            old.previous = None
+            self._discard(old)
+        self.add(live)
+
     def drop(self, name: bytes) -> None:
         """Remove an index. Its memory is freed in steps. If the catalog still has it, it is built again."""
         live = self.live.pop(name)
         self._follow_prefixes()
         self._state.followed_generation = -1
+        self._discard_previous(live)
+        self._discard(live)
+
+    def _discard_previous(self, live: LiveIndex) -> None:
+        previous = live.previous
+        if previous is not None:
+            live.previous = None
+            self._state.unfreed_bytes -= live.previous_bytes
+            self._discard(previous)
+
+    def _discard(self, live: LiveIndex) -> None:
         self._database.keyspace.lazyfree.discard_parts(live.expiry_times.part_lists(), 0)
         self._dropped.append((live.index, live.index.used_bytes()))
         self._state.unfreed_bytes += self._dropped[-1][1]
@@ -124,6 +150,8 @@ class Indexes(KeyFollower):
         if key is not None and key in self._changed.keys:
             self._take_key(key)
         live.build_one()
+        if live.previous is not None and live.is_built():
+            self._discard_previous(live)
 
     def _take(self, count: int) -> None:
         keys = self._changed.keys
@@ -139,11 +167,15 @@ class Indexes(KeyFollower):
         for live in self.live.values():
             if live.definition.covers(key):
                 live.refresh(key, has_new_value)
+                if live.previous is not None:
+                    live.previous.refresh(key, has_new_value)
 
     def _queue_moved(self) -> None:
         keys = [key_of(entry) for entry in self._changed.moved.pop()]
         for live in self.live.values():
             live.enqueue(keys)
+            if live.previous is not None:
+                live.previous.enqueue(keys)
 
     def _free_some(self) -> None:
         index, size_bytes = self._dropped[0]

@@ -40,6 +40,9 @@ class LiveIndex:
         self.entry: Entry = entry
         self.definition: IndexDefinition = definition
         self.index: Index = Index(definition, database.keyspace.by_slot)
+        # Until the first build has ended: the index from before FT.ALTER, and its memory at that time.
+        self.previous: LiveIndex | None = None
+        self.previous_bytes: int = 0
         # The number of queries, for FT.INFO.
         self.uses: int = 0
         # An internal error has left the index incomplete.

@@ -21,7 +21,7 @@ class SearchState:
         self.indexes: Indexes | None = None
         # The generation of the catalog that they have followed last. -1: some are missing.
         self.followed_generation: int = 0
-        # The memory of the indexes, which Indexes keeps current, and that of dropped ones, which wait to be freed.
+        # The memory of the indexes, which Indexes keeps current, and that of dropped or replaced ones.
         self.index_bytes: i64 = 0
         self.unfreed_bytes: i64 = 0
         # A replica has continued the stream, and may lack entries.
@@ -35,8 +35,11 @@ class SearchState:
 
     def memory_bytes(self) -> i64:
         """Return the memory that maxmemory limits."""
-        cursor_bytes: i64 = 0 if self.cursors is None else self.cursors.used_bytes
-        return self.index_bytes + self.catalog.size_bytes + cursor_bytes
+        return self.index_bytes + self.catalog.size_bytes
+
+    def cursor_bytes(self) -> int:
+        """Return the memory of unread rows. It causes no evictions: reading documents must not cost any of them."""
+        return 0 if self.cursors is None else self.cursors.used_bytes
 
     def expire_cursors(self, now_ms: int) -> None:
         if self.cursors is not None:

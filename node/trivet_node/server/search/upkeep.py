@@ -40,7 +40,7 @@ def resolve(server: Server, command: bytes, name: bytes) -> Entry:
     entry = server.search.catalog.resolve(name)
     if entry is not None:
         return entry
-    if command in (b"FT.SEARCH", b"FT.AGGREGATE"):
+    if command in (b"FT.SEARCH", b"FT.AGGREGATE", b"FT.HYBRID"):
         raise CommandError(b"No such index " + name[:_SHOWN_BYTES])
     raise CommandError(b"Unknown Index name" if command.startswith(b"FT.DROP") else b"Unknown index name")
 

@@ -3,9 +3,11 @@
 The client is blocked while the ticks build the index. Then its command is admitted and run again, because the node's
 role, the user's rights or the index may have changed meanwhile. A transaction or a script cannot wait: its command
 finishes the build itself. Both end with an error at their time limit.
+
+A long aggregation waits in the same way between its turns: each tick runs its command again, which continues the work.
 """
 
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import i64
 
@@ -24,7 +26,10 @@ from trivet_node.server.state import CHECK_LOADING, Server
 from trivet_node.values.progress import PROGRESS
 
 if TYPE_CHECKING:
+    from trivet_node.search.turns import Turns
     from trivet_node.server.search.live import LiveIndex
+
+TIMED_OUT: Final = b"Timeout limit was reached"
 
 
 @final
@@ -37,9 +42,12 @@ class IndexWait(Wait):
         self.name: bytes = name
         # Whether the command, run again, has found that it must still wait.
         self.continues: bool = False
+        # The unfinished work of a long aggregation, and whether it waits for nothing but its next turn.
+        self.turns: Turns | None = None
+        self.is_between_turns: bool = False
 
     def time_out(self) -> None:
-        error = _still_building(self.server, self.name)
+        error = TIMED_OUT if self.is_between_turns else _still_building(self.server, self.name)
         self.client.reply.error(error)
         self.server.stats.count_error(error)
 
@@ -63,17 +71,32 @@ def is_ready(server: Server, client: Client, live: "LiveIndex", arguments: list[
     return True
 
 
-def _block(server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int) -> None:
+def turns_of(server: Server, client: Client) -> "Turns | None":
+    """Return the work that the client's command has begun in an earlier turn."""
+    wait = server.blocking.wait_of(client.id)
+    return wait.turns if isinstance(wait, IndexWait) else None
+
+
+def wait_for_turn(
+    server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int, *, turns: "Turns"
+) -> None:
+    """Block the client. The next tick runs its handler again."""
+    wait = _block(server, client, name, arguments, timeout_ms)
+    wait.turns, wait.is_between_turns = turns, True
+
+
+def _block(server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int) -> IndexWait:
     """Let the client wait. If it has waited before for the same command, its time limit stays."""
     wait = server.blocking.wait_of(client.id)
     if isinstance(wait, IndexWait):
-        wait.name, wait.continues = name, True
-        return
+        wait.name, wait.continues, wait.is_between_turns = name, True, False
+        return wait
     timeout_at_ms = FOREVER if timeout_ms == 0 else int(server.keyspace.now_ms) + timeout_ms
-    wait = IndexWait(server, client, timeout_at_ms, name)
-    wait.arguments = arguments
-    server.blocking.block(wait)
+    new_wait = IndexWait(server, client, timeout_at_ms, name)
+    new_wait.arguments = arguments
+    server.blocking.block(new_wait)
     server.search.has_waits = True
+    return new_wait
 
 
 def tick(server: Server) -> bool:
@@ -93,7 +116,7 @@ def tick(server: Server) -> bool:
 def _is_due(server: Server, wait: IndexWait) -> bool:
     indexes = server.search.indexes
     live = None if indexes is None else indexes.live.get(wait.name)
-    return live is None or upkeep.is_complete(server, live)
+    return live is None or wait.is_between_turns or upkeep.is_complete(server, live)
 
 
 def _try_again(server: Server, wait: IndexWait) -> bool:
@@ -123,8 +146,15 @@ def _try_again(server: Server, wait: IndexWait) -> bool:
             client.numbering.written = client.numbering.number
     elif successor is not None:
         successor.skips_reply, successor.arguments = wait.skips_reply, wait.arguments
+    if wait.continues and wait.is_between_turns:
+        _count_turn(wait, command, stopwatch.finish(begin_us))
     _end_request(server, client)
     return wait.continues
+
+
+def _count_turn(wait: IndexWait, command: Command, duration_us: i64) -> None:
+    wait.duration_us += duration_us
+    command.microseconds += duration_us
 
 
 def _run(server: Server, wait: IndexWait, command: Command, refused: bytes | None) -> None:

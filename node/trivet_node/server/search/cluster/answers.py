@@ -2,10 +2,13 @@
 
 It answers for a slot only if it would run a GET on that slot now, and changes something only if it would run a write.
 Otherwise the answer is Later: nothing waits here. The caller lets each answer pass the same checks as a reply.
+
+A long aggregation has no answer after one turn. The caller then asks again, so all checks are repeated for each turn.
 """
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
 from trivet_node.clients.pause import NOTHING, WRITES
 from trivet_node.cluster.nodes import NEVER
@@ -14,6 +17,7 @@ from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
 from trivet_node.keyspace.slot_migration import keys_in_slot
 from trivet_node.search.catalog import Entry, decode_entries, encode_entries
+from trivet_node.search.turns import Turns
 from trivet_node.server.connections.admission import refused_write
 from trivet_node.server.search import deletion, queries, upkeep
 from trivet_node.server.search.changes import deletes_documents, plan_change, require_access
@@ -73,12 +77,15 @@ def hindrance(server: Server, state: ClusterState, is_write: bool) -> Later | No
     return None if refused is None else Later(b"refuses writes with " + refused.partition(b" ")[0])
 
 
-def answer(server: Server, state: ClusterState, question: Question) -> Answer:
-    """Do what a question asks for. There must be no hindrance(). The caller propagates the effects."""
+def answer(server: Server, state: ClusterState, question: Question, turns: Turns) -> Answer | None:
+    """Do what a question asks for. There must be no hindrance(). The caller propagates the effects.
+
+    None means that the caller must ask again, with the same `turns`.
+    """
     catalog = server.search.catalog
     try:
         if isinstance(question, ShardRequest):
-            return _run_shard_request(server, state, question)
+            return _run_shard_request(server, state, question, turns)
         if isinstance(question, Confirm):
             return Same() if question.table_version == _table_version(server, state) else Later(b"is moving slots")
         if isinstance(question, Compare):
@@ -110,7 +117,7 @@ def _decide(server: Server, question: Decide) -> Answer:
     return Entries(encode_entries(entries))
 
 
-def _run_shard_request(server: Server, state: ClusterState, shard_request: ShardRequest) -> Answer:
+def _run_shard_request(server: Server, state: ClusterState, shard_request: ShardRequest, turns: Turns) -> Answer | None:
     entry = server.search.catalog.resolve(shard_request.arguments[1])
     response = _choose_slots(server, state, shard_request)._replace(version=version_of(entry))
     if not response.slots:
@@ -121,7 +128,7 @@ def _run_shard_request(server: Server, state: ClusterState, shard_request: Shard
         live = upkeep.open_index(server, upkeep.resolve(server, shard_request.arguments[0], shard_request.arguments[1]))
         if deletes_documents(shard_request.arguments):
             return _delete(server, state, live, shard_request, response)
-        return _query(server, state, live, shard_request, response)
+        return _query(server, state, live, shard_request, response, turns=turns)
     except CommandError as error:
         return response._replace(error=error.text)
 
@@ -160,17 +167,33 @@ def _table_version(server: Server, state: ClusterState) -> bytes:
 
 
 def _query(
-    server: Server, state: ClusterState, live: "LiveIndex", shard_request: ShardRequest, response: ShardResponse
-) -> Answer:
-    request = queries.parse_query(server, live.definition, shard_request.arguments, shard_request.dialect)
+    server: Server,
+    state: ClusterState,
+    live: "LiveIndex",
+    shard_request: ShardRequest,
+    response: ShardResponse,
+    *,
+    turns: Turns,
+) -> Answer | None:
+    request: Any = queries.parse_query(server, live.definition, shard_request.arguments, shard_request.dialect)
     if request.timeout_ms is None:
         request.timeout_ms = shard_request.timeout_ms
     is_info = shard_request.arguments[0] == b"FT.INFO"
-    if not upkeep.catch_up(server, live) and not is_info:
-        return _BUILDING
-    live.uses += shard_request.role == AS_OWNER
+    serving = upkeep.serving_index(server, live, request.needed_fields)
+    if not upkeep.catch_up(server, serving) and not is_info:
+        return None if turns.has_begun() else _BUILDING
+    live.uses += shard_request.role == AS_OWNER and not turns.has_begun()
     slots = slot_flags(response.slots)
-    part = queries.run_local_part(server, request, live, shard_request.rights, slots=slots, hidden=shard_request.hidden)
+    view = queries.view_of(server, request, serving, shard_request.rights, slots=slots, hidden=shard_request.hidden)
+    if shard_request.arguments[0] == b"FT.AGGREGATE":
+        # The part of a source must be of the same moment as the keys that it names, so it takes no turns.
+        turn_us = queries.TURN_US if shard_request.role == AS_OWNER and queries.is_large(serving) else 0
+        begin = partial(request.part_in_turns, serving.index, view)
+        if not queries.take_turn(server, turns, (serving, response.slots), begin, turn_us):
+            return None
+        part = turns.result
+    else:
+        part = queries.run_local_part(server, request, serving, view)
     if is_info and shard_request.role != AS_OWNER:
         # The other figures are those of the whole index, which this node gives as an owner.
         part.counts = Counter(documents=part.counts["documents"])

@@ -7,6 +7,7 @@ The catalog of this node decides nothing: it may be a replica that lags.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from trivet_node.clients.client import Client
@@ -54,19 +55,29 @@ def start_query(server: Server, client: Client, arguments: list[bytes], merge: M
     request = _parse_known(server, shard_request)
     timeout_ms = shard_request.timeout_ms if request is None or request.timeout_ms is None else request.timeout_ms
 
-    def reply(job: Job) -> None:
+    turns = queries.new_turns(server)
+
+    def reply(job: Job) -> bool:
         answers: list[ShardResponse] = _result_of(job)
         definition = answers[0].definition
-        parsed = (
+        parsed: Any = (
             request
             if request is not None and definition is None
             else _parse(server, definition or words, shard_request)
         )
+        if arguments[0] == b"FT.AGGREGATE":
+            encoded, check_time = [answer.part for answer in answers], queries.time_check(server, parsed)
+            begin = partial(parsed.answer_from, encoded, check_time, server.random, client.reply.protocol)
+            if not queries.take_turn(server, turns, None, begin, queries.TURN_US):
+                return False
+            finish(parsed, turns.result)
+            return True
         result = merge(parsed, [parsed.decode_part(answer.part) for answer in answers])
         if arguments[0] == b"FT.INFO":
             _add_progress(result, answers)
             result.cursors = server.search.cursor_count((definition or words)[1])
         finish(parsed, result)
+        return True
 
     limits = Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED
     plan = plans.fan_out(state, catalog, shard_request._replace(queue_limit_ms=limits.answer_ms - _TRANSFER_MS // 2))
@@ -82,13 +93,14 @@ def start_change(server: Server, client: Client, arguments: list[bytes]) -> None
     if change is None:
         change = plans.Change(server.drivers.process.random_bytes(_CHANGE_ID_BYTES).hex().encode(), arguments)
 
-    def reply(job: Job) -> None:
+    def reply(job: Job) -> bool:
         if isinstance(job.error, OutOfTime) and change.has_begun:
             coordinator.keep_unsettled(change)
             text = b"ERR Only some shards may have the change, because %b. Send the command again"
             raise CommandError(text % job.error.text)
         _result_of(job)
         client.reply.ok()
+        return True
 
     if client.numbering is not None:
         # Other shards act before this node could store a receipt. After a break, the request "may have run" (rule X7).

@@ -10,6 +10,7 @@ message does. This holds for the answers of a node to itself, too. `now_ms` is t
 
 Answers are read at once, and questions wait in a queue. A query that has waited for too long is refused without work.
 Otherwise an overloaded node would only work for coordinators that have given up, and their retries would add to that.
+A long aggregation returns to the end of the queue after each turn. Its merge takes turns in a queue of its own.
 """
 
 from collections.abc import Iterator
@@ -21,6 +22,7 @@ from trivet_node.cluster import messages, search_transport, versions
 from trivet_node.cluster.nodes import NEVER
 from trivet_node.cluster.state import ANNOUNCE_SOON, ClusterState
 from trivet_node.command import CommandError
+from trivet_node.search.turns import Turns
 from trivet_node.server import cluster
 from trivet_node.server.checks import end_frozen_view
 from trivet_node.server.connections import pause
@@ -39,7 +41,8 @@ from trivet_node.server.search.cluster.messages import (
     encode,
 )
 from trivet_node.server.search.cluster.state import Coordinator, QueuedQuestion, ShardsWait, coordinator_of
-from trivet_node.server.search.queries import TIMED_OUT
+from trivet_node.server.search.queries import new_turns
+from trivet_node.server.search.waiting import TIMED_OUT
 from trivet_node.server.state import CHECK_LOADING, Server
 
 # After this time, further questions wait until the clients have had their turn.
@@ -60,7 +63,7 @@ def work(server: Server, state: ClusterState, now_ms: int) -> None:
     _update_digest(server, state, coordinator, announces=True)
     while state.search.inbox:
         _read_message(server, coordinator, *state.search.inbox.popleft(), now_ms)
-    while coordinator.questions:
+    for _ in range(len(coordinator.questions)):
         _answer_oldest(server, state, coordinator, now_ms)
         if clock.lap_us() >= end_us:
             break
@@ -71,6 +74,8 @@ def work(server: Server, state: ClusterState, now_ms: int) -> None:
         if wait.change is None and not _is_waiting(server, wait):
             coordinator.jobs.cancel(job)
             del coordinator.waits[job]
+    if coordinator.merges:
+        _finish(server, *coordinator.merges.popleft())
     for job in coordinator.jobs.advance(state, now_ms):
         if job is coordinator.pull:
             coordinator.pull = None
@@ -87,7 +92,7 @@ def send(server: Server, state: ClusterState) -> None:
 def next_deadline(server: Server, state: ClusterState) -> int:
     """Return a monotonic time, 0 for "at once", or NEVER."""
     coordinator = coordinator_of(server)
-    if state.search.inbox or coordinator.questions or search_transport.can_send(state):
+    if state.search.inbox or coordinator.questions or coordinator.merges or search_transport.can_send(state):
         return 0
     if coordinator.announced_generation != server.search.catalog.generation and server.role.is_primary:
         return 0
@@ -130,18 +135,22 @@ def _read_message(server: Server, coordinator: Coordinator, link: int, data: byt
     if isinstance(message, Answer):
         coordinator.jobs.receive(link, number, message)
     else:
-        coordinator.questions.append(QueuedQuestion(link, number, message, now_ms))
+        coordinator.questions.append(QueuedQuestion(link, number, message, now_ms, new_turns(server)))
 
 
 def _answer_oldest(server: Server, state: ClusterState, coordinator: Coordinator, now_ms: int) -> None:
-    link, number, question, arrived_ms = coordinator.questions.popleft()
+    queued = coordinator.questions.popleft()
+    link, number, question, arrived_ms, turns = queued
     if link != search_transport.OWN_LINK and link not in state.links:
         return
     if isinstance(question, ShardRequest) and 0 < question.queue_limit_ms < now_ms - arrived_ms:
         error = b"%b: %b" % (TIMED_OUT, about(state.myself, b"has too many queries to run"))
         search_transport.enqueue(state, link, encode(number, Refused(error)))
         return
-    answer = _answer(server, state, link, question)
+    answer = _answer(server, state, link, question, turns)
+    if answer is None:
+        coordinator.questions.append(queued)
+        return
     # The coordinator sends the same entries to the other primaries.
     _update_digest(server, state, coordinator, announces=not isinstance(question, Store))
     if isinstance(answer, Later):
@@ -150,7 +159,7 @@ def _answer_oldest(server: Server, state: ClusterState, coordinator: Coordinator
         cluster.enqueue_answer(server, link, encode(number, answer))
 
 
-def _answer(server: Server, state: ClusterState, link: int, question: Question) -> Answer:
+def _answer(server: Server, state: ClusterState, link: int, question: Question, turns: Turns) -> Answer | None:
     if search_transport.waiting_bytes(state, link) > _WAITING_MAX_BYTES:
         return Later(b"has too many answers that wait for the network")
     try:
@@ -158,7 +167,7 @@ def _answer(server: Server, state: ClusterState, link: int, question: Question) 
         if later := _hindrance(server, state, is_write):
             return later
         with _as_command(server):
-            answer = answers.answer(server, state, question)
+            answer = answers.answer(server, state, question, turns)
             # A replica may have replaced this node during long work.
             is_replaced = is_write and cluster.lost_slots(server)
     except Exception:
@@ -208,6 +217,9 @@ def _finish(server: Server, wait: ShardsWait, job: Job) -> None:
     with _as_command(server):
         error = _append_reply(server, wait, job)
         server.caller = None
+    if error is None:
+        coordinator_of(server).merges.append((wait, job))
+        return
     if error:
         client.reply.truncate(size)
         client.reply.error(error)
@@ -228,13 +240,12 @@ def _end_change(server: Server, client: Client) -> None:
         client.numbering.is_waiting = False
 
 
-def _append_reply(server: Server, wait: ShardsWait, job: Job) -> bytes:
-    """Return the error that must replace the reply; empty if there is none."""
+def _append_reply(server: Server, wait: ShardsWait, job: Job) -> bytes | None:
+    """Return the error that must replace the reply, empty if there is none, or None if the merge is unfinished."""
     try:
-        wait.finish(job)
+        return b"" if wait.finish(job) else None
     except CommandError as error:
         return error.text
     except Exception:
         server.log.exception("Failed to merge the answers of the shards")
         return _INTERNAL_ERROR
-    return b""

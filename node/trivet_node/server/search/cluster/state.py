@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from trivet_node.clients.blocking import FOREVER, Wait
 from trivet_node.clients.client import Client
+from trivet_node.search.turns import Turns
 from trivet_node.server.search.cluster.jobs import Job, Jobs
 from trivet_node.server.search.cluster.messages import Question
 from trivet_node.server.search.cluster.plans import Change
@@ -15,9 +16,12 @@ _UNSETTLED_MAX: Final = 100
 
 
 class ShardsWait(Wait):
-    """A client that waits for a job, which has its own time limits. `finish` appends the reply or raises its error."""
+    """A client that waits for a job, which has its own time limits.
 
-    def __init__(self, client: Client, finish: Callable[[Job], None], change: Change | None) -> None:
+    `finish` appends the reply and returns True, or raises its error. If it returns False, it needs a further turn.
+    """
+
+    def __init__(self, client: Client, finish: Callable[[Job], bool], change: Change | None) -> None:
         super().__init__(client, FOREVER)
         self.can_be_unblocked = False
         self.finish = finish
@@ -31,6 +35,8 @@ class QueuedQuestion(NamedTuple):
     question: Question
     # Monotonic time.
     arrived_ms: int
+    # The work that a long aggregation has done so far.
+    turns: Turns
 
 
 class Coordinator:
@@ -38,6 +44,8 @@ class Coordinator:
         self.questions: deque[QueuedQuestion] = deque()
         self.jobs = Jobs()
         self.waits: dict[Job, ShardsWait] = {}
+        # The jobs that have ended, and whose results are still being merged.
+        self.merges: deque[tuple[ShardsWait, Job]] = deque()
         # The job that takes entries from another primary.
         self.pull: Job | None = None
         # The generation of the catalog whose digest the heartbeats have.

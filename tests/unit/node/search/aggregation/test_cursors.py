@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.indexed_node import MANY, fill, settle
 from tests.support.node import TestNode
 from trivet_node.search.aggregation.cursors import MAX_CURSORS_OF_AN_INDEX, MAX_IDLE_MS
 
@@ -21,14 +22,64 @@ def numbers(batch: list) -> list[int]:
     return [int(row[1]) for row in batch[1:]]
 
 
-def test_batches_show_the_data_of_the_first_request_and_keep_the_last_count(node):
-    first, cursor = node.run(f"{QUERY} COUNT 1")
-    node.run("DEL number:3")
-    node.run("HSET number:4 n 40")
-    replies = [node.run(f"FT.CURSOR READ numbers {cursor}{count}") for count in ("", " COUNT 2", "", "")]
-    assert [numbers(first)] + [numbers(batch) for batch, _ in replies] == [[0], [1], [2, 3], [4, 5], [6]]
-    assert [(batch[0], following) for batch, following in replies] == [(7, cursor)] * 3 + [(7, 0)]
+def read_all(node: TestNode, line: str) -> list:
+    """Return the total and the rows of all batches."""
+    (total, *rows), cursor = node.run(line)
+    while cursor:
+        batch, cursor = node.run(f"FT.CURSOR READ numbers {cursor}")
+        assert batch[0] == total
+        rows += batch[1:]
+    return [total, *rows]
+
+
+def test_a_read_shows_the_current_documents_and_keeps_the_last_count(node):
+    first, cursor = node.run("FT.AGGREGATE numbers '@n:[0 50]' LOAD 1 n WITHCURSOR COUNT 1")
+    node.first.run_all("DEL number:2\r\nHSET number:3 n 99\r\nHSET number:4 n 40\r\nHSET number:7 n 7")
+    replies = [node.run(f"FT.CURSOR READ numbers {cursor}{count}") for count in ("", " COUNT 2", "")]
+    assert [numbers(first)] + [numbers(batch) for batch, _ in replies] == [[0], [1], [40, 5], [6]]
+    assert [(batch[0], following) for batch, following in replies] == [(7, cursor)] * 2 + [(7, 0)]
     assert node.run(f"FT.CURSOR READ numbers {cursor}") == f"Cursor not found, id: {cursor}"
+
+
+def test_a_read_skips_keys_that_have_expired(node):
+    node.keyspace.active_expiry = False
+    _, cursor = node.run(f"{QUERY} COUNT 5")
+    node.first.run_all("PEXPIRE number:5 10\r\nPEXPIRE number:6 10")
+    node.advance(11)
+    assert node.run(f"FT.CURSOR READ numbers {cursor}") == [[7], 0]
+
+
+def test_a_read_waits_until_the_index_is_built_again(node):
+    _, cursor = node.run(f"{QUERY} COUNT 6")
+    fill(node, MANY)
+    node.first.run_all("SWAPDB 0 1\r\nSWAPDB 0 1")
+    assert node.first.run_all(f"FT.CURSOR READ numbers {cursor}") == []
+    settle(node)
+    assert node.first.read() == [[[7, [b"n", b"6"]], 0]]
+
+
+def test_a_range_of_vectors_gives_its_distances_at_each_read(node):
+    node.run("FT.ALTER numbers SCHEMA ADD v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2")
+    node.first.run_all("HSET number:1 v a\r\nHSET number:2 v b\r\nHSET number:3 v c")
+    query = "'@v:[VECTOR_RANGE 9 $v]=>{$YIELD_DISTANCE_AS: d}' PARAMS 2 v a DIALECT 2"
+    _, cursor = node.run(f"FT.AGGREGATE numbers {query} WITHCURSOR COUNT 1")
+    node.run("DEL number:2")
+    assert node.run(f"FT.CURSOR READ numbers {cursor}") == [[3, [b"d", b"4"]], 0]
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "ADDSCORES LOAD *",
+        "LOAD 2 n __key APPLY @n*2 AS n FILTER @n>2 APPLY @n+1 AS m",
+        "LOAD * SORTBY 2 @n DESC LIMIT 1 5 FILTER @n!=3 APPLY @n+1 AS m",
+        "LOAD 1 __key LIMIT 2 4",
+        "LOAD 1 n APPLY @n%3 AS r GROUPBY 1 @r REDUCE TOLIST 1 @n AS all",
+    ],
+)
+def test_a_cursor_has_the_rows_of_the_same_request_without_one(node, steps):
+    line = f"FT.AGGREGATE numbers * {steps}"
+    assert read_all(node, f"{line} WITHCURSOR COUNT 2") == node.run(line)
 
 
 def test_a_result_that_fits_one_batch_needs_no_cursor(node):
@@ -112,14 +163,24 @@ def test_an_index_has_a_limited_number_of_cursors(node):
     assert node.run(f"{QUERY} COUNT 6")[1] > 0
 
 
-@pytest.mark.parametrize("field", [("text", "x" * 1_000_000), ("x" * 1_000_000, "text")], ids=["value", "name"])
-def test_all_cursors_together_take_at_most_a_quarter_of_maxmemory(node, field):
-    node.call("HSET", "number:6", *field)
-    node.run("CONFIG SET maxmemory 10000000")
-    node.tick()
-    query, before = "FT.AGGREGATE numbers * LOAD * WITHCURSOR COUNT 6", node.server.search.memory_bytes()
+def test_a_cursor_over_large_documents_needs_little_memory(node):
+    for number in range(7):
+        node.call("HSET", f"number:{number}", "text", "x" * 100_000)
+    node.run("CONFIG SET maxmemory 1500000")
+    _, cursor = node.run("FT.AGGREGATE numbers * LOAD * WITHCURSOR COUNT 1")
+    assert 0 < node.server.search.cursors.used_bytes < 1000
+    assert len(node.run(f"FT.CURSOR READ numbers {cursor} COUNT 10")[0]) == 7
+
+
+def test_kept_rows_evict_nothing_and_take_at_most_a_quarter_of_maxmemory(node):
+    node.call("HSET", "number:6", "text", "x" * 100_000)
+    node.call("SET", "filler", "x" * 700_000)
+    node.run("CONFIG SET maxmemory 1000000 maxmemory-policy allkeys-random")
+    query = "FT.AGGREGATE numbers * LOAD 1 text GROUPBY 1 @text WITHCURSOR COUNT 1"
     cursors = [node.run(query)[1], node.run(query)[1]]
-    assert node.server.search.memory_bytes() - before == pytest.approx(2_000_000, rel=0.01)
-    assert node.run(query) == "ERR The unread rows of all cursors would exceed the limit of 2500000 bytes"
+    assert node.run(query) == "ERR The unread rows of all cursors would exceed the limit of 250000 bytes"
+    node.tick()
+    assert (node.run("SET small x"), node.run("DBSIZE")) == (b"OK", 9)
+    assert int(node.first.info("memory")["mem_not_counted_for_evict"]) == pytest.approx(200_000, rel=0.01)
     assert [node.run(f"FT.CURSOR READ numbers {cursor}")[1] for cursor in cursors] == [0, 0]
-    assert node.server.search.memory_bytes() == before
+    assert node.server.search.cursors.used_bytes == 0

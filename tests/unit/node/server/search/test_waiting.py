@@ -5,6 +5,7 @@ import pytest
 from tests.support.indexed_node import COUNT, CREATE, MANY, fill, found, index_info, settle
 from tests.support.node import TestNode
 from tests.support.receipts import opened, resume
+from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.metrics.clock import Clock
 from trivet_node.search.index import Index
 
@@ -148,3 +149,49 @@ def test_an_index_with_an_internal_error_refuses_queries_and_no_writes(node, mon
     assert node.run("HSET doc:new tag red") == 1
     assert node.run(COUNT) == "ERR The index has failed with an internal error, see the log of the server"
     assert (len(logged), node.run("FT.DROPINDEX docs")) == (1, b"OK")
+
+
+@pytest.fixture
+def altered(node):
+    """Its index has got two fields, and the new build has not begun."""
+    settle(node)
+    assert node.first.run_all("FT.ALTER docs SCHEMA ADD n NUMERIC\r\nFT.ALTER docs SCHEMA ADD t TEXT") == [b"OK", b"OK"]
+    return node
+
+
+def test_searches_on_the_old_fields_go_on_during_ft_alter_and_see_each_write(altered):
+    altered.first.run_all("DEL doc:1 doc:2\r\nHSET doc:new tag red,blue n 5\r\nPEXPIRE doc:3 1")
+    altered.advance(2)
+    assert altered.run(COUNT) == [MANY - 2]
+    assert altered.run("FT.SEARCH docs @tag:{blue} RETURN 1 n") == [1, b"doc:new", [b"n", b"5"]]
+    assert altered.run("FT.AGGREGATE docs @tag:{blue} GROUPBY 1 @n") == [1, [b"n", b"5"]]
+    assert altered.run("FT.TAGVALS docs tag") == [b"blue", b"red"]
+    assert int(index_info(altered)["indexing"]) == 1
+
+
+@pytest.mark.sweep(2)
+@pytest.mark.parametrize("query", ["'@tag:{red} @n:[5 5]'", "word", "@tag:{blue} SORTBY n", "@t:wor*"])
+def test_a_search_that_needs_a_new_field_waits_for_it(altered, query):
+    altered.run("HSET doc:new tag red,blue n 5 t word")
+    client = waiting(altered, f"FT.SEARCH docs {query} NOCONTENT")
+    settle(altered)
+    assert (client.read(), altered.server.search.unfreed_bytes) == ([[1, b"doc:new"]], 0)
+
+
+@pytest.mark.parametrize("line", ["SWAPDB 0 1", "FLUSHALL"])
+def test_the_index_from_before_ft_alter_ends_with_its_keys(altered, line):
+    altered.first.run_all(f"{line}\r\n{CREATE}")
+    assert altered.run(COUNT) == [0]
+    settle(altered)
+    assert altered.server.search.unfreed_bytes == 0
+
+
+def test_a_replica_does_not_take_a_new_option_of_a_field_for_a_new_field():
+    link = synchronized(ReplicationNode("b"), ReplicationNode("a"))
+    fill(link.primary, 150)
+    link.primary.run(CREATE)
+    link.pump()
+    settle(link.replica)
+    link.primary.first.run_all(f"FT.DROPINDEX docs\r\n{CREATE} SEPARATOR e")
+    link.pump()
+    assert link.replica.run(COUNT) == [0]

@@ -1,0 +1,101 @@
+"""Work that can pause, so that other clients are served during a long query.
+
+Such work is a generator, which yields after each piece of about a millisecond and returns its result. Turns runs some
+pieces at a time. Code that cannot wait, such as a script, runs all of them with finished().
+"""
+
+import heapq
+from collections.abc import Callable, Generator
+from itertools import islice
+from typing import Any, Final, TypeAlias, TypeVar, final
+
+from trivet_node.values.progress import PROGRESS
+
+T = TypeVar("T")
+Work: TypeAlias = Generator[None, None, T]
+
+# A turn also ends after one piece for this many microseconds, because the clock of a simulation stands still.
+_PIECE_US: Final = 500
+# Work that had to begin again this often no longer pauses. Otherwise a series of slot moves could keep it from ending.
+_RESTARTS_MAX: Final = 2
+_SORTED_AT_ONCE: Final = 4096
+_MERGED_AT_ONCE: Final = 1024
+_MAPPED_AT_ONCE: Final = 512
+
+
+@final
+class Turns:
+    """The work of one query between its turns. Dropping this object closes the generator."""
+
+    def __init__(self, lap_us: Callable[[], int]) -> None:
+        self._lap_us = lap_us
+        self._work: Work[Any] | None = None
+        self._basis: object = None
+        self._restarts = 0
+        self.result: Any = None
+
+    def has_begun(self) -> bool:
+        return self._work is not None
+
+    def advance(self, basis: object, begin: Callable[[], Work[Any]], turn_us: int) -> bool:
+        """Work for one turn, or to the end if `turn_us` is 0. Return whether `result` is there.
+
+        `basis` is all that must stay equal between the turns, such as the index and the user's rights. If it has
+        changed, the work begins again.
+        """
+        if self._work is None or basis != self._basis:
+            if self._work is not None:
+                self._work.close()
+                self._restarts += 1
+            self._work, self._basis = begin(), basis
+        if turn_us == 0 or self._restarts >= _RESTARTS_MAX:
+            self.result = finished(self._work)
+            return True
+        end_us = self._lap_us() + turn_us
+        try:
+            for _ in range(turn_us // _PIECE_US):
+                next(self._work)
+                if self._lap_us() >= end_us:
+                    break
+        except StopIteration as end:
+            self.result = end.value
+            return True
+        return False
+
+
+def finished(work: Work[T]) -> T:
+    """Run all pieces, and return the result."""
+    result: T
+    try:
+        while True:
+            next(work)
+            PROGRESS.report()
+    except StopIteration as end:
+        result = end.value
+    return result
+
+
+def sorted_in_turns(items: list[T], key: Callable[[T], Any], reverse: bool = False) -> Work[list[T]]:
+    """Do the same as sorted()."""
+    if len(items) <= _SORTED_AT_ONCE:
+        return sorted(items, key=key, reverse=reverse)
+    runs = []
+    for start in range(0, len(items), _SORTED_AT_ONCE):
+        runs.append(sorted(items[start : start + _SORTED_AT_ONCE], key=key, reverse=reverse))
+        yield
+    merged = heapq.merge(*runs, key=key, reverse=reverse)
+    result: list[T] = []
+    while len(result) < len(items):
+        result += islice(merged, _MERGED_AT_ONCE)
+        yield
+    return result
+
+
+def mapped_in_turns(items: list[T], function: Callable[[T], Any]) -> Work[list[Any]]:
+    """Return the result of `function`, which takes some microseconds, for each item."""
+    results: list[Any] = []
+    for start in range(0, len(items), _MAPPED_AT_ONCE):
+        if start:
+            yield
+        results += map(function, items[start : start + _MAPPED_AT_ONCE])
+    return results
