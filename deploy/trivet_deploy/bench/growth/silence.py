@@ -47,7 +47,10 @@ def _creating(*texts: str) -> list[Case]:
 # $all stands for all members, $pairs for their scores and them in turn, and $ids for the IDs of a stream.
 _WHOLE_VALUE: Final[dict[str, list[Case]]] = {
     "hyperloglog": _creating("PFADD $new $all"),
-    "list": [*_on_copy("LPOP $new $n", "LTRIM $new 0 0", "DEL $new"), *_creating("LPUSH $new $all")],
+    "list": [
+        *_on_copy("LPOP $new $n", "LMOVEM $new $new LEFT LEFT COUNT $n OBO", "LTRIM $new 0 0", "DEL $new"),
+        *_creating("LPUSH $new $all"),
+    ],
     "set": [
         *_on_copy("SPOP $new $p", "SREM $new $all", "DEL $new"),
         *_creating("SADD $new $all"),
