@@ -294,7 +294,10 @@ def test_a_refused_change_of_settings_deletes_nothing(world):
 
 def test_a_crash_at_any_step_of_a_rewrite_keeps_the_history(world, monkeypatch):
     node = with_generations(world, aof_history_max_size=70_000)
-    node.run(f"SET d {'x' * 20_000}")
+    # The large value stays out of the next base file, whose size would depend on the build's compression.
+    node.run(f"APPEND large {'x' * 20_000}")
+    node.run("DEL large")
+    node.run("SET d kept")
     states = []
 
     def recording(method):
@@ -316,7 +319,7 @@ def test_a_crash_at_any_step_of_a_rewrite_keeps_the_history(world, monkeypatch):
         node.storage.wipe()
         for path, data in files.items():
             node.storage.put(path, data)
-        assert node.restart(**HOUR, aof_history_max_size=70_000).call("STRLEN", "d") == 20_000
+        assert node.restart(**HOUR, aof_history_max_size=70_000).call("GET", "d") == b"kept"
         rewrite(node)
         assert keys(node) == "bcd"
         assert "gap" not in story(node)
