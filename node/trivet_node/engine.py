@@ -59,7 +59,7 @@ from trivet_node.server.persistence.snapshots import replace_snapshot
 from trivet_node.server.propagation import feed_stream
 from trivet_node.server.replication import divergence
 from trivet_node.server.replication.replica import send_acknowledgement
-from trivet_node.server.search.redis_changes import look_up_change
+from trivet_node.server.search.redis_changes import commands_of_redis
 from trivet_node.server.shutdown_state import FINISHED
 from trivet_node.server.state import (
     CHECK_CLUSTER,
@@ -100,7 +100,7 @@ class Engine:
         server.list_commands()
         define_users(server)
         server.describe_client = lambda client: describe(server, client, [])
-        server.propagated_commands = self._table
+        server.propagated_commands = {**commands_of_redis(), **self._table}
         if server.config.renamed_commands:
             rename_commands(server)
         # The command of the last request. The next one often has the same name, and comparing is faster than a lookup.
@@ -492,7 +492,7 @@ class Engine:
         """Run a command of the primary, or queue it. Its writes need no admission."""
         command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
         if command is None:
-            command = look_up(self.server.propagated_commands, arguments) or look_up_change(arguments)
+            command = look_up(self.server.propagated_commands, arguments)
         is_queued = client.flags & IN_TRANSACTION != 0
         if is_queued and command is not None and command.flags & WRITE != 0 and command.accepts(arguments):
             client.queue(command, arguments)

@@ -48,7 +48,6 @@ def rename_commands(server: Server) -> None:
     The stream contains both names: requests as clients have sent them, and commands that the node adds itself.
     """
     table = server.command_table
-    original = dict(table)
     for name, new_name in server.config.renamed_commands:
         old = to_bytes(name)
         command = table.pop(old.lower())
@@ -56,7 +55,7 @@ def rename_commands(server: Server) -> None:
         if new_name:
             add_to_table(table, to_bytes(new_name), command)
     server.list_commands()
-    server.propagated_commands = {**original, **table}
+    server.propagated_commands = {**server.propagated_commands, **table}
 
 
 def _limit_bulk_length(server: Server) -> None:

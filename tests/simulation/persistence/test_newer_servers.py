@@ -95,6 +95,13 @@ def test_the_changes_of_indexes_in_a_file(world, prefix):
     assert node.restart().run("FT._DUMP") == []
 
 
+def test_renamed_commands_do_not_hide_the_changes(world):
+    node = world.start()
+    append(node, encoded(CHANGES))
+    node.lines = ['rename-command FT.ALIASUPDATE ""']
+    assert node.restart().run("FT._DUMP") == DEFINITIONS
+
+
 def test_a_replica_applies_and_stores_what_redis_sends(world):
     primary = world.start()
     replica = world.start(primary)

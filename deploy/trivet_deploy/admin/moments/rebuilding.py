@@ -78,7 +78,7 @@ def _replay(cut: Cut, step: str, progress: Progress) -> Server:
     # The engine knows the commands.
     Engine(server)
     table, originals = server.command_table, decode_aliases(cut.span.state.aliases)
-    server.propagated_commands = table | {new: table[old] for new, old in originals.items() if old in table}
+    server.propagated_commands |= {new: table[old] for new, old in originals.items() if old in table}
     set_check(server, CHECK_LOADING, True)
     sizes: dict[OpenFile, int] = {file: file.size_bytes for file in cut.span.file.earlier} | {cut.span.file: cut.end()}
     progress.begin(step, sum(sizes.values()))

@@ -24,7 +24,6 @@ from trivet_node.server.execution import receipts
 from trivet_node.server.execution.execute import report_untimed
 from trivet_node.server.scripting import sharing
 from trivet_node.server.scripting.libraries import load_libraries
-from trivet_node.server.search.redis_changes import look_up_change
 from trivet_node.server.state import Server
 from trivet_wire import errors
 
@@ -203,7 +202,7 @@ class AofLoader:
 
     def _run(self, arguments: list[bytes]) -> None:
         self._has_write = self._has_write or is_write(self._client.database, arguments)
-        command = look_up(self._server.propagated_commands, arguments) or look_up_change(arguments)
+        command = look_up(self._server.propagated_commands, arguments)
         if command is None:
             name = arguments[0].decode(errors="replace")
             raise AofError(f"Unknown command '{name}' reading the append only file {self.name}", is_unsupported=True)

@@ -11,7 +11,6 @@ Each start replays the file, so the versions of these entries do not depend on t
 cluster would replace the newer definitions of other shards.
 """
 
-from collections.abc import Callable
 from typing import Final
 
 from trivet_node.clients.client import Client
@@ -20,15 +19,12 @@ from trivet_node.search.catalog import ALIAS, INDEX, STORE, Entry, encode_entrie
 from trivet_node.server.search.sharing import apply
 from trivet_node.server.state import Server
 
-_Handler = Callable[[Server, Client, list[bytes]], None]
 _SHOWN_BYTES: Final = 128
 
 
-def look_up_change(arguments: list[bytes]) -> Command | None:
-    """Return the command for a request of a file or a primary, or None if it is none of these."""
-    command = _COMMANDS.get(arguments[0].lower().removeprefix(b"_"))
-    # A command has counters, which the nodes of one process must not share.
-    return None if command is None else command.copy()
+def commands_of_redis() -> dict[bytes, Command]:
+    """Return the commands by their names in lower case, with new counters."""
+    return {prefix + command.name.encode(): command for command in map(Command.copy, _ROWS) for prefix in (b"", b"_")}
 
 
 def _create(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -140,22 +136,15 @@ def _finish(server: Server, client: Client, entries: list[Entry]) -> None:
     client.reply.ok()
 
 
-def _row(name: str, arity: int, handler: _Handler) -> tuple[bytes, Command]:
-    return name.encode(), Command(name, arity, handler, WRITE, "search")
-
-
-# By their names without the first underscore.
-_COMMANDS: Final[dict[bytes, Command]] = dict(
-    [
-        _row("ft._createifnx", -5, _create),
-        _row("ft._alterifnx", -5, _alter),
-        _row("ft._dropindexifx", -2, _dropindex),
-        _row("ft._dropifx", -2, _drop),
-        _row("ft._aliasaddifnx", 3, set_alias),
-        _row("ft.aliasupdate", 3, set_alias),
-        _row("ft._aliasdelifx", 2, _delete_alias),
-        _row("ft.dictadd", -3, _skip_words),
-        _row("ft.dictdel", -3, _skip_words),
-        _row("ft.synupdate", -4, _skip_words),
-    ]
+_ROWS: Final[tuple[Command, ...]] = (
+    Command("ft._createifnx", -5, _create, WRITE, "search"),
+    Command("ft._alterifnx", -5, _alter, WRITE, "search"),
+    Command("ft._dropindexifx", -2, _dropindex, WRITE, "search"),
+    Command("ft._dropifx", -2, _drop, WRITE, "search"),
+    Command("ft._aliasaddifnx", 3, set_alias, WRITE, "search"),
+    Command("ft.aliasupdate", 3, set_alias, WRITE, "search"),
+    Command("ft._aliasdelifx", 2, _delete_alias, WRITE, "search"),
+    Command("ft.dictadd", -3, _skip_words, WRITE, "search"),
+    Command("ft.dictdel", -3, _skip_words, WRITE, "search"),
+    Command("ft.synupdate", -4, _skip_words, WRITE, "search"),
 )
