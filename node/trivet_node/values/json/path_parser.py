@@ -44,6 +44,8 @@ _STRING: Final = re.compile(r""""(?:[^"\\]|\\["\\])*+"|'(?:[^'\\]|\\['\\])*+'"""
 _ESCAPE: Final = re.compile(r"\\(.)")
 _OPERATOR: Final = re.compile(r"[<>]=?|==|!=|=~")
 _WORD: Final = re.compile(r"true|false|null")
+# Redis 8.10 has operators such as those in `@+1` and `@ in [1]`. This grammar would take them for names of members.
+_NEWER_OPERATOR: Final = re.compile(r"[@$](?: *[+/%-][0-9$]| +[a-z]+ +\[| +n?in\[)")
 _WORDS: Final[dict[str, object]] = {"true": True, "false": False, "null": None}
 # An index with more digits lies beyond every array.
 _INDEX_DIGITS: Final = 15
@@ -150,6 +152,8 @@ class PathParser:
         return Comparison(left, operator, self._term()) if operator else Exists(left)
 
     def _term(self) -> Term:
+        if self._match(_NEWER_OPERATOR):
+            raise JsonError(b"ERR Trivet has no arithmetic and no operators such as 'in' in the filters of a path")
         if self._accept("@"):
             return Subpath(self._steps(), False)
         if self._accept("$"):
