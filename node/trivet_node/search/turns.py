@@ -21,6 +21,7 @@ _RESTARTS_MAX: Final = 2
 _SORTED_AT_ONCE: Final = 4096
 _MERGED_AT_ONCE: Final = 1024
 _MAPPED_AT_ONCE: Final = 512
+_FREED_AT_ONCE: Final = 2048
 
 
 @final
@@ -99,3 +100,11 @@ def mapped_in_turns(items: list[T], function: Callable[[T], Any]) -> Work[list[A
             yield
         results += map(function, items[start : start + _MAPPED_AT_ONCE])
     return results
+
+
+def release_in_turns(items: list[Any]) -> Work[None]:
+    """Empty a list. To free 100,000 rows at once would take about 50 ms."""
+    while len(items) > _FREED_AT_ONCE:
+        del items[-_FREED_AT_ONCE:]
+        yield
+    items.clear()

@@ -2,6 +2,9 @@
 
 A reducer gets the rows in the order of the pipeline, which is the same on every node, so that even a sum's rounding is.
 Reducers of numbers skip values that are none. QUANTILE and COUNT_DISTINCTISH are exact, where RediSearch estimates.
+
+A reducer has two halves, so that a large group can take turns. `extract` does the slow work, and gets some of the rows
+at a time. `reduce` gets all that `extract` has returned, in one list.
 """
 
 import math
@@ -9,14 +12,17 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from random import Random
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from trivet_node.search.aggregation.values import Fields, Value, identity, members, plain, sort_key, to_number
 from trivet_node.search.arguments import Arguments, shown, unsupported
 from trivet_node.values.progress import sort_in_runs, with_progress
 from trivet_wire.errors import CommandError
 
-Reduce: TypeAlias = Callable[[list[Fields], Random], Value]
+Extract: TypeAlias = Callable[[list[Fields]], list[Any]]
+Reduce: TypeAlias = Callable[[list[Any], Random], Value]
+# The properties that a reducer reads, and its halves.
+_Parsed: TypeAlias = tuple[list[bytes], Extract, Reduce]
 
 _MAX_SAMPLE: Final = 1000
 _REFUSED: Final = (b"HLL", b"HLL_SUM", b"COLLECT")
@@ -27,6 +33,7 @@ class Reducer:
     alias: bytes
     # The properties that it reads.
     names: list[bytes]
+    extract: Extract
     reduce: Reduce
 
 
@@ -46,14 +53,8 @@ def _total(numbers: list[float]) -> float:
     return total if numbers else math.nan
 
 
-def _average(values: list[Value]) -> Value:
-    numbers = _numbers(with_progress(values))
-    return _total(numbers) / max(len(numbers), 1)
-
-
-def _deviation(values: list[Value]) -> Value:
+def _deviation(numbers: list[float]) -> Value:
     """The standard deviation of a sample, by Welford's method."""
-    numbers = _numbers(with_progress(_flattened(values)))
     if len(numbers) < 2:
         return 0.0
     mean, squares = numbers[0], 0.0
@@ -64,27 +65,35 @@ def _deviation(values: list[Value]) -> Value:
     return math.sqrt(squares / (len(numbers) - 1)) if squares >= 0 else math.nan
 
 
-def _distinct(values: list[Value]) -> tuple[Value, ...]:
+def _identified(values: list[Value]) -> list[tuple[object, Value]]:
+    return [(identity(value), value) for value in with_progress(_flattened(values))]
+
+
+def _distinct(pairs: list[tuple[object, Value]]) -> tuple[Value, ...]:
     first: dict[object, Value] = {}
-    for value in with_progress(values):
-        first.setdefault(identity(value), value)
+    for key, value in with_progress(pairs):
+        first.setdefault(key, value)
     return tuple(first.values())
 
 
-def _count_distinct(values: list[Value]) -> Value:
-    return float(len(_distinct([value for value in values if value is not None])))
+def _identities(values: list[Value]) -> list[object]:
+    return [identity(value) for value in values if value is not None]
 
 
-_OF_VALUES: Final[dict[bytes, Callable[[list[Value]], Value]]] = {
-    b"SUM": lambda values: _total(_numbers(with_progress(values))),
-    b"AVG": _average,
+def _count_distinct(identities: list[object]) -> Value:
+    return float(len(set(with_progress(identities))))
+
+
+_OF_VALUES: Final[dict[bytes, tuple[Callable[[list[Value]], list[Any]], Callable[[list[Any]], Value]]]] = {
+    b"SUM": (_numbers, _total),
+    b"AVG": (_numbers, lambda numbers: _total(numbers) / max(len(numbers), 1)),
     # NaN is neither less nor greater than the first number, so it never wins.
-    b"MIN": lambda values: min([math.inf, *_numbers(with_progress(values))]),
-    b"MAX": lambda values: max([-math.inf, *_numbers(with_progress(values))]),
-    b"STDDEV": _deviation,
-    b"COUNT_DISTINCT": _count_distinct,
-    b"COUNT_DISTINCTISH": _count_distinct,
-    b"TOLIST": lambda values: _distinct(_flattened(values)),
+    b"MIN": (_numbers, lambda numbers: min([math.inf, *numbers])),
+    b"MAX": (_numbers, lambda numbers: max([-math.inf, *numbers])),
+    b"STDDEV": (lambda values: _numbers(with_progress(_flattened(values))), _deviation),
+    b"COUNT_DISTINCT": (_identities, _count_distinct),
+    b"COUNT_DISTINCTISH": (_identities, _count_distinct),
+    b"TOLIST": (_identified, _distinct),
 }
 
 
@@ -92,20 +101,24 @@ def _column(rows: list[Fields], name: bytes) -> list[Value]:
     return [fields[name] for fields in rows if name in fields]
 
 
-def _quantile(name: bytes, share: float, rows: list[Fields], _: Random) -> Value:
+def _ordered_numbers(name: bytes, rows: list[Fields]) -> list[float]:
+    """Sorted pieces make the sorting of all numbers faster."""
+    numbers = _numbers(with_progress(_flattened(_column(rows, name))))
+    return sort_in_runs([number for number in numbers if not math.isnan(number)])
+
+
+def _quantile(share: float, numbers: list[float], _: Random) -> Value:
     """The smallest number that is at least as large as `share` of all."""
-    numbers = [number for number in _numbers(with_progress(_flattened(_column(rows, name)))) if not math.isnan(number)]
     return sort_in_runs(numbers)[max(math.ceil(share * len(numbers)) - 1, 0)] if numbers else math.nan
 
 
-def _first_by(name: bytes, by: bytes, descending: bool, rows: list[Fields], _: Random) -> Value:
+def _first_by(by: bytes, descending: bool, rows: list[Fields]) -> Fields:
     candidates = [fields for fields in rows if plain(fields.get(by)) is not None]
     best = max if descending else min
-    return best(with_progress(candidates), key=lambda fields: sort_key(fields[by]), default=rows[0]).get(name)
+    return best(candidates, key=lambda fields: sort_key(fields[by]), default=rows[0])
 
 
-def _sample(name: bytes, size: int, rows: list[Fields], random: Random) -> Value:
-    values = _column(rows, name)
+def _sample(size: int, values: list[Value], random: Random) -> Value:
     return tuple(values if len(values) <= size else random.sample(values, size))
 
 
@@ -115,43 +128,44 @@ def _read_property(function: bytes, reader: Arguments) -> bytes:
     return reader.text(function).removeprefix(b"@")
 
 
-def _read_count(function: bytes, reader: Arguments) -> tuple[list[bytes], Reduce]:
+def _read_count(function: bytes, reader: Arguments) -> _Parsed:
     if reader.remaining():
         raise CommandError(b"Count accepts 0 values only")
-    return [], lambda rows, _: float(len(rows))
+    return [], lambda rows: rows, lambda rows, _: float(len(rows))
 
 
-def _read_simple(function: bytes, reader: Arguments) -> tuple[list[bytes], Reduce]:
-    name, reduce = _read_property(function, reader), _OF_VALUES[function.upper()]
-    return [name], lambda rows, _: reduce(_column(rows, name))
+def _read_simple(function: bytes, reader: Arguments) -> _Parsed:
+    name, (extract, reduce) = _read_property(function, reader), _OF_VALUES[function.upper()]
+    return [name], lambda rows: extract(_column(rows, name)), lambda items, _: reduce(items)
 
 
-def _read_quantile(function: bytes, reader: Arguments) -> tuple[list[bytes], Reduce]:
+def _read_quantile(function: bytes, reader: Arguments) -> _Parsed:
     name, share = _read_property(function, reader), reader.double(function)
     if not 0 <= share <= 1:
         raise CommandError(b"Percentage must be between 0.0 and 1.0")
     if reader.remaining() and not 1 <= reader.integer(b"<resolution>") <= _MAX_SAMPLE:
         raise CommandError(b"Invalid resolution")
-    return [name], partial(_quantile, name, share)
+    return [name], partial(_ordered_numbers, name), partial(_quantile, share)
 
 
-def _read_first_value(function: bytes, reader: Arguments) -> tuple[list[bytes], Reduce]:
+def _read_first_value(function: bytes, reader: Arguments) -> _Parsed:
     name = _read_property(function, reader)
     if not reader.accept(b"BY"):
-        return [name], lambda rows, _: rows[0].get(name)
+        return [name], lambda rows: rows[:1], lambda rows, _: rows[0].get(name)
     by = _read_property(function, reader)
     descending = not reader.accept(b"ASC") and reader.accept(b"DESC")
-    return [name, by], partial(_first_by, name, by, descending)
+    first = partial(_first_by, by, descending)
+    return [name, by], lambda rows: [first(rows)], lambda rows, _: first(rows).get(name)
 
 
-def _read_sample(function: bytes, reader: Arguments) -> tuple[list[bytes], Reduce]:
+def _read_sample(function: bytes, reader: Arguments) -> _Parsed:
     name, size = _read_property(function, reader), reader.integer(b"<sample size>")
     if size > _MAX_SAMPLE:
         raise CommandError(b"Sample size too large")
-    return [name], partial(_sample, name, size)
+    return [name], lambda rows: _column(rows, name), partial(_sample, size)
 
 
-_READERS: Final[dict[bytes, Callable[[bytes, Arguments], tuple[list[bytes], Reduce]]]] = {
+_READERS: Final[dict[bytes, Callable[[bytes, Arguments], _Parsed]]] = {
     **dict.fromkeys(_OF_VALUES, _read_simple),
     b"COUNT": _read_count,
     b"QUANTILE": _read_quantile,
@@ -170,10 +184,10 @@ def read_reducer(reader: Arguments) -> Reducer:
     if function.upper() not in _READERS:
         raise CommandError(b"No such reducer: " + shown(function))
     own = Arguments(arguments, 0)
-    names, reduce = _READERS[function.upper()](function, own)
+    names, extract, reduce = _READERS[function.upper()](function, own)
     if own.remaining():
         raise unknown_argument(arguments[own.position], own.position, function)
-    return Reducer(alias, names, reduce)
+    return Reducer(alias, names, extract, reduce)
 
 
 def _generated_alias(function: bytes, arguments: list[bytes]) -> bytes:

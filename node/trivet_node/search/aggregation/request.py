@@ -13,7 +13,7 @@ between two turns: current_rows.py follows them. The merge has rows of its own.
 from collections.abc import Callable
 from operator import itemgetter
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from trivet_node.search import parts
 from trivet_node.search.aggregation.columns import Columns
@@ -28,7 +28,7 @@ from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.matching import find_matches, needed_fields
 from trivet_node.search.query.parser import parse_query
 from trivet_node.search.requests import Request
-from trivet_node.search.turns import Work, finished, mapped_in_turns, sorted_in_turns
+from trivet_node.search.turns import Work, finished, mapped_in_turns, release_in_turns, sorted_in_turns
 from trivet_node.search.views import View
 from trivet_node.values.progress import sort_in_runs, with_progress
 from trivet_wire.errors import CommandError
@@ -44,8 +44,8 @@ _FEW_ROWS: Final = 1000
 _LATE_SHARE: Final = 4
 # Only GROUPBY draws random numbers, and no shard runs it.
 _NO_DRAWS: Final = Random(0)
-# A part has the total and the rows. Its only lists are those of split(), because no shard runs GROUPBY.
-_PART: Final[Any] = tuple[int, list[tuple[bytes, dict[bytes, float | bytes | tuple[bytes, ...] | Selection | None]]]]
+# The only lists in a part's rows are those of split(), because no shard runs GROUPBY.
+_decode_row: Final = parts.item_decoder(tuple[bytes, dict[bytes, float | bytes | tuple[bytes, ...] | Selection | None]])
 
 
 @final
@@ -134,20 +134,30 @@ class AggregateRequest(Request[Table, Table]):
             return table.rows
 
         current = CurrentRows(lambda keys: self._matching_rows(index, view, budget, keys), complete)
+        rows: list[Row] = []
         index.watchers[id(current)] = current.changed
         try:
             yield from current.make_all()
             if arrange is not None and keeps_few:
                 rows = yield from current.first(arrange, budget, _NO_DRAWS)
                 self._late.load(rows, view, budget)
-                return Table(rows, len(current.rows))
         finally:
             del index.watchers[id(current)]
-        rows = yield from sorted_in_turns(list(current.rows.items()), itemgetter(0))
-        table = Table(rows, len(rows))
-        if arrange is not None:
-            yield from arrange.work(table, budget, _NO_DRAWS)
+        unsorted = list(current.rows.items())
+        current.rows.clear()
+        table = Table(rows, len(unsorted))
+        if not keeps_few:
+            table.rows = yield from sorted_in_turns(unsorted, itemgetter(0))
+            if arrange is not None:
+                yield from arrange.work(table, budget, _NO_DRAWS)
+        yield from release_in_turns(unsorted)
         return table
+
+    def encoded_part_in_turns(self, index: "Index", view: View) -> Work[bytes]:
+        part = yield from self.part_in_turns(index, view)
+        encoded = yield from self._encode(part)
+        yield from release_in_turns(part.rows)
+        return encoded
 
     def answer_alone(self, index: "Index", view: View, random: Random, protocol: int) -> Work[bytes | Unread]:
         """Do the whole request on the only shard. Return the encoded reply, or the rows for a cursor."""
@@ -160,22 +170,28 @@ class AggregateRequest(Request[Table, Table]):
         """Do the same as answer_alone() with the parts of all shards."""
         decoded = []
         for data in encoded_parts:
-            decoded.append(self.decode_part(data))
-            yield
+            decoded.append((yield from self._decode(data)))
         return (yield from self._answer(decoded, check_time, random, protocol))
 
     def _answer(
         self, parts: list[Table], check_time: Callable[[], None], random: Random, protocol: int
     ) -> Work[bytes | Unread]:
         table = yield from self._merge_in_turns(parts, check_time, random)
+        answer: bytes | Unread
         if self._defers_rows:
-            return Unread([key for key, _ in table.rows], table.total, self, self._size_bytes)
-        if self.cursor is not None:
-            return Unread((yield from mapped_in_turns(table.rows, pack)), table.total)
-        reply = ReplyBuffer()
-        reply.protocol = protocol
-        yield from write_in_turns(reply, table)
-        return reply.take()
+            answer = Unread(
+                (yield from mapped_in_turns(table.rows, itemgetter(0))), table.total, self, self._size_bytes
+            )
+        elif self.cursor is not None:
+            answer = Unread((yield from mapped_in_turns(table.rows, pack)), table.total)
+        else:
+            reply = ReplyBuffer()
+            reply.protocol = protocol
+            yield from write_in_turns(reply, table)
+            answer = reply.take()
+        for each in [*parts, table]:
+            yield from release_in_turns(each.rows)
+        return answer
 
     def _matching_rows(self, index: "Index", view: View, budget: Budget, keys: list[bytes] | None) -> list[Row]:
         """Return a row for each match, or for each among `keys`, in any order."""
@@ -192,13 +208,20 @@ class AggregateRequest(Request[Table, Table]):
         return rows
 
     def encode_part(self, part: Table) -> bytes:
-        return parts.encode((part.total, part.rows))
+        return finished(self._encode(part))
+
+    def _encode(self, part: Table) -> Work[bytes]:
+        encoded = yield from mapped_in_turns(part.rows, parts.encode_item)
+        return parts.encode((part.total, parts.list_of(encoded)))
 
     def decode_part(self, data: bytes) -> Table:
-        total, rows = parts.decode(data, _PART)
-        if total < len(rows):
+        return finished(self._decode(data))
+
+    def _decode(self, data: bytes) -> Work[Table]:
+        total, items = parts.decode(data, parts.ROWS)
+        if total < len(items):
             raise CommandError(parts.UNREADABLE)
-        return Table(rows, total)
+        return Table((yield from mapped_in_turns(items, _decode_row)), total)
 
     def merge(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Table:
         return finished(self._merge_in_turns(parts, check_time, random))
@@ -207,9 +230,14 @@ class AggregateRequest(Request[Table, Table]):
         budget = Budget(check_time)
         table = yield from self._joined(parts)
         for step in self._merge_steps:
+            before = table.rows
             yield from step.work(table, budget, random)
+            if table.rows is not before:
+                yield from release_in_turns(before)
         if not self._defers_rows:
-            table.rows = yield from mapped_in_turns(table.rows, self._in_order)
+            before = table.rows
+            table.rows = yield from mapped_in_turns(before, self._in_order)
+            yield from release_in_turns(before)
         return table
 
     def _joined(self, parts: list[Table]) -> Work[Table]:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from operator import itemgetter
 from random import Random
-from typing import Final, TypeAlias, final
+from typing import Any, Final, TypeAlias, final
 
 from trivet_node.search.aggregation.expressions import Formula
 from trivet_node.search.aggregation.reducers import Reducer
@@ -33,6 +33,7 @@ _DEFAULT_LIMIT: Final = 10
 # A unit of work takes about a microsecond.
 _WORK_BETWEEN_CHECKS: Final = 1000
 _BYTES_IN_A_UNIT: Final = 256
+_REDUCED_AT_ONCE: Final = 1024
 
 
 @final
@@ -198,11 +199,21 @@ class Group(Step):
 
     def work(self, table: Table, budget: Budget, random: Random) -> Work[None]:
         rows: list[Row] = []
-        for values, group in (yield from self._groups(table.rows, budget)):
+        groups = yield from self._groups(table.rows, budget)
+        groups.reverse()
+        while groups:
+            values, group = groups.pop()
             fields: Fields = dict(zip(self.properties, values, strict=True))
             for reducer in self.reducers:
-                value = fields[reducer.alias] = reducer.reduce(group, random)
-                budget.spend(1 + len(group), value_bytes(value))
+                items: list[Any] = []
+                for start in range(0, len(group), _REDUCED_AT_ONCE):
+                    some = group[start : start + _REDUCED_AT_ONCE]
+                    items += reducer.extract(some)
+                    budget.spend(len(some))
+                    if budget.ends_piece():
+                        yield
+                value = fields[reducer.alias] = reducer.reduce(items, random)
+                budget.spend(1 + len(items), value_bytes(value))
                 if budget.ends_piece():
                     yield
             rows.append((b"", fields))
@@ -211,7 +222,7 @@ class Group(Step):
                 yield
         table.rows, table.total = rows, len(rows)
 
-    def _groups(self, rows: list[Row], budget: Budget) -> Work[Iterable[tuple[tuple[Value, ...], list[Fields]]]]:
+    def _groups(self, rows: list[Row], budget: Budget) -> Work[list[tuple[tuple[Value, ...], list[Fields]]]]:
         groups: dict[object, tuple[tuple[Value, ...], list[Fields]]] = {}
         for _, fields in rows:
             for values in _combinations(tuple(map(fields.get, self.properties))):
@@ -224,7 +235,7 @@ class Group(Step):
                 budget.spend(1 + len(values), 8)
                 if budget.ends_piece():
                     yield
-        return groups.values()
+        return list(groups.values())
 
 
 def _combinations(values: tuple[Value, ...]) -> Iterable[tuple[Value, ...]]:

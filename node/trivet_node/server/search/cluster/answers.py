@@ -188,18 +188,19 @@ def _query(
     if shard_request.arguments[0] == b"FT.AGGREGATE":
         # The part of a source must be of the same moment as the keys that it names, so it takes no turns.
         turn_us = queries.TURN_US if shard_request.role == AS_OWNER and queries.is_large(serving) else 0
-        begin = partial(request.part_in_turns, serving.index, view)
+        begin = partial(request.encoded_part_in_turns, serving.index, view)
         if not queries.take_turn(server, turns, (serving, response.slots), begin, turn_us):
             return None
-        part = turns.result
+        encoded = turns.result
     else:
         part = queries.run_local_part(server, request, serving, view)
-    if is_info and shard_request.role != AS_OWNER:
-        # The other figures are those of the whole index, which this node gives as an owner.
-        part.counts = Counter(documents=part.counts["documents"])
+        if is_info and shard_request.role != AS_OWNER:
+            # The other figures are those of the whole index, which this node gives as an owner.
+            part.counts = Counter(documents=part.counts["documents"])
+        encoded = request.encode_part(part)
     percent = int(_PERCENT * live.built_share())
     return response._replace(
-        part=request.encode_part(part),
+        part=encoded,
         built_percent=_PERCENT if upkeep.is_complete(server, live) else min(percent, _PERCENT - 1),
         uses=live.uses,
         keys=_keys_of_source(server, state, live, response.slots) if shard_request.role == AS_SOURCE else None,

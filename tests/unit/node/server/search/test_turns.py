@@ -131,6 +131,13 @@ def test_a_query_that_must_begin_again_and_again_stops_pausing(shared):
     assert client.read() == [at_once(shared, GROUPS)]
 
 
+@pytest.mark.long
+def test_reducers_put_the_pieces_of_a_large_group_together():
+    reducers = ["SUM 1 @x", "MAX 1 @x", "COUNT_DISTINCT 1 @n", "QUANTILE 2 @x 0.5", "FIRST_VALUE 4 @x BY @n DESC"]
+    line = "FT.AGGREGATE docs * LOAD 1 x GROUPBY 0 REDUCE TOLIST 1 @tag REDUCE " + " REDUCE ".join(reducers)
+    assert at_once(filled(), line)[1][1::2] == [[b"t0", b"t1", b"t2"], b"31996000", b"7999", b"1000", b"3999", b"1999"]
+
+
 @pytest.mark.parametrize("reverse", [False, True])
 def test_sorting_in_turns_keeps_the_order_of_equal_items(reverse):
     items = [(at * 7919 % 13, at) for at in range(9000)]
