@@ -24,7 +24,7 @@ from trivet_node.search.aggregation.values import Fields, Selection
 from trivet_node.search.arguments import shown
 from trivet_node.search.definitions import FieldDefinition, IndexDefinition
 from trivet_node.search.hybrid.syntax import Statement
-from trivet_node.search.matching import distance_order, find_matches
+from trivet_node.search.matching import distance_order, find_matches, needed_fields
 from trivet_node.search.query import tree
 from trivet_node.search.query.options import BM25STD_NORM
 from trivet_node.search.query.parser import parse_query
@@ -67,6 +67,7 @@ class HybridRequest(Request[Candidates, Table]):
         self._field = _vector_field(definition, vectors.field_name)
         self._vector_count = min(vectors.count, fusion.window) if vectors.radius is None else fusion.window
         self._vector_query = _vector_query(definition, statement, self._field, self._vector_count)
+        self.needed_fields = max(needed_fields(self._text_query), needed_fields(self._vector_query))
         aliases = [name for name in (statement.text_alias, vectors.alias, fusion.alias) if name]
         _check_aliases(definition, aliases)
         yielded = list(dict.fromkeys([_KEY, _SCORE, *aliases]))

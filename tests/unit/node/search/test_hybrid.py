@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from tests.support.indexed_node import MANY, fill, settle
 from tests.support.node import TestNode
 
 SCHEMA = "SCHEMA t TEXT color TAG n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC"
@@ -117,6 +118,14 @@ def test_the_defaults_and_the_order_of_ties():
         node.call("HSET", number, "t", "tea", "v", vector(0, 0))
     for line, count in [(BOTH, 10), (BOTH + " NOSORT", 20), ("SEARCH none VSIM @v $v LIMIT 0 99", 10)]:
         assert list(scores(node, line)) == [str(number) for number in range(count)]
+
+
+def test_the_old_fields_can_be_searched_during_ft_alter():
+    node = filled()
+    fill(node, MANY)
+    settle(node)
+    node.run("FT.ALTER docs SCHEMA ADD tag TAG")
+    assert list(scores(node, BOTH)) == ["a", "b", "c", "d"]
 
 
 def test_a_user_finds_only_permitted_keys():
