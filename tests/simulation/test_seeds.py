@@ -71,6 +71,7 @@ def test_more_systems_keep_their_promises(seed):
 
 EARLIER_FAILURES = {
     "a primary keeps a slot through two failovers of its shard": 41000900,
+    "a disk fails between a write without a reply and the PING after it": 52000823,
     "a replica stops between its saved claim and its new role": 41002099,
     "a partition is planned for a server and one other machine": 41002356,
     "a replica misses a whole atomic import and is elected": 41002147,

@@ -17,7 +17,7 @@ from trivet_deploy.selftest.load.history import (
 )
 from trivet_deploy.selftest.load.links import Link, Request
 from trivet_deploy.simulation.machine import BrokenRule
-from trivet_wire.connection import Reply
+from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_reader import checked
 
 TTL_MS: Final = 120
@@ -90,9 +90,14 @@ class _Silent(Workload):
     async def run(self, link: Link, operation: Operation, template: str) -> str | int | None:
         if operation.kind != self.write_kind:
             return await super().run(link, operation, template)
-        checked((await link.exchange(_requests(template, operation), 1))[0])
+        [reply] = await link.exchange(_requests(template, operation), 1)
+        has_run = f"{operation.argument}," in log_of(link.node, operation.key)
+        if has_run and isinstance(reply, ErrorReply):
+            # The error belongs to the later command: PING gets MISCONF if the disk has failed since the write.
+            raise ConnectionError(f"no reply to the write, and then {reply}")
+        checked(reply)
         # An error of the write has no reply either.
-        if f"{operation.argument}," not in log_of(link.node, operation.key):
+        if not has_run:
             raise ConnectionError("no reply to the write")
         return None
 
