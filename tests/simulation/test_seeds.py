@@ -71,7 +71,6 @@ def test_more_systems_keep_their_promises(seed):
 
 EARLIER_FAILURES = {
     "a primary keeps a slot through two failovers of its shard": 41000900,
-    "a disk fails between a write without a reply and the PING after it": 52000823,
     "a replica stops between its saved claim and its new role": 41002099,
     "a partition is planned for a server and one other machine": 41002356,
     "a replica misses a whole atomic import and is elected": 41002147,
@@ -91,6 +90,11 @@ EARLIER_FAILURES = {
 @pytest.mark.parametrize("case", EARLIER_FAILURES)
 def test_a_rare_case(case):
     check(run_plan(plan_without_sessions(EARLIER_FAILURES[case])))
+
+
+@pytest.mark.long
+def test_a_disk_fails_between_a_write_without_a_reply_and_the_ping_after_it():
+    check(run_plan(plan_of(52000823)))
 
 
 @pytest.mark.long
