@@ -148,7 +148,11 @@ def _store(server: Server, client: Client, elements: list[bytes], options: SortO
             pattern.look_up(database, element) or b"" for element in with_progress(elements) for pattern in options.gets
         ]
     result = from_values(elements, server.encoding_limits.list_max_listpack_size) if elements else None
+    replaces_list = isinstance(database.find_raw(target), List)
     store_result(server, database, target, result, event_class=LIST, event=b"sortstore")
+    if replaces_list:
+        # A replaced value serves no blocked client, but BLMOVEM with EXACTLY may wait for this list to grow.
+        database.mark_ready(target)
     # Each element counts as a change. put() counted one.
     server.keyspace.dirty += max(len(elements) - 1, 0)
     client.reply.integer(len(elements))

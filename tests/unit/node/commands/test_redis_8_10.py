@@ -115,6 +115,15 @@ def test_a_client_that_waits_for_more_elements_lets_later_ones_pass() -> None:
         assert [each.call("LRANGE", key, 0, -1) for key in "abc"] == [[], [b"4", b"5"], [b"1", b"2", b"3"]]
 
 
+def test_blmovem_notices_a_longer_list_that_replaces_its_source() -> None:
+    node = TestNode()
+    node.first.run_all("RPUSH a 1\r\nRPUSH other 3 2")
+    client = node.connect()
+    assert client.run_all("BLMOVEM a b LEFT RIGHT 0 EXACTLY 2 BULK") == []
+    assert node.run("SORT other STORE a") == 2
+    assert client.read() == [[b"2", b"3"]]
+
+
 def test_blmovem_ends_at_its_timeout_or_at_a_target_of_another_type() -> None:
     node = TestNode()
     node.run("RPUSH a 1")
