@@ -23,7 +23,7 @@ from trivet_node.search.indexes.tables import ENTRY_BYTES, Table, free_last
 from trivet_node.search.indexes.tags import TagIndex
 from trivet_node.search.indexes.text import TextIndex
 from trivet_node.search.views import View
-from trivet_node.search.words import stem
+from trivet_node.search.words import require_stemmer
 from trivet_node.values.allocation import NUMBER_BYTES, REFERENCE_BYTES, bytes_object_size
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.expiring_hash import ExpiringHash
@@ -300,7 +300,7 @@ class _Slots:
 def load_libraries(definition: IndexDefinition) -> None:
     """Import what only some indexes need. Raises what a library raises. After this, Index() raises nothing."""
     if definition.text_positions:
-        stem(definition.language, b"word")
+        require_stemmer(definition.language)
     if any(field.vector is not None for field in definition.fields):
         _vector_module()
 

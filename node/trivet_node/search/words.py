@@ -17,8 +17,6 @@ STEMMED_BYTES_MIN: Final = 4
 # Each line of PyStemmer stems some words in its own way, so nodes with different lines would find different documents.
 # pyproject.toml allows the same line.
 STEMMER_LINE: Final = "3.1"
-if not Stemmer.version().startswith(STEMMER_LINE + "."):
-    raise ImportError(f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has {Stemmer.version()}")
 
 _BACKSLASH: Final = 92
 _SEPARATORS: Final = b" \t,./(){}[]:;~!@#$%^&*-=+|'`\"<>?"
@@ -49,6 +47,13 @@ def split_tags(field: FieldDefinition, text: bytes) -> list[bytes]:
     text = _before_nul(text)
     tags = [tag.strip() for tag in text.split(field.separator)] if field.separator else [text]
     return [tag if field.is_case_sensitive else lower_case(tag) for tag in tags if tag or field.indexes_empty]
+
+
+def require_stemmer(language: bytes) -> None:
+    """Raise ImportError if PyStemmer is of another line, and whatever it raises if it cannot stem this language."""
+    if not Stemmer.version().startswith(STEMMER_LINE + "."):
+        raise ImportError(f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has {Stemmer.version()}")
+    stem(language, b"word")
 
 
 def stem(language: bytes, word: bytes) -> bytes:

@@ -16,6 +16,8 @@ from tests.support.node import TestNode
 node = TestNode()
 for line in ("FT.CREATE docs SCHEMA t TEXT", "FT.CREATE docs SCHEMA t TEXT", "FT._LIST"):
     print(node.run(line))
+node.first.run_all("FT.CREATE tags SCHEMA t TAG\\r\\nHSET a t red")
+print(node.run("FT.SEARCH tags @t:{red} NOCONTENT"))
 """
 
 
@@ -26,10 +28,10 @@ def test_the_extra_allows_only_the_line_that_a_node_accepts():
 
 
 @pytest.mark.parametrize("version", ["3.0.0", "3.10.0"])
-def test_a_node_with_another_line_names_it_and_makes_no_index(tmp_path, version):
+def test_a_node_with_another_line_names_it_and_makes_no_index_of_text(tmp_path, version):
     (tmp_path / "Stemmer.py").write_text(f"def version():\n    return {version!r}\n")
     environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(tmp_path), str(ROOT)])}
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], env=environment, text=True, timeout=120)
-    first, second, indexes = output.splitlines()
+    first, second, indexes, found_by_tag = output.splitlines()
     assert f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has {version}" in first
-    assert (second, indexes) == (first, "[]")
+    assert (second, indexes, found_by_tag) == (first, "[]", "[1, b'a']")
