@@ -3,10 +3,11 @@
 store_entries() forget_entries()    a change on this node. Outside a command, the caller must call propagate()
 apply()                             a change from the primary or from the append-only file
 flush()                             FLUSHALL, or FLUSHDB in database 0
-repeat_if_due()                     after a partial synchronization
+keep_at_flush()                     FLUSHDB in another database
+repeat_if_due()                     after that, and after a partial synchronization
 """
 
-from trivet_node.search.catalog import FORGET, REPEAT, STORE, Entry, encode_entries
+from trivet_node.search.catalog import ALIAS, FORGET, INDEX, REPEAT, STORE, Entry, encode_entries
 from trivet_node.server.propagation import propagate
 from trivet_node.server.search.cluster.usage import wake
 from trivet_node.server.search.state import read_entries
@@ -31,7 +32,8 @@ def apply(server: Server, change: bytes) -> None:
     catalog = server.search.catalog
     action, encoded = change[: len(STORE)], change[len(STORE) :]
     if action == STORE:
-        catalog.store(read_entries(encoded, server.log))
+        entries = read_entries(encoded, server.log)
+        catalog.store(entries + _drops_of_namesakes(server, entries))
     elif action == FORGET or (action == REPEAT and encoded != catalog.encode()):
         catalog.replace(read_entries(encoded, server.log))
     else:
@@ -39,6 +41,19 @@ def apply(server: Server, change: bytes) -> None:
     server.keyspace.dirty += 1
     # By the next tick, a new index could have the name of a dropped one.
     server.search.expire_cursors(server.keyspace.now_ms)
+
+
+def _drops_of_namesakes(server: Server, entries: list[Entry]) -> list[Entry]:
+    """Return a tombstone for each index that would hide an alias among the entries.
+
+    A primary refuses such an alias, so it no longer has that index: release 0.6 has dropped it at a FLUSHDB in another
+    database, which this node has ignored. A cluster has only database 0.
+    """
+    if server.config.cluster_enabled:
+        return []
+    aliases = [each for each in entries if each.kind == ALIAS and each.words]
+    hidden = [each for each in aliases if server.search.catalog.find(INDEX, each.name) is not None]
+    return [Entry(INDEX, each.name, each.counter, each.origin, []) for each in hidden]
 
 
 def repeat_if_due(server: Server) -> None:
@@ -70,6 +85,12 @@ def flush(server: Server) -> None:
         living = [entry for entry in catalog.entries() if entry.words]
         store_entries(server, [Entry(each.kind, each.name, each.counter, each.origin + b"-", []) for each in living])
         wake(server)
+
+
+def keep_at_flush(server: Server) -> None:
+    """Let the next tick send all entries again, because a replica of release 0.6 drops them at every FLUSHDB."""
+    if server.search.catalog.size_bytes != 0 and server.role.is_primary and server.checks & CHECK_LOADING == 0:
+        server.search.must_repeat = True
 
 
 def _serves_slots(server: Server) -> bool:

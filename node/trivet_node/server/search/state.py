@@ -24,7 +24,7 @@ class SearchState:
         # The memory of the indexes, which Indexes keeps current, and that of dropped or replaced ones.
         self.index_bytes: i64 = 0
         self.unfreed_bytes: i64 = 0
-        # A replica has continued the stream, and may lack entries.
+        # A replica may lack entries: it has continued the stream, or has dropped them at a FLUSHDB.
         self.must_repeat: bool = False
         # False if surely no client waits for an index.
         self.has_waits: bool = False
