@@ -44,8 +44,9 @@ _STRING: Final = re.compile(r""""(?:[^"\\]|\\["\\])*+"|'(?:[^'\\]|\\['\\])*+'"""
 _ESCAPE: Final = re.compile(r"\\(.)")
 _OPERATOR: Final = re.compile(r"[<>]=?|==|!=|=~")
 _WORD: Final = re.compile(r"true|false|null")
-# Redis 8.10 has operators such as those in `@+1` and `@ in [1]`. This grammar would take them for names of members.
-_NEWER_OPERATOR: Final = re.compile(r"[@$](?: *[+/%-][0-9$]| +[a-z]+ +\[| +n?in\[)")
+# Redis 8.10 has operators such as that in `@ in [1]`, which this grammar would take for the name of a member.
+# Its `@-1` stays such a name, because programs may use it for the member "-1".
+_NEWER_OPERATOR: Final = re.compile(r"[@$](?: +[a-z]+ +\[| +n?in\[)")
 _WORDS: Final[dict[str, object]] = {"true": True, "false": False, "null": None}
 # An index with more digits lies beyond every array.
 _INDEX_DIGITS: Final = 15
@@ -153,7 +154,7 @@ class PathParser:
 
     def _term(self) -> Term:
         if self._match(_NEWER_OPERATOR):
-            raise JsonError(b"ERR Trivet has no arithmetic and no operators such as 'in' in the filters of a path")
+            raise JsonError(b"ERR Trivet has no operators such as 'in' in the filters of a path")
         if self._accept("@"):
             return Subpath(self._steps(), False)
         if self._accept("$"):

@@ -163,12 +163,12 @@ def test_random_patterns_match_as_in_python() -> None:
             assert regexes.matches(pattern, text) == (re.search(pattern, text) is not None), (pattern, text)
 
 
-@pytest.mark.parametrize("condition", ["@ in [1]", "@ nin[1]", "@+1==2", "2 == @-$.limit", "@%2==0"])
+@pytest.mark.parametrize("condition", ["@ in [1]", "@ nin[1]"])
 def test_an_operator_of_newer_servers_is_refused_instead_of_matching_nothing(condition):
-    with pytest.raises(JsonError, match="Trivet has no arithmetic"):
+    with pytest.raises(JsonError, match="Trivet has no operators"):
         parse_path(f"$.list[?({condition})]".encode())
 
 
-@pytest.mark.parametrize("condition", ["@.in[1]", "@in[1]", "@.a-1==2", "@.+1==2", "@ > -1"])
+@pytest.mark.parametrize("condition", ["@.in[1]", "@in[1]", "@.a-1==2", "@-1==2", "@ > -1"])
 def test_a_name_may_look_like_such_an_operator(condition):
     assert parse_path(f"$.list[?({condition})]".encode())
