@@ -18,7 +18,7 @@ _OURS: Final = {
     *("trivet_version", "trivet_build", "expired_subkeys", "total_blocking_keys", "replication_mode"),
     *("client_output_buffer_limit_disconnections", "client_query_buffer_limit_disconnections", "evicted_scripts"),
     *("total_sentinel_hellos", "keeps_files", "copy_state", "started_empty", "replaced_file", "replaced_files"),
-    *("last_write_offset", "has_last_write"),
+    *("last_write_offset", "has_last_write", "last_switch"),
     *("module", "trivet_fallbacks", "mem_lazyfree_pending", "mem_snapshot_copies", "mem_search_indexes"),
     *("listener0", "pubsub_clients", "watching_clients", "total_watched_keys", "total_blocking_keys_on_nokey"),
     *("eventloop_cycles", "instantaneous_eventloop_cycles_per_sec", "instantaneous_eventloop_duration_usec"),

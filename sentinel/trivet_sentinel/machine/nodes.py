@@ -157,6 +157,7 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
             node.restarted_ms = sentinel.now_ms - MS_PER_S * _number(fields["uptime_in_seconds"])
         has_restarted = _update_run_id(sentinel, group, node, fields["run_id"])
     node.has_role_by_failover = fields.get("last_switch") == "failover"
+    node.has_role_by_order = fields.get("last_switch") == "promotion"
     _update_role(sentinel, group, node, fields["role"], has_restarted)
     _update_history(node, fields)
     if node.was_demoted and successors.has_taken_role_back(group, node):

@@ -177,6 +177,25 @@ def test_an_earlier_failover_does_not_make_a_replaced_primary_the_successor(simu
     assert_whole(system, new, b"kept")
 
 
+def test_a_primary_that_an_order_has_promoted_again_is_not_taken_for_a_restarted_one(simulate):
+    """A sentinel that starts sees only the node's short uptime, and a second replication ID as after a restart."""
+    system = simulate(PATIENT)
+    primary, other = system.nodes
+    # The sentinels save the replica's address in this time.
+    system.world.run(2000)
+    for sentinel in system.sentinels:
+        sentinel.kill()
+    demand(system, primary, "FAILOVER", "TO", other.address, other.port)
+    run_until_logged(system, primary, "Successful partial resynchronization")
+    demand(system, primary, "REPLICAOF", "NO", "ONE")
+    demand(system, primary, "SET", KEY, "new")
+    # As the sentinels' hellos do, this gives the other node the greater offset without any write.
+    system.call(other, "PUBLISH", "channel", "x" * 5000)
+    for sentinel in system.sentinels:
+        sentinel.start()
+    assert_whole(system, primary, b"new")
+
+
 def test_the_successor_has_saved_its_role_before_a_sentinel_names_it(simulate):
     system = simulate(PATIENT)
     _, successor = hand_over(system)

@@ -25,6 +25,8 @@ def replication_info(server: Server) -> list[tuple[str, str]]:
         fields += _primary_link_fields(server, primary_link)
     if server.role.cause is Cause.FAILOVER:
         fields.append(("last_switch", "failover"))
+    elif server.role.cause is Cause.REPLICAOF and server.role.is_primary:
+        fields.append(("last_switch", "promotion"))
     fields.append(("connected_slaves", str(len(replication.replicas.connected))))
     if server.config.min_replicas_to_write and server.config.min_replicas_max_lag:
         fields.append(("min_slaves_good_slaves", str(count_good_replicas(server))))
