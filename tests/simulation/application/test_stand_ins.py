@@ -168,7 +168,8 @@ def test_a_job_of_rq_times_out(rings, server):
     client = redis.Redis.from_url(server.url)
     jobs = rq.Queue(connection=client)
     slow, quick = (jobs.enqueue(time.sleep, seconds, job_timeout=60) for seconds in (61, 59))
-    with mock.patch.object(rq.SimpleWorker, "_install_signal_handlers"):
+    # The worker would also rename the process of pytest, whose name later tests read.
+    with mock.patch.multiple(rq.SimpleWorker, _install_signal_handlers=mock.DEFAULT, procline=mock.DEFAULT):
         rq.SimpleWorker([jobs], connection=client).work(burst=True)
     assert (slow.get_status(), quick.get_status()) == ("failed", "finished")
     assert "JobTimeoutException" in slow.latest_result().exc_string
