@@ -312,7 +312,7 @@ def benchmarks(run: Run) -> None:
     run.step("delays", *bench, "--delays", "--rounds=3", *peers)
     run.step("synchronous replication", *bench, "--sync", "--rounds=3")
     run.step("receipts", *bench, "--receipts")
-    run.step("the history of the append-only file", *bench, "--history", "--quick", "--rounds=15")
+    run.step("the history of the append-only file", *bench, "--history", "--quick", "--rounds=45")
     run.step("the proxy", *bench, "--proxy", "--quick")
     run.step("failovers behind the proxy", *bench, "--proxy", "--only=failover")
     run.step("large clusters", *bench, "--large", "--nodes=6,30,100")
