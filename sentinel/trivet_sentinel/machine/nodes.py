@@ -91,9 +91,8 @@ def _info_period_ms(sentinel: Sentinel, group: Group, node: Node) -> int:
         else _is_replica_in_trouble(sentinel, group, node)
     )
     period = sentinel.timing.info_period_ms
-    return (
-        min(INFO_PERIOD_TROUBLE_MS, period) if in_trouble or node.is_busy or _may_be_misled(sentinel, node) else period
-    )
+    is_urgent = in_trouble or node.is_busy or _may_be_misled(sentinel, group, node)
+    return min(INFO_PERIOD_TROUBLE_MS, period) if is_urgent else period
 
 
 def _has_just_returned_as_primary(sentinel: Sentinel, group: Group, node: Node) -> bool:
@@ -180,18 +179,24 @@ def _handle_info(sentinel: Sentinel, group: Group, node: Node, reply: Reply) -> 
         record.close_stray_clients(sentinel, group, node)
     if not sentinel.in_tilt:
         _act_on_role(sentinel, group, node)
-    if _may_be_misled(sentinel, node) and sentinel.now_ms - node.link.opened_ms >= LOOKUP_PERIOD_MS:
+    if _may_be_misled(sentinel, group, node) and sentinel.now_ms - node.link.opened_ms >= LOOKUP_PERIOD_MS:
         links.reconnect(sentinel, node.link)
 
 
-def _may_be_misled(sentinel: Sentinel, node: Node) -> bool:
-    """Return whether a host name has led to another node than the cluster lists under it.
+def _may_be_misled(sentinel: Sentinel, group: Group, node: Node) -> bool:
+    """Return whether a host name has led to another node than the cluster lists under it, or to the group's primary.
 
     After the restart of a host, one pod can have the former IP address of another, which DNS still gives out. Such a
     connection works and would last for ever. Only a new one looks the name up again.
     """
     is_other_node = bool(node.node_id) and node.own_node_id not in ("", node.node_id)
-    return is_other_node and sentinel.ip(node.address.host) != node.address.host
+    return (is_other_node or _leads_to_primary(group, node)) and sentinel.ip(node.address.host) != node.address.host
+
+
+def _leads_to_primary(group: Group, node: Node) -> bool:
+    """Return whether the primary's process answers at the address of a listed replica, for example through a proxy."""
+    primary = group.primary
+    return node is not primary and primary.link.is_open and node.run_id != "" and node.run_id == primary.run_id
 
 
 def _update_run_id(sentinel: Sentinel, group: Group, node: Node, run_id: str) -> bool:
@@ -348,6 +353,9 @@ def _correct_role(sentinel: Sentinel, group: Group, node: Node) -> None:
         node.has_missed_order = False
         return
     if node.down_since_ms is not None or node.is_loading or shards.belongs_elsewhere(sentinel, group, node):
+        return
+    if _leads_to_primary(group, node):
+        # The order would make the primary a replica of itself.
         return
     if node.reattached_ms is not None and sentinel.now_ms - node.reattached_ms < _correction_delay_ms(sentinel):
         return

@@ -46,3 +46,24 @@ def test_both_nodes_can_take_over_once_their_names_are_right(simulate, monkeypat
             node.kill()
     system.wait_until_whole(without=partners)
     assert increment(system) == [3, 3, 3]
+
+
+@pytest.mark.parametrize("mode", ["async", "sync"])
+def test_a_former_primary_returns_although_its_name_has_led_to_its_successor(simulate, monkeypatch, mode):
+    """A proxy that has taken the node's IP address has this effect, because it passes the requests on."""
+    system = simulate(Deployment(mode=mode))
+    former, successor = system.nodes
+    assert system.call(former, "INCR", "a") == 1
+    system.world.run(2000)
+    former.kill()
+    system.wait_until_whole(without=frozenset([former]))
+    stale, connect = {former.address: successor.address}, Interface.connect
+    monkeypatch.setattr(Interface, "connect", lambda self, peer: connect(self, (stale.get(peer[0], peer[0]), peer[1])))
+    system.world.run(15_000)
+    assert system.call(successor, "INCR", "a") == 2
+    former.start()
+    stale.clear()
+    system.wait_until_whole()
+    system.world.run(1000)
+    assert not former.is_primary
+    assert system.call(former, "GET", "a") == b"2"
