@@ -30,7 +30,7 @@ from trivet_node.shell.aof_loading import FileLoading, Repair
 from trivet_node.shell.large_files import write_in_steps
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.saving import KeyspaceSaver, KeyspaceWriter, Saving, delay_s
-from trivet_wire.host.disk import temporary_path
+from trivet_wire.host.disk import TEMPORARY_PREFIX, temporary_path
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import Nursery
 
@@ -40,8 +40,6 @@ _COUNT_PER_STEP: Final = 1000
 _SLOW_COUNT_PER_STEP: Final = 10
 # The beginning of log lines.
 _NAME: Final = "Background AOF rewrite"
-# The beginning of the names of unfinished files: see also temporary_path().
-_TEMPORARY: Final = "temp-"
 
 
 class AofFiles(AofControl):
@@ -153,7 +151,7 @@ class AofFiles(AofControl):
         self._server.aof.history.is_starting = True
         # With `appendfilename temp-a.aof`, the names of the finished files have that beginning too.
         names = [name for name in self._disk.names(self._directory) if not name.startswith(f"{self._manifest.name}.")]
-        unfinished = [name for name in names if name.startswith(_TEMPORARY)]
+        unfinished = [name for name in names if name.startswith(TEMPORARY_PREFIX)]
         self._disk.delete_in_background(*[self._directory / name for name in unfinished])
         if self._manifest.base is not None:
             await self._separate(self._directory / self._manifest.base.name, snapshot)
@@ -221,7 +219,7 @@ class AofFiles(AofControl):
             self._open_increment(self._waiting_name(), is_new=True)
         name = self._manifest.next_base_name(self._base_extension())
         # If this node is killed, the child may still end later. Then it must not replace a base file of the next node.
-        path = self._directory / f"{_TEMPORARY}{server.run_id[:8]}-{server.aof.rewrites.number}.{name}"
+        path = self._directory / f"{TEMPORARY_PREFIX}{server.run_id[:8]}-{server.aof.rewrites.number}.{name}"
         config = server.config
         self._rewrite = self._saver.start(
             self._new_writer(in_frames=True),
@@ -437,7 +435,7 @@ class AofFiles(AofControl):
 
     def _waiting_name(self) -> str:
         """Return the name of the file for commands until the first base is complete. The manifest does not name it."""
-        return f"{_TEMPORARY}{self._manifest.name}.incr"
+        return f"{TEMPORARY_PREFIX}{self._manifest.name}.incr"
 
     async def _finish_rewrite(self, rewrite: Saving, path: Path, name: str) -> None:
         try:

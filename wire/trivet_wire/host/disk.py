@@ -10,7 +10,10 @@ import glob
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO, Final, NamedTuple
+
+# The beginning of the names of unfinished files, as in Redis.
+TEMPORARY_PREFIX: Final = "temp-"
 
 
 class Space(NamedTuple):
@@ -181,4 +184,4 @@ class Disk(ABC):
 
 def temporary_path(path: Path, pid: int) -> Path:
     """Return the path at which the process `pid` writes the new contents of `path`."""
-    return path.with_name(f"temp-{pid}.{path.name}")
+    return path.with_name(f"{TEMPORARY_PREFIX}{pid}.{path.name}")

@@ -24,6 +24,7 @@ from trivet_node.persistence.aof_history import (
     generation_names,
 )
 from trivet_node.persistence.aof_manifest import INCREMENT, Manifest, ManifestError, decode_manifest
+from trivet_wire.host.disk import TEMPORARY_PREFIX
 from trivet_wire.process.open_files import raise_open_files_limit
 from trivet_wire.units import MS_PER_S
 
@@ -101,7 +102,7 @@ def is_unfinished_manifest(path: Path) -> bool:
 
     `appendfilename` may also begin with `temp-`, but then files of commands have the manifest's name.
     """
-    return path.name.startswith("temp-") and not any(path.parent.glob(f"{glob.escape(path.stem)}.*.incr.aof"))
+    return path.name.startswith(TEMPORARY_PREFIX) and not any(path.parent.glob(f"{glob.escape(path.stem)}.*.incr.aof"))
 
 
 def find_manifests(paths: Sequence[Path]) -> list[Path]:
