@@ -75,8 +75,8 @@ def _is_successor(sentinel: Sentinel, group: Group, node: Node) -> bool:
     if primary.role == "slave":
         return (node.was_promoted or node.has_role_by_failover) and primary.history_ids[0] == node.history_ids[0]
     # A primary that was promoted since its start may have acknowledged writes, however small its offset is.
-    was_promoted = primary.has_role_by_failover or primary.has_role_by_order
-    is_from_files = primary.has_just_restarted(sentinel.now_ms) and not was_promoted
+    has_new_role = primary.has_role_by_failover or primary.has_role_by_order
+    is_from_files = primary.has_just_restarted(sentinel.now_ms) and not has_new_role
     return node.has_role_by_failover and is_from_files and _has_all_data(group, node)
 
 
