@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
-from trivet_deploy.bench.cases import leading_cases
+from trivet_deploy.bench.cases import held_out_cases, leading_cases
 from trivet_deploy.bench.libraries.loads import LIBRARIES
 from trivet_deploy.bench.replication import SYNC
 
@@ -23,7 +23,8 @@ _CAUSES: Final[list[dict[str, Any]]] = tomllib.loads(Path(__file__).with_name("g
     "cause"
 ]
 _BUILDS: Final = ("tuned", "interpreted")
-_LEADING: Final = [case.name for case in leading_cases(1)]
+_HELD_OUT: Final = [case.name for case in held_out_cases(1)]
+_LEADING: Final = [*_HELD_OUT, *(case.name for case in leading_cases(1))]
 _COLORS: Final = {"tuned": "#1f6fb2", "interpreted": "#e08a1e"}
 # The geometry of the chart, in pixels.
 _LEFT, _TOP, _ROW, _BAR, _RATIO_WIDTH = 130, 56, 30, 11, 360
@@ -87,12 +88,12 @@ def _leading_rows(results: Results) -> list[tuple[Result, Result]]:
     compiled, interpreted = (
         {row["case"]: row for row in results.speed("leading", build)["summary"]} for build in _BUILDS
     )
-    return [(compiled[case], interpreted[case]) for case in _LEADING]
+    return [(compiled[case], interpreted[case]) for case in _HELD_OUT]
 
 
 def leading(results: Results) -> str:
     peers = _peers(results.speed("leading"))
-    rows = [
+    rows: list[tuple[str, ...]] = [
         (
             _label(fast["case"]),
             _ratio(fast),
@@ -103,9 +104,12 @@ def leading(results: Results) -> str:
         )
         for fast, slow in _leading_rows(results)
     ]
-    means = [f"**{results.speed('leading', build)['geometric_mean']['leading']:.2f}**" for build in _BUILDS]
+    means = [results.speed("leading", build)["geometric_mean"] for build in _BUILDS]
+    rows.append(("geometric mean", *(f"**{mean['held-out']:.2f}**" for mean in means), "", "", ""))
+    trained = f"geometric mean of {len(leading_cases(1))} other cases, which are in the training"
+    rows.append((trained, *(f"{mean['leading']:.2f}" for mean in means), "", "", ""))
     headings = ("CPU in µs: tuned / interpreted / peer", "p99 latency in ms: tuned / peer", "fastest peer")
-    return table(("case", *_BUILDS, *headings), [*rows, ("geometric mean", *means, "", "", "")])
+    return table(("case", *_BUILDS, *headings), rows)
 
 
 def libraries(results: Results) -> str:
@@ -273,7 +277,7 @@ def documents(results: Results) -> str:
 
 
 def chart(results: Results) -> str:
-    """Return an SVG image with two bars for each leading case."""
+    """Return an SVG image with two bars for each held-out case."""
     rows = _leading_rows(results)
     highest = max(1, *(fast["throughput_ratio"]["median"] for fast, _ in rows))
     width, bottom = round(_LEFT + highest * _RATIO_WIDTH + 50), _TOP + len(rows) * _ROW

@@ -7,7 +7,7 @@ import attrs
 import pytest
 from click.testing import CliRunner
 
-from trivet_deploy.bench.cases import FULL_CACHE, leading_cases, standard_cases
+from trivet_deploy.bench.cases import FULL_CACHE, held_out_cases, leading_cases, standard_cases
 from trivet_deploy.bench.measure import measure, prepare
 from trivet_deploy.bench.servers import redis_server_command, running
 from trivet_deploy.cli.bench import bench
@@ -18,7 +18,7 @@ pytestmark = [
 ]
 
 
-@pytest.mark.parametrize("case", leading_cases(0.0), ids=lambda case: case.label)
+@pytest.mark.parametrize("case", [*leading_cases(0.0), *held_out_cases(0.0)], ids=lambda case: case.label)
 def test_a_leading_case_works_on_its_data_and_in_its_setup(case, tmp_path):
     assert case.name not in {other.name for other in standard_cases(0.0)}
     with running("redis-server", redis_server_command(), tmp_path, case.setup) as server:

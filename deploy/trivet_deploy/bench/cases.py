@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from collections.abc import Iterable
 
 import attrs
 
@@ -19,6 +20,10 @@ FIELD_COUNT = 300
 LONG_STRING_COUNT = 2000
 LONG_STRING = "x" * 16384
 FULL_CACHE = "full-cache"
+PAGE_COUNT = 20_000
+PAGE = "x" * 1000
+SESSION_COUNT = 20_000
+RENEWAL_SCRIPT = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('EXPIRE', KEYS[1], 3600)"
 
 
 @attrs.frozen
@@ -126,13 +131,38 @@ _LEADING = (
     ("INCR script", _COUNT, "", "counters", KEY_COUNT, 16, 80_000),
     ("SET 16 KB", f"SET k:__rand_int__ {LONG_STRING}", "", "long-strings", LONG_STRING_COUNT, 4, 24_000),
 )
+_RENEW = f"EVALSHA {hashlib.sha1(RENEWAL_SCRIPT.encode()).hexdigest()} 1 lease:__rand_int__ owner"
+# Similar work with other commands and sizes. The training of a tuned build must not use these cases.
+_HELD_OUT = (
+    ("SETEX 1 KB", f"SETEX page:__rand_int__ 3600 {PAGE}", "", "pages", PAGE_COUNT, 16, 100_000),
+    ("GET 1 KB", "GET page:__rand_int__", "", "pages", PAGE_COUNT, 16, 120_000),
+    ("MGET 10", "MGET" + " k:__rand_int__" * 10, "", "expiring", KEY_COUNT, 16, 40_000),
+    ("GETEX", "GETEX k:__rand_int__ EX 3600", "", "expiring", KEY_COUNT, 16, 120_000),
+    ("EXISTS cluster", "EXISTS k:__rand_int__", "cluster", "expiring", KEY_COUNT, 16, 200_000),
+    ("PEXPIRE cluster", "PEXPIRE k:__rand_int__ 3600000", "cluster", "expiring", KEY_COUNT, 16, 120_000),
+    ("HGETALL of 10", "HGETALL session:__rand_int__", "", "sessions", SESSION_COUNT, 16, 60_000),
+    ("HINCRBY replica", "HINCRBY session:__rand_int__ visits 1", "replica", "sessions", SESSION_COUNT, 16, 100_000),
+    ("SISMEMBER", "SISMEMBER pop-set member:__rand_int__", "", "pop-set", MEMBER_COUNT, 16, 200_000),
+    ("ZINCRBY", "ZINCRBY zset 2.5 member:__rand_int__", "", "zset", MEMBER_COUNT, 16, 80_000),
+    ("ZRANGEBYSCORE 10", "ZRANGEBYSCORE zset __rand_int__ +inf LIMIT 0 10", "", "zset", MEMBER_COUNT, 16, 60_000),
+    ("renewal script", _RENEW, "", "leases", KEY_COUNT, 16, 80_000),
+)
 
 
 def leading_cases(scale: float) -> list[Case]:
     """Return the cases that resemble the work of applications, with `scale` times the usual number of requests."""
+    return _application_cases(_LEADING, scale)
+
+
+def held_out_cases(scale: float) -> list[Case]:
+    """Return cases like the leading ones, which show what a tuned build does with work that it is not trained on."""
+    return _application_cases(_HELD_OUT, scale)
+
+
+def _application_cases(rows: Iterable[tuple[str, str, str, str, int, int, int]], scale: float) -> list[Case]:
     return [
         Case(label, tuple(words.split()), 50, depth, max(10_000, int(count * scale)), data, range=range_, setup=setup)
-        for label, words, setup, data, range_, depth, count in _LEADING
+        for label, words, setup, data, range_, depth, count in rows
     ]
 
 

@@ -17,7 +17,11 @@ from trivet_deploy.bench.cases import (
     LONG_STRING_COUNT,
     MANY_KEYS,
     MEMBER_COUNT,
+    PAGE,
+    PAGE_COUNT,
+    RENEWAL_SCRIPT,
     SCRIPT,
+    SESSION_COUNT,
 )
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.servers import Server
@@ -110,6 +114,16 @@ def _counters(count: int) -> Iterator[bytes]:
     yield encode_request(["SCRIPT", "LOAD", COUNTER_SCRIPT])
 
 
+def _leases(count: int) -> Iterator[bytes]:
+    yield from numbered("SET", "lease:%012d", "owner", "EX", "3600")(count)
+    yield encode_request(["SCRIPT", "LOAD", RENEWAL_SCRIPT])
+
+
+def _sessions(count: int) -> Iterator[bytes]:
+    fields = [word for number in range(9) for word in (f"field{number}", "value:%012d")]
+    return numbered("HSET", "session:%012d", *fields, "visits", "1")(count)
+
+
 def _nothing(count: int) -> Iterator[bytes]:
     return iter(())
 
@@ -162,6 +176,9 @@ _DATA: Final[dict[str, Callable[[int], Iterator[bytes]]]] = {
     "long-strings": numbered("SET", "k:%012d", LONG_STRING),
     "hashes": _hashes,
     "counters": _counters,
+    "pages": numbered("SETEX", "page:%012d", "3600", PAGE),
+    "sessions": _sessions,
+    "leases": _leases,
     "script": _script,
     "empty-list": _nothing,
     "empty-stream": _nothing,
@@ -185,6 +202,9 @@ _SIZES: Final = {
     "long-strings": LONG_STRING_COUNT,
     "hashes": FIELD_COUNT,
     "counters": KEY_COUNT,
+    "pages": PAGE_COUNT,
+    "sessions": SESSION_COUNT,
+    "leases": KEY_COUNT,
 }
 
 

@@ -18,7 +18,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from trivet_deploy.bench import proxy_crowd
-from trivet_deploy.bench.cases import FULL_CACHE, Case, history_cases, leading_cases, standard_cases
+from trivet_deploy.bench.cases import FULL_CACHE, Case, held_out_cases, history_cases, leading_cases, standard_cases
 from trivet_deploy.bench.clients import bench_clients
 from trivet_deploy.bench.delays import WORKS, Work, measure_delays
 from trivet_deploy.bench.documents import QUICK_SIZES, SIZES, bench_documents
@@ -223,10 +223,12 @@ def _programs(python: str, peers: Sequence[str], interpreted: bool) -> list[_Pro
 def _bench_speed(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
     scale = _QUICK_SCALE if options.quick else 1.0
     leading = [case for case in leading_cases(scale) if options.only in case.name]
+    held_out = [case for case in held_out_cases(scale) if options.only in case.name]
     others = [case for case in standard_cases(scale) if options.only in case.name and not options.leading]
-    _require(leading + others, options.only)
+    _require(held_out + leading + others, options.only)
     # A leading case finds only its own data in the servers.
     parts = {
+        "held-out": _groups(held_out, lambda case: (case.setup, case.data)),
         "leading": _groups(leading, lambda case: (case.setup, case.data)),
         "other": _groups(others, lambda case: case.setup),
     }

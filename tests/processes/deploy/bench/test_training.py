@@ -7,8 +7,10 @@ import tomllib
 import pytest
 
 from tests.support.tools import ROOT
+from trivet_deploy.bench.cases import held_out_cases, leading_cases, standard_cases
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.libraries.loads import LIBRARIES
+from trivet_deploy.bench.replication import replication_cases
 from trivet_deploy.bench.servers import node_command, running
 from trivet_deploy.bench.training.lessons import LESSONS, School
 
@@ -35,3 +37,8 @@ def test_a_tuned_build_installs_the_trained_libraries_and_not_the_three_others()
     assert {re.split("[<=>]", line)[0] for line in extras["training"]} == trained
     assert set(extras["training"]) < set(extras["libraries"])
     assert [load.name for load in LIBRARIES if load.is_held_out] == ["rq", "dramatiq", "django-cacheops"]
+
+
+def test_no_held_out_case_has_the_command_and_the_data_of_a_trained_one():
+    trained = {(case.words[0], case.data) for case in (*leading_cases(1), *standard_cases(1), *replication_cases(1))}
+    assert trained.isdisjoint((case.words[0], case.data) for case in held_out_cases(1))
