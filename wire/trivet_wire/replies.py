@@ -8,7 +8,7 @@ chosen with HELLO. Each method writes the same form as Redis 7.0 in that version
 from collections.abc import Callable, Sequence
 from typing import Final, final
 
-from librt.strings import BytesWriter, write_i16_le
+from librt.strings import BytesWriter, read_i64_le, write_i16_le, write_i64_le
 from mypy_extensions import i64
 
 from trivet_wire import decimals
@@ -199,6 +199,13 @@ class ReplyBuffer:
             writer = self._writer
         write_i16_le(writer, _CRLF_WORD)
 
+    def short_bulk_part(self, text: bytes, start: i64, stop: i64) -> None:
+        """Append text[start:stop], which has less than 1024 bytes, as a bulk string."""
+        writer = self._writer
+        writer.write(_BULK_LINES[stop - start])
+        write_part(writer, text, start, stop)
+        write_i16_le(writer, _CRLF_WORD)
+
     def bulk_text(self, value: str) -> None:
         """Append text as a bulk string in UTF-8."""
         try:
@@ -345,6 +352,19 @@ def _join_small(parts: list[bytes]) -> list[bytes]:
     if small:
         pieces.append(b"".join(small))
     return pieces
+
+
+def write_part(writer: BytesWriter, text: bytes, start: i64, stop: i64) -> None:
+    """Append text[start:stop], which is short. Compiled, this needs no object for the slice."""
+    if not IS_COMPILED:
+        writer.write(text[start:stop])
+        return
+    while start + 8 <= stop:
+        write_i64_le(writer, read_i64_le(text, start))
+        start += 8
+    while 0 <= start < stop:
+        writer.append(text[start])
+        start += 1
 
 
 def format_double(value: float) -> bytes:
