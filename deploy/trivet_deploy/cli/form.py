@@ -23,7 +23,7 @@ from trivet_deploy.tables import echo
     "--sentinel", "sentinels", multiple=True, metavar="HOST:PORT", help="Also wait until this sentinel is ready."
 )
 @click.option(
-    "--timeout", "timeout_s", default=60.0, show_default=True, help="Seconds to wait until the cluster is ready."
+    "--timeout", "timeout_s", default=60.0, show_default=True, help="Seconds to wait for the cluster without progress."
 )
 @click.option(
     "--discover",

@@ -16,6 +16,7 @@ primaries. Each sentinel must know all shards with their replicas, and the other
 replication, all nodes must be members. (Redis Cluster specification; commands of Redis 7.0.)
 """
 
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
@@ -26,7 +27,7 @@ from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster import placement
 from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
-from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
+from trivet_deploy.admin.queries.connection import TIMED_OUT, UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.locations import internal_address, meeting_addresses
 from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
@@ -49,6 +50,8 @@ _POLL_INTERVAL_MAX_S = 0.5
 # So many nodes join, or synchronize, at a time. If all did on one machine, they would seem to have failed.
 _WAVE = 8
 _MISSING_SHOWN_MAX = 12
+# A problem tells how far its server has come in this form: "knows 7 of 30 nodes".
+_COUNT = re.compile(r"(\d+) of \d+ (\w+)")
 
 
 class NotReady(Exception):
@@ -198,7 +201,7 @@ def _choose_shards(
 
 
 async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
-    """Wait until the cluster is ready. Raises NotReady after `timeout_s` seconds."""
+    """Wait until the cluster is ready. Raises NotReady after `timeout_s` seconds without progress."""
     servers = [*((member.name, member.address) for member in layout.members), *layout.sentinels]
     async with server_connections(servers, layout.options, layout.runtime) as asked:
         nodes, sentinels = asked[: len(layout.members)], asked[len(layout.members) :]
@@ -243,29 +246,37 @@ _Check = Callable[[ServerConnection], Awaitable[str]]
 
 @attrs.frozen
 class _Steps:
-    """Runs the steps of the forming. Each can take `timeout_s`. `step` is its text for `progress`, or empty."""
+    """Runs the steps of the forming. `step` is the text for `progress`, or empty.
+
+    A step fails after `timeout_s` without progress. A hundred nodes on a slow machine need minutes, but they advance:
+    a server finishes, reaches a higher count than before, or has loaded more of its files.
+    """
 
     timeout_s: float
     progress: Progress
     runtime: Runtime = TRIO
 
     async def run(self, step: str, checks: Sequence[tuple[ServerConnection, _Check]]) -> None:
-        """Repeat the checks until all have succeeded. While a load advances, the time begins anew. Raises NotReady."""
+        """Repeat the checks until all have succeeded. Raises NotReady."""
         problems = dict.fromkeys((server.name for server, _ in checks), "no answer")
 
         async def repeat(server: ServerConnection, check: _Check) -> None:
             started_s = self.runtime.now_s()
-            loaded_bytes = 0
-            while reason := await _problem_of(server, check):
+            highest: dict[str, int] = {}
+            while reason := await self._problem_of(server, check):
                 problems[server.name] = reason
-                is_late = self.runtime.now_s() - started_s > self.timeout_s / 3
-                if is_late and (now_bytes := await _loaded_bytes(server)) > loaded_bytes:
-                    loaded_bytes, deadline.relative_deadline = now_bytes, self.timeout_s
+                counts = {what: int(count) for count, what in _COUNT.findall(reason)}
+                if self.runtime.now_s() - started_s > self.timeout_s / 3:
+                    counts["loaded bytes"] = await _loaded_bytes(server)
+                if higher := {what: count for what, count in counts.items() if count > highest.get(what, 0)}:
+                    highest |= higher
+                    deadline.relative_deadline = self.timeout_s
                 report()
                 # A server that has been missing for seconds is asked less often.
                 interval_s = min(max(_POLL_INTERVAL_S, (self.runtime.now_s() - started_s) / 50), _POLL_INTERVAL_MAX_S)
                 await self.runtime.sleep(max(interval_s, _POLL_INTERVAL_PER_SERVER_S * len(problems)))
             problems.pop(server.name, None)
+            deadline.relative_deadline = self.timeout_s
             report()
 
         def report() -> None:
@@ -280,7 +291,18 @@ class _Steps:
             lines = [f"    {name}: {reason}" for name, reason in sorted(problems.items())]
             if len(lines) > _MISSING_SHOWN_MAX:
                 lines[_MISSING_SHOWN_MAX:] = [f"    and {len(lines) - _MISSING_SHOWN_MAX} more"]
-            raise NotReady("\n".join([f"the cluster was not ready after {self.timeout_s:g} s:", *lines]))
+            raise NotReady(
+                "\n".join([f"the cluster was not ready after {self.timeout_s:g} s without progress:", *lines])
+            )
+
+    async def _problem_of(self, server: ServerConnection, check: _Check) -> str:
+        try:
+            return await check(server)
+        except (ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
+            if isinstance(error, TIMED_OUT):
+                # Otherwise a server that is always a little too slow would only get the same work again and again.
+                server.wait_longer(self.timeout_s / 3)
+            return str(error) or "no answer (is it paused?)"
 
     async def ask(
         self, step: str, servers: Sequence[ServerConnection], question: Callable[[ServerConnection], Awaitable[T]]
@@ -300,13 +322,6 @@ class _Steps:
         if refusals:
             raise refusals[0]
         return [answers[server] for server in servers]
-
-
-async def _problem_of(server: ServerConnection, check: _Check) -> str:
-    try:
-        return await check(server)
-    except (ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
-        return str(error) or "no answer (is it paused?)"
 
 
 async def _loaded_bytes(server: ServerConnection) -> int:

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
 
+import attrs
 import trio
 
 from trivet_client import Options, errors
@@ -14,6 +15,8 @@ from trivet_wire.reply_reader import checked
 
 # The errors of call() if the server does not answer now. It may answer later.
 UNREACHABLE = (OSError, trio.BrokenResourceError, trio.TooSlowError, TooSlowError)
+# Those of them that a slow server causes.
+TIMED_OUT = (TimeoutError, trio.TooSlowError, TooSlowError)
 # The most requests of call_all() to send before reading their replies.
 _REQUESTS_PER_TURN = 1000
 _TIMEOUT_S = 2.0
@@ -68,6 +71,15 @@ class ServerConnection:
             await self.close()
             raise
         return replies
+
+    def wait_longer(self, limit_s: float) -> None:
+        """Double the time for a reply, and that for a login, up to `limit_s`."""
+
+        def doubled(seconds: float) -> float:
+            return max(seconds, min(2 * seconds, limit_s))
+
+        self._timeout_s = doubled(self._timeout_s)
+        self._options = attrs.evolve(self._options, connect_timeout_s=doubled(self._options.connect_timeout_s))
 
     async def _open(self) -> Link:
         if self._connection is not None and not self._connection.is_quiet():

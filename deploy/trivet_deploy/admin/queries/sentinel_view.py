@@ -19,10 +19,16 @@ def sentinel_problem(masters: Sequence[Reply], shards: int, replicas: int, senti
     known = [pairs(each) for each in masters]
     if len(known) < shards:
         return f"knows {len(known)} of {shards} shards"
-    for shard in known:
-        if "down" in shard["flags"]:
-            return f"regards the primary of shard {shard['name']} as down"
-        known_replicas, others = int(shard["num-slaves"]), int(shard["num-other-sentinels"])
-        if known_replicas < replicas or others < sentinels - 1:
-            return f"knows {known_replicas} replicas and {others} other sentinels of shard {shard['name']}"
+    problems = [problem for shard in known if (problem := _shard_problem(shard, replicas, sentinels))]
+    if problems and len(known) > 1:
+        return f"{problems[0]}; {len(known) - len(problems)} of {len(known)} are ready"
+    return "".join(problems)
+
+
+def _shard_problem(shard: dict[str, str], replicas: int, sentinels: int) -> str:
+    if "down" in shard["flags"]:
+        return f"regards the primary of shard {shard['name']} as down"
+    known_replicas, others = int(shard["num-slaves"]), int(shard["num-other-sentinels"])
+    if known_replicas < replicas or others < sentinels - 1:
+        return f"knows {known_replicas} replicas and {others} other sentinels of shard {shard['name']}"
     return ""

@@ -101,7 +101,7 @@ async def test_forming_reports_a_silent_node_and_continues_later(tmp_path, monke
     with cluster_processes.nodes(tmp_path, 4, "--cluster-node-timeout", "15000") as servers:
         layout = attrs.evolve(layout_of(servers), progress=Progress(lines.append, itertools.count(step=5).__next__))
         silent = [layout.members[1].name]
-        with pytest.raises(NotReady, match=f"not ready after 2 s:\n    {silent[0]}: no answer"):
+        with pytest.raises(NotReady, match=f"not ready after 2 s without progress:\n    {silent[0]}: no answer"):
             await form(layout, 2.0)
         silent.clear()
         await form(layout, 20.0)
