@@ -3,10 +3,12 @@
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, upgrade
+from tests.releases.versions import install
 from tests.support.cluster_processes import is_ok
 from tests.support.processes import HOST, wait_until
 
 CREATE = ("FT.CREATE", "books", "SCHEMA", "year", "NUMERIC")
+CURSOR = "FT.AGGREGATE books * SORTBY 1 @year APPLY @year*2 AS n WITHCURSOR COUNT 2"
 
 
 @pytest.mark.release
@@ -22,3 +24,20 @@ def test_search_needs_all_primaries_to_be_upgraded(release, tmp_path):
         wait_until(lambda: is_ok(first) and is_ok(second), TIMEOUT_S, "both nodes to serve")
         assert first.call(*CREATE) == b"OK"
         assert second.call("FT._LIST") == [b"books"]
+
+
+@pytest.mark.release
+def test_cursors_work_on_each_node_while_one_has_release_0_6(tmp_path):
+    with cluster_of(install("0.6"), tmp_path, 2, 0) as (first, second):
+        upgrade(first)
+        wait_until(lambda: is_ok(first) and is_ok(second), TIMEOUT_S, "both nodes to serve")
+        wait_until(lambda: first.call(*CREATE) == b"OK", TIMEOUT_S, "the index")
+        for year in range(9):
+            assert 1 in [node.call("HSET", year, "year", year) for node in (first, second)]
+        for node in (first, second):
+            batch, cursor = node.call(*CURSOR.split())
+            rows = batch[1:]
+            while cursor:
+                batch, cursor = node.call("FT.CURSOR", "READ", "books", cursor)
+                rows += batch[1:]
+            assert rows == [[b"year", b"%d" % year, b"n", b"%d" % (2 * year)] for year in range(9)]

@@ -36,4 +36,6 @@ def answer(shards: list[Index], view: View, arguments: list[bytes], protocol: in
     reply = ReplyBuffer()
     reply.protocol = protocol
     request.write_reply(reply, request.merge(parts, view.check_time, Random(0)))
+    # FT.HYBRID leaves its last item, the duration, to the caller.
+    reply.integer(0)
     return parse_replies(reply.take())[0]

@@ -42,7 +42,7 @@ _LONG_COMMANDS: Final = frozenset(
 )
 _INDEX_COMMANDS: Final = frozenset(
     {b"FT.SEARCH", b"FT.AGGREGATE", b"FT.TAGVALS", b"FT.INFO", b"FT.CREATE", b"FT.ALTER", b"FT.DROPINDEX", b"FT.DROP"}
-    | {b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL", b"FT.HYBRID"}
+    | {b"FT.ALIASADD", b"FT.ALIASUPDATE", b"FT.ALIASDEL", b"FT.HYBRID", b"FT.CURSOR"}
 )
 # The default of `search-timeout`. The client does not ask the server for its setting.
 _SEARCH_TIMEOUT_MS: Final = 10_000

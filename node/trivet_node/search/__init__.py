@@ -8,6 +8,7 @@ a cluster merges its own single part. No result depends on the order in which ke
     catalog        the definitions and aliases that a node stores
     requests       what all requests have in common
     turns          work that can pause for other clients
+    answering      the steps of a request that takes turns
     parsers        the parser of each request
     views          what a request may see of the keyspace
     words          splits text into words and tags; stems
@@ -16,6 +17,7 @@ a cluster merges its own single part. No result depends on the order in which ke
     indexes/       the index of each type of field
     query/         the query language
     matching       evaluates a query on an index
+    scans          does that in turns, while the documents change
     finders        the documents and scores of each kind of node in a query
     text_finders   those of words and tags
     proximity      phrases, SLOP and INORDER
@@ -23,6 +25,7 @@ a cluster merges its own single part. No result depends on the order in which ke
     ranking        the first rows of a result
     searching      FT.SEARCH
     statement      its options
+    long_searches  its steps in turns
     info           FT.INFO
     tag_values     FT.TAGVALS
     parts          encodes what a shard contributes

@@ -7,6 +7,7 @@ are still in question.
 Bitmaps are shared with the index and between finders. Nobody changes one that it has not made.
 """
 
+from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
 from pyroaring import BitMap
@@ -47,10 +48,13 @@ class Search:
         self.view: View = view
         # By the name of a distance.
         self.distances: dict[bytes, dict[int, float]] = {}
+        # A scan sets these two. The function returns the terms of a pattern that its documents in question have.
+        self.known_terms: Callable[[Terms, tree.Pattern], list[bytes]] | None = None
+        self.scorer: Scorer | None = None
+        self.loaded_bytes: int = 0
         self._work: int = 0
         self._expansions: int = 0
         self._found_bytes: int = 0
-        self._loaded_bytes: int = 0
 
     def step(self, work: int = 1) -> None:
         """Report work, in units of about a microsecond. Raises CommandError if the time is up."""
@@ -65,12 +69,18 @@ class Search:
 
     def expand(self, terms: Terms, pattern: tree.Pattern) -> list[bytes]:
         """Return the terms of a pattern in sorted order. Raises CommandError if the query has too many."""
+        known_terms = self.known_terms
+        if known_terms is not None:
+            return known_terms(terms, pattern)
         found = terms.fitting(pattern, EXPANSIONS_MAX - self._expansions, self.check_time)
-        self._expansions += len(found)
+        self.count_expansions(len(found))
+        return found
+
+    def count_expansions(self, count: int) -> None:
+        self._expansions += count
         if self._expansions > EXPANSIONS_MAX:
             raise CommandError(b"ERR The prefixes and patterns of a query are limited to %d words" % EXPANSIONS_MAX)
         self.step(16)
-        return found
 
     def keep(self, found: BitMap) -> None:
         """Count a set that the query keeps. Raises CommandError if they need too much memory."""
@@ -86,8 +96,8 @@ class Search:
         for at in range(start, len(fields)):
             item = fields[at]
             size_bytes += REFERENCE_BYTES + (0 if item is None else len(item))
-        self._loaded_bytes += size_bytes
-        if self._loaded_bytes > LOADED_BYTES_MAX:
+        self.loaded_bytes += size_bytes
+        if self.loaded_bytes > LOADED_BYTES_MAX:
             raise CommandError(b"ERR The fields of a search's results are limited to %d bytes" % LOADED_BYTES_MAX)
         self.step(1 + (size_bytes >> 8))
 

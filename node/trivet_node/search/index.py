@@ -124,8 +124,8 @@ class Index:
         self._score_reader: FieldReader | None = None
         if definition.score_field:
             self._score_reader = FieldReader(definition, definition.score_field)
-        # For each query that takes turns, by any number: the keys that have changed since its last turn.
-        self.watchers: dict[int, dict[bytes, None]] = {}
+        # For each scan, by any number: the documents that have changed since its last turn, and their earlier keys.
+        self.watchers: dict[int, dict[int, bytes]] = {}
         self._slots: _Slots | None = _Slots() if by_slot else None
 
     def __len__(self) -> int:
@@ -140,8 +140,6 @@ class Index:
 
     def put(self, key: bytes, value: object) -> None:
         """Index the value of a key. If it has another type or an unfit field, or fails the FILTER, remove the key."""
-        for changed in self.watchers.values():
-            changed[key] = None
         if not (
             isinstance(value, JsonDocument) if self.definition.on_json else isinstance(value, (Hash, ExpiringHash))
         ):
@@ -170,6 +168,7 @@ class Index:
         if number is None:
             return
         document = cast(int, number)
+        self._note_change(document)
         for column in self.columns:
             column.put(document, None, False, None)
         self._set_length(document, 0)
@@ -256,6 +255,7 @@ class Index:
     def _store(
         self, document: int, found: object, values: list[list[object]], parsed: list[object], score: float
     ) -> None:
+        self._note_change(document)
         for at, column in enumerate(self.columns):
             sort_value = None if column.sort_values is None else column.reader.sort_value(found)
             column.put(document, parsed[at], not values[at], sort_value)
@@ -267,6 +267,10 @@ class Index:
             self.own_scores[document] = score
         elif self.own_scores:
             self.own_scores.pop(document, None)
+
+    def _note_change(self, document: int) -> None:
+        for changed in self.watchers.values():
+            changed.setdefault(document, self.key_of[document])
 
     def _set_length(self, document: int, length: int) -> None:
         self.total_length += length - self.lengths[document]

@@ -1,7 +1,7 @@
 """Evaluates a query on an index."""
 
 import math
-from typing import cast, final
+from typing import Final, cast, final
 
 from pyroaring import BitMap
 
@@ -19,6 +19,8 @@ from trivet_node.search.query.tree import Nearest, Node, Query
 from trivet_node.search.scorers import Scorer
 from trivet_node.search.text_finders import TagFinder, pattern_finder, word_finder
 from trivet_node.search.views import View
+
+_MULTIPLIED_BYTES_IN_A_US: Final = 8000
 
 
 @final
@@ -54,7 +56,7 @@ class Matches:
 
     def scores_of(self, documents: BitMap) -> dict[int, float]:
         """Return the scores of some of the matches. One that the result lacks has the score 0."""
-        scorer = Scorer(self.search.index, self._query.scorer)
+        scorer = self.search.scorer or Scorer(self.search.index, self._query.scorer)
         is_only_nearest = self._query.nearest is not None and isinstance(self._query.root, tree.Everything)
         sums: dict[int, float] = {} if is_only_nearest or not documents else self._root.scores(documents, scorer)
         if scorer.is_plain_sum():
@@ -74,9 +76,12 @@ class Matches:
 
 def find_matches(index: Index, query: Query, view: View, within: BitMap | None = None) -> Matches:
     """Search all documents, or only those `within`. Raises CommandError, for example if the time is up."""
-    search = Search(index, view)
+    return evaluate(Search(index, view), query, within)
+
+
+def evaluate(search: Search, query: Query, within: BitMap | None) -> Matches:
     root = _finder(search, query.root)
-    documents = index.visible(root.find(within), view)
+    documents = search.index.visible(root.find(within), search.view)
     if query.nearest is not None:
         documents = _nearest(search, query.nearest, documents)
     return Matches(search, query, root, documents)
@@ -111,6 +116,7 @@ def _nearest(search: Search, nearest: Nearest, documents: BitMap) -> BitMap:
     index = search.index
     vectors = cast(DistanceIndex, index.columns[nearest.field.position].index)
     within = None if len(documents) == len(index) else documents
+    search.view.expect_work(len(documents) * len(nearest.blob) // _MULTIPLIED_BYTES_IN_A_US)
     distances = vectors.nearest(nearest.blob, nearest.count, within, search.check_time)
     search.distances[nearest.name] = distances
     if len(distances) <= nearest.count:

@@ -7,8 +7,11 @@ import msgspec
 
 from trivet_wire.errors import CommandError
 
-# FT.SEARCH: the total, the hits and the best score. A hit has key, score, distance, value for sorting, and fields.
-PAGE: Final[Any] = tuple[int, list[tuple[bytes, float, float, float | bytes | None, list[bytes | None]]], float]
+# Key, score, distance, value for sorting, and fields.
+HIT: Final[Any] = tuple[bytes, float, float, float | bytes | None, list[bytes | None]]
+# FT.SEARCH: the total, the hits and the best score. The second form leaves the hits to be decoded in turns.
+PAGE: Final[Any] = tuple[int, list[HIT], float]
+RAW_PAGE: Final[Any] = tuple[int, list[msgspec.Raw], float]
 # FT.INFO: counts by name, the last error and its key.
 TOTALS: Final[Any] = tuple[dict[str, int], bytes, bytes]
 TAGS: Final[Any] = list[bytes]

@@ -36,6 +36,30 @@ class Hit:
         self.value: SortValue = value
         self.fields: list[bytes | None] = fields
 
+    def as_tuple(self) -> object:
+        return self.key, self.score, self.distance, self.value, self.fields
+
+
+@final
+class Page:
+    """A part or a result. `best_score` is the highest of all matches, and known only if BM25STD.NORM needs it."""
+
+    def __init__(self, total: int, hits: list[Hit], best_score: float) -> None:
+        self.total: int = total
+        self.hits: list[Hit] = hits
+        self.best_score: float = best_score
+
+
+@final
+class _Reversed:
+    """Sorts a value and a key in descending order."""
+
+    def __init__(self, pair: Any) -> None:
+        self.pair: Any = pair
+
+    def __lt__(self, other: "_Reversed") -> bool:
+        return bool(other.pair < self.pair)
+
 
 @final
 class Order:
@@ -71,6 +95,16 @@ class Order:
             values.append(reader.sort_value(content(search.view.value(search.index.key_of[document]))))
         return values
 
+    def rank(self, value: SortValue, key: bytes, document: int) -> tuple[Any, ...]:
+        """Return what sorts a row as best_by_value() does."""
+        shown: object = 0 if value is None else value
+        if self.is_descending:
+            return 2 if value is None else 0 if isinstance(value, bytes) else 1, _Reversed((shown, key)), document
+        return 2 if value is None else 1 if isinstance(value, bytes) else 0, shown, key, document
+
+    def rank_of_hit(self, hit: Hit) -> tuple[Any, ...]:
+        return self.rank(hit.value, hit.key, 0)
+
     def _numbers(self, matches: Matches) -> NumberIndex | None:
         field = None if self.reader is None else self.reader.field
         if field is None or field.kind != NUMERIC:
@@ -103,6 +137,21 @@ class _Best:
 
     def in_order(self) -> list[int]:
         return [each[2] for each in sort_in_runs(self._kept)[: self._count]]
+
+
+def ranks(order: Order | None, matches: Matches) -> list[tuple[Any, ...]]:
+    """Return the rank (scans.py) of each match of a query without KNN."""
+    key_of, documents = matches.search.index.key_of, list(matches.documents)
+    if order is None:
+        scores = matches.scores_of(matches.documents)
+        return [(-scores.get(each, 0.0), key_of[each], each) for each in documents]
+    values = order.values(matches, documents)
+    return [order.rank(values[at], key_of[each], each) for at, each in enumerate(documents)]
+
+
+def ranks_by_distance(name: bytes, matches: Matches) -> list[tuple[Any, ...]]:
+    key_of, distances = matches.search.index.key_of, matches.search.distances[name]
+    return [(distance_order(distances[each]), key_of[each], each) for each in matches.documents]
 
 
 def best_by_score(matches: Matches, scores: dict[int, float], count: int) -> list[int]:
@@ -153,13 +202,13 @@ def best_by_value(keys: list[bytes], values: list[SortValue], count: int, is_des
 def in_order(hits: list[Hit], order: Order | None, count: int) -> list[Hit]:
     """Return the first `count` hits."""
     if order is None:
-        return sort_in_runs(hits, _by_score)[:count]
+        return sort_in_runs(hits, by_score)[:count]
     places = best_by_value([hit.key for hit in hits], [hit.value for hit in hits], count, order.is_descending)
     return [hits[at] for at in places]
 
 
 def nearest_hits(hits: list[Hit], count: int) -> list[Hit]:
-    return hits if len(hits) <= count else sort_in_runs(hits, _by_distance)[:count]
+    return hits if len(hits) <= count else sort_in_runs(hits, by_distance)[:count]
 
 
 def _first(rows: list[Any], count: int, is_descending: bool) -> list[Any]:
@@ -168,11 +217,11 @@ def _first(rows: list[Any], count: int, is_descending: bool) -> list[Any]:
     return heapq.nlargest(count, rows) if is_descending else heapq.nsmallest(count, rows)
 
 
-def _by_score(hit: Hit) -> tuple[float, float, bytes]:
+def by_score(hit: Hit) -> tuple[float, float, bytes]:
     return -hit.score, distance_order(hit.distance), hit.key
 
 
-def _by_distance(hit: Hit) -> tuple[float, bytes]:
+def by_distance(hit: Hit) -> tuple[float, bytes]:
     return distance_order(hit.distance), hit.key
 
 

@@ -5,18 +5,23 @@
     request.write_reply(reply, result)
 
 Each shard parses the arguments itself. A part that comes from another node is encoded on its way.
+
+Each step has a second form that takes turns, for requests that prove long (answering.py). A subclass needs only that
+form of the steps after run_part(). FT.SEARCH has both, because its short requests must be quick.
 """
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from mypy_extensions import mypyc_attr
 
+from trivet_node.search.turns import Work, finished
 from trivet_node.search.views import View
 from trivet_wire.replies import ReplyBuffer
 
 if TYPE_CHECKING:
+    from trivet_node.search.aggregation.cursors import CursorOptions
     from trivet_node.search.index import Index
 
 PartT = TypeVar("PartT")
@@ -25,26 +30,47 @@ ResultT = TypeVar("ResultT")
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Request(Generic[PartT, ResultT]):
-    """All methods but write_reply() may raise CommandError."""
+    """All steps but the writing may raise CommandError."""
 
     def __init__(self, timeout_ms: int | None = None) -> None:
         # None if the request has no TIMEOUT. 0 means no limit.
         self.timeout_ms: int | None = timeout_ms
         # The request reads the indexes of only this many leading fields of the schema. None: of any field.
         self.needed_fields: int | None = None
+        # None without WITHCURSOR. The caller keeps the cursors.
+        self.cursor: CursorOptions | None = None
 
     def run_part(self, index: "Index", view: View) -> PartT:
         """Return what this shard contributes. It refers to nothing that later writes change."""
         raise NotImplementedError
 
     def encode_part(self, part: PartT) -> bytes:
-        raise NotImplementedError
+        return finished(self.encode_in_turns(part))
 
     def decode_part(self, data: bytes) -> PartT:
-        raise NotImplementedError
+        return finished(self.decode_in_turns(data))
 
     def merge(self, parts: list[PartT], check_time: Callable[[], None], random: Random) -> ResultT:
-        raise NotImplementedError
+        return finished(self.merge_in_turns(parts, check_time, random))
 
     def write_reply(self, reply: ReplyBuffer, result: ResultT) -> None:
+        finished(self.write_in_turns(reply, result))
+
+    def part_in_turns(self, index: "Index", view: View) -> Work[PartT]:
+        raise NotImplementedError
+
+    def encode_in_turns(self, part: PartT) -> Work[bytes]:
+        raise NotImplementedError
+
+    def decode_in_turns(self, data: bytes) -> Work[PartT]:
+        raise NotImplementedError
+
+    def merge_in_turns(self, parts: list[PartT], check_time: Callable[[], None], random: Random) -> Work[ResultT]:
+        raise NotImplementedError
+
+    def write_in_turns(self, reply: ReplyBuffer, result: ResultT) -> Work[None]:
+        raise NotImplementedError
+
+    def rows_in(self, part_or_result: Any) -> list[Any]:
+        """Return the list that can be so long that it must be freed in turns."""
         raise NotImplementedError

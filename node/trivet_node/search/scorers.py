@@ -44,15 +44,19 @@ class Scorer:
         self._name: bytes = name
         self._formula: int = _FORMULAS.get(name, _STANDARD)
         self._lengths: list[int] = index.lengths
+        self._total: int = len(index)
+        # For each term so far, the number of its documents. A scan keeps its scorer while the index changes.
+        self._counts: dict[object, int] = {}
         self._average_length: float = index.total_length / len(index) if index.total_length > 0 else 1.0
         self.takes_best_alternative: bool = self._formula == _FREQUENCY
         self.divides_by_distance: bool = self._formula in (_TFIDF, _OLD_BM25)
         # Whether a range of numbers counts as a term.
         self.counts_filters: bool = self._formula != _STANDARD
 
-    def rarity(self, documents: int) -> float:
-        """Return the inverse document frequency of a term that so many documents have."""
-        total = len(self._index)
+    def rarity(self, term: object, count: int) -> float:
+        """Return the inverse document frequency of a term that `count` documents have."""
+        total = self._total
+        documents = min(total, self._counts.setdefault(term, count))
         if self._formula == _STANDARD:
             return math.log(1.0 + (total - documents + 0.5) / (documents + 0.5))
         if self._formula == _FREQUENCY:

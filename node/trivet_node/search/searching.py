@@ -6,11 +6,11 @@ nearest, unless they are sorted by their distance, because only the merge knows 
 
 from collections.abc import Callable
 from random import Random
-from typing import final
+from typing import Any, Final, final
 
 from pyroaring import BitMap
 
-from trivet_node.search import parts, ranking
+from trivet_node.search import long_searches, parts, ranking
 from trivet_node.search.arguments import shown
 from trivet_node.search.definitions import IndexDefinition
 from trivet_node.search.fields import FieldReader, all_fields, number_text
@@ -19,23 +19,18 @@ from trivet_node.search.matching import Matches, find_matches, needed_fields
 from trivet_node.search.query.options import BM25STD_NORM
 from trivet_node.search.query.parser import parse_query
 from trivet_node.search.query.tree import Query
-from trivet_node.search.ranking import Hit, SortValue
+from trivet_node.search.ranking import Hit, Page, SortValue
 from trivet_node.search.requests import Request
 from trivet_node.search.statement import Statement
+from trivet_node.search.turns import Work
 from trivet_node.search.views import View
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.errors import CommandError
 from trivet_wire.replies import RESP2, ReplyBuffer
 
-
-@final
-class Page:
-    """A part or a result. `best_score` is the highest of all matches, and known only if BM25STD.NORM needs it."""
-
-    def __init__(self, total: int, hits: list[Hit], best_score: float) -> None:
-        self.total: int = total
-        self.hits: list[Hit] = hits
-        self.best_score: float = best_score
+# About how many matches are sorted by their values in a microsecond, and the microseconds to sort and write a hit.
+_SORTED_IN_A_US: Final = 3
+_HIT_US: Final = 3
 
 
 @final
@@ -53,18 +48,21 @@ class SearchRequest(Request[Page, Page]):
     def __init__(self, definition: IndexDefinition, text: bytes, statement: Statement) -> None:
         super().__init__(statement.options.timeout_ms)
         self.query: Query = parse_query(definition, text, statement.options)
-        self._statement: Statement = statement
+        self.statement: Statement = statement
         order = statement.order
         if order is not None and order.reader is None and order.name not in self.query.distance_names:
             raise CommandError(b"Property `%s` not loaded nor in schema" % shown(order.name))
         sorted_field = None if order is None else definition.field(order.name)
         self.needed_fields = max(needed_fields(self.query), 0 if sorted_field is None else sorted_field.position + 1)
         self._outputs: list[_Output] = self._plan_outputs(definition) if statement.has_content else []
-        self._is_normalized: bool = statement.with_scores and self.query.scorer == BM25STD_NORM
+        self.is_normalized: bool = statement.with_scores and self.query.scorer == BM25STD_NORM
+        flags = [statement.with_scores, statement.with_payloads, statement.with_sort_keys, statement.has_content]
+        # The number of items that a hit has in the reply.
+        self._width: int = 1 + flags.count(True)
 
     def _plan_outputs(self, definition: IndexDefinition) -> list[_Output]:
         """Distances come first, then the field of SORTBY, and then the others."""
-        order, returned, distances = self._statement.order, self._statement.returned, self.query.distance_names
+        order, returned, distances = self.statement.order, self.statement.returned, self.query.distance_names
         first = distances if order is None else [*distances, order.name]
         sources = {name: name for name in first if returned is None or name in returned}
         if returned is not None:
@@ -75,11 +73,13 @@ class SearchRequest(Request[Page, Page]):
         ]
 
     def run_part(self, index: Index, view: View) -> Page:
-        statement = self._statement
+        statement = self.statement
         matches = find_matches(index, self.query, view)
         if statement.limit == 0 or len(matches) == 0:
             return Page(len(matches), [], 0.0)
-        needs_all_scores = self._is_normalized or (statement.order is None and not matches.is_ranked_by_length())
+        count = len(matches) if self.query.nearest is not None else statement.offset + statement.limit
+        view.expect_work(min(count, len(matches)) * _HIT_US)
+        needs_all_scores = self.is_normalized or (statement.order is None and not matches.is_ranked_by_length())
         scores = matches.scores_of(matches.documents) if needs_all_scores else None
         documents, hits = self._first_hits(matches, scores, view.is_only_part)
         if scores is None and (statement.with_scores or (statement.order is None and not view.is_only_part)):
@@ -89,15 +89,15 @@ class SearchRequest(Request[Page, Page]):
         if statement.has_content:
             for at in range(statement.offset if view.is_only_part else 0, len(hits)):
                 hits[at].fields = self._load(matches, documents[at], hits[at].key)
-        return Page(len(matches), hits, max(scores.values()) if scores and self._is_normalized else 0.0)
+        return Page(len(matches), hits, max(scores.values()) if scores and self.is_normalized else 0.0)
 
     def _first_hits(
         self, matches: Matches, scores: dict[int, float] | None, is_only_part: bool
     ) -> tuple[list[int], list[Hit]]:
         """Return documents and their hits in order, without fields."""
-        order, nearest = self._statement.order, self.query.nearest
-        count = self._statement.offset + self._statement.limit
-        if nearest is not None and not is_only_part and not self._is_by_distance():
+        order, nearest = self.statement.order, self.query.nearest
+        count = self.statement.offset + self.statement.limit
+        if nearest is not None and not is_only_part and not self.is_by_distance():
             count = len(matches)
         key_of = matches.search.index.key_of
         distances = {} if nearest is None else matches.search.distances[nearest.name]
@@ -106,6 +106,7 @@ class SearchRequest(Request[Page, Page]):
         if order is not None:
             documents = list(order.candidates(matches, count))
             values = order.values(matches, documents)
+            matches.search.view.expect_work(len(documents) // _SORTED_IN_A_US)
             places = ranking.best_by_value([key_of[each] for each in documents], values, count, order.is_descending)
             documents, values = [documents[at] for at in places], [values[at] for at in places]
         elif scores is None:
@@ -120,15 +121,31 @@ class SearchRequest(Request[Page, Page]):
         ]
         return documents, hits
 
-    def _is_by_distance(self) -> bool:
+    def hits_of(self, matches: Matches) -> list[Hit]:
+        """Return the complete hit of each match."""
+        statement, nearest, search = self.statement, self.query.nearest, matches.search
+        documents = list(matches.documents)
+        scores = matches.scores_of(matches.documents) if statement.with_scores or statement.order is None else {}
+        distances = {} if nearest is None else search.distances[nearest.name]
+        values = [] if statement.order is None else statement.order.values(matches, documents)
+        hits: list[Hit] = []
+        for at, each in enumerate(documents):
+            key = search.index.key_of[each]
+            fields = self._load(matches, each, key) if statement.has_content else []
+            hits.append(
+                Hit(key, scores.get(each, 0.0), distances.get(each, 0.0), values[at] if values else None, fields)
+            )
+        return hits
+
+    def is_by_distance(self) -> bool:
         """Return whether the rows begin with the nearest. BM25STD.NORM needs the scores of all k nearest anyway."""
-        order, nearest = self._statement.order, self.query.nearest
-        if order is None or nearest is None or self._is_normalized:
+        order, nearest = self.statement.order, self.query.nearest
+        if order is None or nearest is None or self.is_normalized:
             return False
         return order.name == nearest.name and not order.is_descending
 
     def _load(self, matches: Matches, document: int, key: bytes) -> list[bytes | None]:
-        search, dialect = matches.search, self._statement.options.dialect
+        search, dialect = matches.search, self.statement.options.dialect
         value = search.view.value(key)
         fields: list[bytes | None] = []
         for output in self._outputs:
@@ -144,7 +161,7 @@ class SearchRequest(Request[Page, Page]):
                 if reader.may_be_slow:
                     search.check_time()
             search.count_loaded(fields, start)
-        if self._statement.returned is None:
+        if self.statement.returned is None:
             start = len(fields)
             _append_others(fields, all_fields(value, dialect))
             search.count_loaded(fields, start)
@@ -152,15 +169,14 @@ class SearchRequest(Request[Page, Page]):
         return fields
 
     def encode_part(self, part: Page) -> bytes:
-        hits = [(hit.key, hit.score, hit.distance, hit.value, hit.fields) for hit in part.hits]
-        return parts.encode((part.total, hits, part.best_score))
+        return parts.encode((part.total, [hit.as_tuple() for hit in part.hits], part.best_score))
 
     def decode_part(self, data: bytes) -> Page:
         total, hits, best_score = parts.decode(data, parts.PAGE)
         return Page(total, [Hit(hit[0], hit[1], hit[2], hit[3], hit[4]) for hit in hits], best_score)
 
     def merge(self, parts: list[Page], check_time: Callable[[], None], random: Random) -> Page:
-        statement, nearest = self._statement, self.query.nearest
+        statement, nearest = self.statement, self.query.nearest
         total = sum([part.total for part in parts])
         hits = [hit for part in parts for hit in part.hits]
         best_score = max([0.0, *[part.best_score for part in parts]])
@@ -173,38 +189,63 @@ class SearchRequest(Request[Page, Page]):
         return Page(total, hits[statement.offset : statement.offset + statement.limit], best_score)
 
     def write_reply(self, reply: ReplyBuffer, result: Page) -> None:
-        statement = self._statement
-        scale = result.best_score if self._is_normalized and result.best_score > 0.0 else 1.0
-        flags = [statement.with_scores, statement.with_payloads, statement.with_sort_keys, statement.has_content]
-        width = 1 + flags.count(True)
-        if reply.protocol == RESP2:
-            reply.array(1 + len(result.hits) * width)
-            reply.integer(result.total)
-            for hit in result.hits:
-                self._write_hit(reply, hit, scale)
-            return
-        reply.raw(b"%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n")
-        reply.array(len(result.hits))
+        self.write_start(reply, result)
         for hit in result.hits:
-            reply.map(width + 1)
-            self._write_hit(reply, hit, scale)
-            reply.raw(b"+values\r\n*0\r\n")
-        reply.raw(b"+total_results\r\n:%d\r\n+warning\r\n*0\r\n" % result.total)
+            self.write_hit(reply, result, hit)
+        self.write_end(reply, result)
 
-    def _write_hit(self, reply: ReplyBuffer, hit: Hit, scale: float) -> None:
+    def part_in_turns(self, index: Index, view: View) -> Work[Page]:
+        return long_searches.part(self, index, view)
+
+    def encode_in_turns(self, part: Page) -> Work[bytes]:
+        return long_searches.encode(part)
+
+    def decode_in_turns(self, data: bytes) -> Work[Page]:
+        return long_searches.decode(data)
+
+    def merge_in_turns(self, parts: list[Page], check_time: Callable[[], None], random: Random) -> Work[Page]:
+        return long_searches.merge(self, parts)
+
+    def write_in_turns(self, reply: ReplyBuffer, result: Page) -> Work[None]:
+        return long_searches.write(self, reply, result)
+
+    def rows_in(self, part_or_result: Any) -> list[Any]:
+        page: Page = part_or_result
+        return page.hits
+
+    def write_start(self, reply: ReplyBuffer, result: Page) -> None:
+        if reply.protocol == RESP2:
+            reply.array(1 + len(result.hits) * self._width)
+            reply.integer(result.total)
+        else:
+            reply.raw(b"%5\r\n+attributes\r\n*0\r\n+format\r\n+STRING\r\n+results\r\n")
+            reply.array(len(result.hits))
+
+    def write_end(self, reply: ReplyBuffer, result: Page) -> None:
+        if reply.protocol != RESP2:
+            reply.raw(b"+total_results\r\n:%d\r\n+warning\r\n*0\r\n" % result.total)
+
+    def write_hit(self, reply: ReplyBuffer, result: Page, hit: Hit) -> None:
+        if reply.protocol != RESP2:
+            reply.map(self._width + 1)
+        self._write_items(reply, hit, result.best_score if self.is_normalized and result.best_score > 0.0 else 1.0)
+        if reply.protocol != RESP2:
+            reply.raw(b"+values\r\n*0\r\n")
+
+    def _write_items(self, reply: ReplyBuffer, hit: Hit, scale: float) -> None:
         PROGRESS.step()
         _write_name(reply, b"id")
         reply.bulk(hit.key)
-        if self._statement.with_scores:
+        if self.statement.with_scores:
             _write_name(reply, b"score")
             reply.double(hit.score / scale)
-        if self._statement.with_payloads:
+        if self.statement.with_payloads:
             _write_name(reply, b"payload")
             reply.null()
-        if self._statement.with_sort_keys:
+        if self.statement.with_sort_keys:
             _write_name(reply, b"sortkey")
             _write_sort_key(reply, hit.value)
-        if self._statement.has_content:
+        if self.statement.has_content:
             _write_name(reply, b"extra_attributes")
             reply.map(len(hit.fields) >> 1)
             for item in hit.fields:

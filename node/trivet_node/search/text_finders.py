@@ -11,7 +11,7 @@ from pyroaring import BitMap
 
 from trivet_node.search.finders import Finder, Positions, Search, narrowed, summed, united
 from trivet_node.search.indexes.tags import TagIndex
-from trivet_node.search.indexes.text import TextIndex, record_of
+from trivet_node.search.indexes.text import GAP, TextIndex, record_of
 from trivet_node.search.query import tree
 from trivet_node.search.scorers import Scorer
 
@@ -46,13 +46,14 @@ class _Entry:
 
 @final
 class _Term:
-    def __init__(self, entries: list[_Entry]) -> None:
+    def __init__(self, name: bytes, entries: list[_Entry]) -> None:
+        self.name: bytes = name
         self.entries: list[_Entry] = entries
         self.wanted: list[BitMap] = [entry.documents for entry in entries if entry.is_wanted]
 
     def scores(self, search: Search, documents: BitMap, scorer: Scorer) -> dict[int, float]:
         """All of `documents` have the term in a wanted field."""
-        factor = scorer.rarity(len(united([entry.documents for entry in self.entries])))
+        factor = scorer.rarity(self.name, len(united([entry.documents for entry in self.entries])))
         scores: dict[int, float] = {}
         if len(self.entries) == 1:
             entry = self.entries[0]
@@ -83,7 +84,7 @@ def _word_term(search: Search, word: bytes, positions: tuple[int, ...]) -> _Term
         if documents is not None:
             entries.append(_Entry(text, word, documents, text.frequency, text.field.position in positions))
     search.step(len(search.index.texts))
-    return _Term(entries)
+    return _Term(word, entries)
 
 
 def _stem_term(search: Search, stem: bytes, positions: tuple[int, ...]) -> _Term:
@@ -93,7 +94,7 @@ def _stem_term(search: Search, stem: bytes, positions: tuple[int, ...]) -> _Term
             documents = text.terms.documents(word)
             assert documents is not None
             entries.append(_Entry(text, word, documents, text.stem_frequency, text.field.position in positions))
-    return _Term(entries)
+    return _Term(GAP + stem, entries)
 
 
 def word_finder(search: Search, node: tree.Word) -> Finder:
@@ -176,9 +177,10 @@ class TagFinder(Finder):
     def __init__(self, search: Search, node: tree.Tags, index: TagIndex) -> None:
         groups = [[tag] for tag in node.tags]
         groups += [search.expand(index.terms, pattern) for pattern in node.patterns]
-        # The documents of each tag, for each alternative in the braces.
-        self._groups: list[list[BitMap]] = [_documents_of(search, index, tags) for tags in groups]
-        self._sets: list[BitMap] = [documents for group in self._groups for documents in group]
+        self._position: int = index.field.position
+        # Each tag and its documents, for each alternative in the braces.
+        self._groups: list[list[tuple[bytes, BitMap]]] = [_documents_of(search, index, tags) for tags in groups]
+        self._sets: list[BitMap] = [pair[1] for group in self._groups for pair in group]
         super().__init__(search, node.weight, sum([len(documents) for documents in self._sets]))
 
     def _find(self, within: BitMap | None) -> BitMap:
@@ -188,25 +190,24 @@ class TagFinder(Finder):
         return len(self._sets) == 1
 
     def scores(self, documents: BitMap, scorer: Scorer) -> dict[int, float]:
-        if len(self._sets) == 1:
-            return self._same_term(documents, scorer, self.weight * scorer.rarity(len(self._sets[0])))
         total: dict[int, float] = {}
         for group in self._groups:
             left = BitMap(documents) if len(group) > 1 else documents
-            for tagged in group:
+            for tag, tagged in group:
                 self.search.step()
-                having = tagged & left
-                total = summed(total, self._same_term(having, scorer, self.weight * scorer.rarity(len(tagged))))
+                having = left if len(self._sets) == 1 else tagged & left
+                factor = self.weight * scorer.rarity((self._position, tag), len(tagged))
+                total = summed(total, self._same_term(having, scorer, factor))
                 if len(group) > 1:
                     left -= having
         return total
 
 
-def _documents_of(search: Search, index: TagIndex, tags: list[bytes]) -> list[BitMap]:
-    sets: list[BitMap] = []
+def _documents_of(search: Search, index: TagIndex, tags: list[bytes]) -> list[tuple[bytes, BitMap]]:
+    sets: list[tuple[bytes, BitMap]] = []
     for tag in tags:
         search.step()
         documents = index.terms.documents(tag)
         if documents is not None:
-            sets.append(documents)
+            sets.append((tag, documents))
     return sets

@@ -30,6 +30,7 @@ class Turns:
 
     def __init__(self, lap_us: Callable[[], int]) -> None:
         self._lap_us = lap_us
+        self.begin_us = lap_us()
         self._work: Work[Any] | None = None
         self._basis: object = None
         self._restarts = 0
@@ -39,7 +40,7 @@ class Turns:
         return self._work is not None
 
     def advance(self, basis: object, begin: Callable[[], Work[Any]], turn_us: int) -> bool:
-        """Work for one turn, or to the end if `turn_us` is 0. Return whether `result` is there.
+        """Work for one turn. Return whether `result` is there.
 
         `basis` is all that must stay equal between the turns, such as the index and the user's rights. If it has
         changed, the work begins again.
@@ -49,7 +50,7 @@ class Turns:
                 self._work.close()
                 self._restarts += 1
             self._work, self._basis = begin(), basis
-        if turn_us == 0 or self._restarts >= _RESTARTS_MAX:
+        if self._restarts >= _RESTARTS_MAX:
             self.result = finished(self._work)
             return True
         end_us = self._lap_us() + turn_us
@@ -76,7 +77,7 @@ def finished(work: Work[T]) -> T:
     return result
 
 
-def sorted_in_turns(items: list[T], key: Callable[[T], Any], reverse: bool = False) -> Work[list[T]]:
+def sorted_in_turns(items: list[T], key: Any, reverse: bool = False) -> Work[list[T]]:
     """Do the same as sorted()."""
     if len(items) <= _SORTED_AT_ONCE:
         return sorted(items, key=key, reverse=reverse)

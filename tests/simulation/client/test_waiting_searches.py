@@ -65,6 +65,27 @@ async def test_a_search_waits_for_its_own_timeout(shell, trivet_server, timeout_
     assert (await during_build(shell, trivet_server, 32, partial(search, timeout=timeout_ms))).total == 1
 
 
+async def test_a_read_of_a_cursor_gets_its_rows(shell, trivet_server):
+    async with connect(shell, trivet_server) as client:
+        await client.ft_create("docs", TagField("tag"))
+        for key in "ab":
+            await client.hset(key, "tag", "red")
+        rows = client.ft_aggregate_iter("docs", "*", count=1)
+        await anext(rows)
+
+        async def build_slowly():
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(upkeep, "catch_up", lambda *_: False)
+                patch.setattr(upkeep, "is_complete", lambda *_: False)
+                await anyio.sleep(8)
+
+        async def read():
+            await anyio.sleep(0.1)
+            return await anext(rows)
+
+        assert (await together(build_slowly, read))[1] == {}
+
+
 async def test_deleting_the_documents_waits_without_a_limit(shell, trivet_server):
     assert await during_build(shell, trivet_server, 32, drop) is True
 

@@ -1,5 +1,8 @@
 """In a cluster, a cursor lives on the node that the client has asked."""
 
+import pytest
+
+from tests.simulation.search.library import BY_YEAR, YEARS
 from trivet_deploy.simulation.servers import NODE_PORT
 
 AGGREGATE = "FT.AGGREGATE {} * LOAD 1 @year WITHCURSOR COUNT 5"
@@ -8,6 +11,72 @@ AGGREGATE = "FT.AGGREGATE {} * LOAD 1 @year WITHCURSOR COUNT 5"
 def cursor_count(library, node, name):
     info = library.call(node, f"FT.INFO {name}")
     return info[info.index(b"cursor_stats") + 1][1]
+
+
+def read_all(library, node, first):
+    """Return the rows of each batch, from a first reply on."""
+    batch, cursor = first
+    batches = [batch[1:]]
+    while cursor:
+        batch, cursor = library.call(node, f"FT.CURSOR READ books {cursor}")
+        batches.append(batch[1:])
+    return batches
+
+
+@pytest.mark.sweep(3)
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "LOAD 2 year __key APPLY @year*2 AS year FILTER @year>3804 APPLY @year+1 AS next",
+        "LOAD * SORTBY 2 @year DESC LIMIT 1 9 FILTER @year!=1905 APPLY @year+1 AS next",
+        "ADDSCORES LOAD 1 __key LIMIT 2 7",
+        "LOAD 1 year FILTER @year<0",
+        "GROUPBY 1 @shelf REDUCE TOLIST 1 @year AS years",
+    ],
+)
+def test_a_cursor_has_the_rows_of_the_same_request_without_one(library, steps):
+    node, line = library.replicas[1], f"FT.AGGREGATE books * {steps}"
+    batches = read_all(library, node, library.call(node, f"{line} WITHCURSOR COUNT 2"))
+    assert [row for batch in batches for row in batch] == library.call(node, line)[1:]
+
+
+def test_a_cursor_over_large_documents_needs_little_memory(library):
+    node = library.primaries[1]
+    for key in YEARS:
+        library.system.call(library.owner(key), "HSET", key, "text", "x" * 100_000)
+    assert library.call(node, "CONFIG SET maxmemory 3000000") == b"OK"
+    first = library.call(node, "FT.AGGREGATE books * LOAD 1 text WITHCURSOR COUNT 1")
+    assert read_all(library, node, first) == [[[b"text", b"x" * 100_000]]] * len(YEARS)
+
+
+def test_a_read_shows_the_current_documents_on_their_current_shards(library):
+    source, target, node = library.primaries
+    first = library.call(node, "FT.AGGREGATE books '@year:[0 3000]' SORTBY 1 @year MAX 99 WITHCURSOR COUNT 3")
+    library.open_slot(source, target)
+    library.migrate(source, target, BY_YEAR[3])
+    for key, year in ((BY_YEAR[4], 4000), (BY_YEAR[5], 1)):
+        library.system.call(library.owner(key), "HSET", key, "year", year)
+    library.system.call(library.owner(BY_YEAR[7]), "DEL", BY_YEAR[7])
+    years = [[int(row[1]) for row in batch] for batch in read_all(library, node, first)]
+    assert years == [[1900, 1901, 1902], [1903, 1, 1906], [1908, 1909, 1910], [1911]]
+
+
+def test_a_read_that_fails_loses_no_rows(library):
+    node = library.primaries[0]
+    _, cursor = library.call(node, "FT.AGGREGATE books * SORTBY 1 @year MAX 99 WITHCURSOR COUNT 6")
+    library.call(library.primaries[1], "CLIENT PAUSE 3500")
+    assert library.error(node, f"FT.CURSOR READ books {cursor}").startswith("CLUSTERDOWN Search needs all shards")
+    library.fail_over(library.primaries[2])
+    batch, cursor = library.call(node, f"FT.CURSOR READ books {cursor}")
+    assert ([int(row[1]) for row in batch[1:]], cursor) == (list(range(1906, 1912)), 0)
+
+
+def test_two_connections_never_get_the_same_rows(library):
+    node = library.primaries[0]
+    _, cursor = library.call(node, AGGREGATE.format("books"))
+    calls = [library.ask(node, f"FT.CURSOR READ books {cursor}") for _ in range(2)]
+    library.world.run(100)
+    assert [str(call.value) for call in calls].count(f"Cursor not found, id: {cursor}") == 1
 
 
 def test_info_counts_the_cursors_of_the_node(library):

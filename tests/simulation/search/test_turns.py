@@ -1,8 +1,10 @@
-"""In a cluster, the parts of a long aggregation and their merge take turns."""
+"""In a cluster, the parts of a long query and their merge take turns."""
 
 import pytest
 
-from tests.simulation.search.library import SLOT, YEARS
+from tests.simulation.search.library import BY_YEAR, SLOT, YEARS
+from trivet_node.server.search import queries
+from trivet_node.server.search.cluster import commands
 
 COUNT = 3000
 FILL = "for at = 1, ARGV[1] do redis.call('HSET', 'book:{b}many' .. at, 'year', 1) end"
@@ -11,21 +13,39 @@ RESULT = [1, [b"count", b"%d" % (COUNT + len(YEARS)), b"sum", b"%d" % (COUNT + s
 
 
 @pytest.fixture
-def large(library):
+def large(library, monkeypatch):
+    """The clock of a simulation stands still, so the shards must be told that each query is long."""
+    run_at_once = queries.run_local_part
+
+    def run_long_part(server, request, live, view):
+        view.expect_work(10**9)
+        return run_at_once(server, request, live, view)
+
+    monkeypatch.setattr(queries, "run_local_part", run_long_part)
+    monkeypatch.setattr(commands, "_MERGED_AT_ONCE_BYTES", 0)
     assert library.system.call(library.primaries[0], "EVAL", FILL, 1, "{b}", COUNT) is None
     return library
 
 
-def test_each_document_counts_once_while_its_slot_moves(large):
+@pytest.mark.parametrize(
+    ("query", "result"),
+    [
+        (SUM, RESULT),
+        ("FT.SEARCH books * NOCONTENT SORTBY year DESC LIMIT 1 5", [COUNT + len(YEARS), *BY_YEAR[-2:-7:-1]]),
+        ("FT.TAGVALS books shelf", [b"a", b"b", b"c"]),
+    ],
+    ids=["aggregate", "search", "tagvals"],
+)
+def test_each_document_counts_once_while_its_slot_moves(large, query, result):
     source, target, coordinator = large.primaries
-    assert large.call(coordinator, SUM) == RESULT
+    assert large.call(coordinator, query) == result
     assert large.call(source, f"CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {target.state.myself.id}") == b"OK"
     for _ in range(100):
-        assert large.call(coordinator, SUM) == RESULT
+        assert large.call(coordinator, query) == result
         if target.claims(SLOT):
             break
     assert target.claims(SLOT)
-    assert large.call(source, SUM) == RESULT
+    assert large.call(source, query) == result
 
 
 def test_a_cursor_has_the_rows_of_all_shards_during_ft_alter(large):

@@ -1,20 +1,23 @@
 """FT.AGGREGATE and FT.CURSOR. search/aggregation/ does their work, and is loaded at first use."""
 
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from trivet_node.clients.client import Client
 from trivet_node.command import FINDS_KEYS, LOADING, READONLY, STALE, Command, container
 from trivet_node.commands.documentation import help_
 from trivet_node.search.arguments import parse_integer, shown
 from trivet_node.search.catalog import INDEX
-from trivet_node.server.search import queries, upkeep
+from trivet_node.server.execution.blocking import may_block
+from trivet_node.server.search import queries, upkeep, waiting
+from trivet_node.server.search.cluster.usage import needs_shards
 from trivet_node.server.search.rights import rights_of
 from trivet_node.server.state import Server
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
-    from trivet_node.search.aggregation.cursors import Cursors, MakeRows, Unread
+    from trivet_node.search.aggregation.cursors import Batch, Cursors
 
 # Unread rows cause no evictions, so they come on top of maxmemory. They may take at most this part of it.
 _PARTS_OF_MAXMEMORY: Final = 4
@@ -24,13 +27,16 @@ def aggregate(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FT.AGGREGATE index query [step or option ...]."""
     owner = _owner(client, arguments[1])
 
-    def finish(request: Any, answer: Any) -> None:
+    def open_cursor(request: Any, batch: "Batch") -> None:
+        batch.write(client.reply, _cursors(server).open(request.definition.name, owner, batch, request.cursor))
+
+    def finish(request: Any, result: Any) -> None:
         if request.cursor is None:
-            client.reply.raw(answer)
-            return
-        make = _row_maker(server, client, answer, arguments, arguments[1])
-        assert make is not None, "the aggregation has just brought its index up to date"
-        _cursors(server).open(request.definition.name, owner, answer, request.cursor, make).write(client.reply)
+            queries.write_result(client, request, result)
+        elif result.encoded:
+            open_cursor(request, result)
+        else:
+            _ask_shards(server, client, result, 0, partial(open_cursor, request))
 
     queries.run_query(server, client, [b"FT.AGGREGATE", *arguments[1:]], finish)
 
@@ -38,18 +44,15 @@ def aggregate(server: Server, client: Client, arguments: list[bytes]) -> None:
 def cursor_read(server: Server, client: Client, arguments: list[bytes]) -> None:
     """FT.CURSOR READ index id [COUNT rows]."""
     cursor_id, count = _parse_id(arguments[3]), _parse_count(arguments[4:])
-    cursors = _cursors(server)
-    unread = cursors.unread_of(cursor_id, _owner(client, arguments[2]))
-    if unread.request is not None:
-        from trivet_node.search.aggregation.cursors import not_found  # noqa: PLC0415 (loaded at first use)
+    batch = _cursors(server).begin_read(cursor_id, _owner(client, arguments[2]), count)
 
-        # A full synchronization can replace an index by another of the same name.
-        entry = server.search.catalog.find(INDEX, unread.request.definition.name)
-        if entry is None or not unread.request.definition.is_part_of(entry.words):
-            raise not_found(cursor_id)
-    make = _row_maker(server, client, unread, arguments, arguments[2])
-    if make is not None:
-        cursors.read(cursor_id, count, make).write(client.reply)
+    def finish(complete: "Batch") -> None:
+        complete.write(client.reply, _cursors(server).end_read(cursor_id, _owner(client, arguments[2]), complete))
+
+    if batch.unread.request is not None and needs_shards(server, client, False):
+        _ask_shards(server, client, batch, cursor_id, finish)
+    elif complete := _read_here(server, client, batch, cursor_id, arguments):
+        finish(complete)
 
 
 def cursor_del(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -58,25 +61,43 @@ def cursor_del(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.ok()
 
 
-def _row_maker(
-    server: Server, client: Client, unread: "Unread", arguments: list[bytes], given_name: bytes
-) -> "MakeRows | None":
-    """Return None if the client must wait for the index. Its handler then runs again with `arguments`."""
-    from trivet_node.search.aggregation.cursors import unpack  # noqa: PLC0415 (loaded at first use)
+def _ask_shards(
+    server: Server, client: Client, batch: "Batch", cursor_id: int, finish: "Callable[[Batch], None]"
+) -> None:
+    from trivet_node.server.search.cluster.commands import start_read  # noqa: PLC0415 (loaded at first use)
 
-    request = unread.request
-    if request is None:
-        return unpack
-    live = upkeep.open_index(server, upkeep.resolve(server, b"FT.AGGREGATE", request.definition.name))
-    ready = queries.ready_index(server, client, live, request, arguments)
-    if ready is None:
-        return None
-    view = queries.view_of(server, request, ready, rights_of(client, [b"FT.AGGREGATE", given_name]))
-    return partial(_make_rows, server, partial(request.rows_of, ready.index, view))
+    start_read(server, client, batch, cursor_id, finish)
 
 
-def _make_rows(server: Server, make: Any, keys: list[bytes]) -> Any:
-    return queries.guarded(server, partial(make, keys))
+def _read_here(
+    server: Server, client: Client, batch: "Batch", cursor_id: int, arguments: list[bytes]
+) -> "Batch | None":
+    """Return the complete batch, or None if the client must wait. Its handler then runs again with `arguments`."""
+    from trivet_node.search.aggregation import cursors  # noqa: PLC0415 (loaded at first use)
+    from trivet_node.search.turns import finished  # noqa: PLC0415 (loaded at first use)
+
+    request, rights = batch.unread.request, rights_of(client, [b"FT.AGGREGATE", arguments[2]])
+    make: cursors.MakeRows = cursors.unpack
+    ready = None
+    if request is not None:
+        # A full synchronization can replace an index by another of the same name.
+        entry = server.search.catalog.find(INDEX, request.definition.name)
+        if entry is None or not request.definition.is_part_of(entry.words):
+            raise cursors.not_found(cursor_id)
+        ready = queries.ready_index(server, client, upkeep.open_index(server, entry), request, arguments)
+        if ready is None:
+            return None
+        make = partial(request.rows_of, ready.index, queries.view_of(server, request, ready, rights))
+    begin = partial(batch.complete, make, client.reply.protocol)
+    if min(batch.count, batch.before) <= cursors.READ_AT_ONCE or not may_block(server):
+        queries.guarded(server, lambda: finished(begin()))
+        return batch
+    turns = waiting.turns_of(server, client) or queries.new_turns(server)
+    if queries.take_turn(server, turns, (ready, batch.before), begin):
+        return cast("Batch", turns.result)
+    timeout_ms = server.config.search_timeout if request is None else queries.timeout_of(server, request)
+    waiting.wait_for_turn(server, client, arguments[2], arguments, timeout_ms, turns=turns)
+    return None
 
 
 def _parse_id(text: bytes) -> int:

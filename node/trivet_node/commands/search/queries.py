@@ -4,7 +4,7 @@ from typing import Final
 
 from trivet_node.clients.client import Client
 from trivet_node.command import FINDS_KEYS, READONLY, Command
-from trivet_node.server.search.queries import run_query
+from trivet_node.server.search.queries import run_query, write_result
 from trivet_node.server.state import Server
 
 
@@ -24,7 +24,7 @@ def tagvals(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 
 def _answer(server: Server, client: Client, arguments: list[bytes]) -> None:
-    run_query(server, client, arguments, lambda request, result: request.write_reply(client.reply, result))
+    run_query(server, client, arguments, lambda request, result: write_result(client, request, result))
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

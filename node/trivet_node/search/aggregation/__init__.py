@@ -12,7 +12,7 @@ loading.py      reads those from a hash or a JSON document
 request.py      runs a plan in two halves: a part on each shard, and the rest where the parts meet
 current_rows.py the rows of a part that takes turns, while their documents change
 replies.py      rows as RESP2 and RESP3
-cursors.py      rows that wait for FT.CURSOR READ
+cursors.py      keys or rows that wait for FT.CURSOR READ
 
 The rules are those of RediSearch in Redis 8. Expressions also serve the FILTER of FT.CREATE, so they import nothing of
 the extra "search".

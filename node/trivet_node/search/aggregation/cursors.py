@@ -1,8 +1,8 @@
 """The rows that wait for FT.CURSOR READ.
 
-FT.AGGREGATE decides which rows a cursor has, and in which order. If each row comes from one document of this node, the
-cursor keeps only the keys, and a read makes its rows from the current documents. It skips those that no longer match.
-Groups, the results of KNN and rows in a cluster are kept whole, each packed into one string.
+FT.AGGREGATE decides which rows a cursor has, and in which order. If each row comes from one document, the cursor keeps
+only the keys, and a read makes its rows from the current documents, on whichever shard they are by then. It skips those
+that no longer match. Groups and the results of KNN are kept whole, each packed into one string.
 
 A cursor lives in the memory of the node that the client has asked, until its last row is read, it is deleted or has
 been idle for too long, or its index is dropped. IDs are random, so that after a restart or a failover an old ID finds
@@ -15,8 +15,9 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
-from trivet_node.search.aggregation.replies import write_table
+from trivet_node.search.aggregation.replies import write_in_turns
 from trivet_node.search.aggregation.steps import MAX_MEMORY_BYTES, Row, Table
+from trivet_node.search.turns import Work, release_in_turns
 from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_node.values.progress import with_progress
 from trivet_wire.errors import CommandError
@@ -36,6 +37,8 @@ _ID_BITS: Final = 53
 _STRING_BYTES: Final = 40
 # After keys without rows, a read tries at least this many at once, because each attempt runs the query.
 _TRIED_AFTER_MISS: Final = 256
+# A read of more rows takes turns.
+READ_AT_ONCE: Final = 2000
 
 
 @dataclass
@@ -58,33 +61,70 @@ class Unread:
     """The rest of a result: keys for `request`, or without one the results of pack()."""
 
     def __init__(
-        self, items: list[bytes], total: int, request: "AggregateRequest | None" = None, request_bytes: int = 0
+        self, items: list[bytes], total: int, request: "AggregateRequest | None" = None, is_shared: bool = False
     ) -> None:
+        """`is_shared`: the index has the same objects for these keys, until they are deleted."""
         # The next one is last.
         self.items = items[::-1]
         self.request = request
-        self._total = total
-        # The index has the same objects for its keys, until they are deleted.
-        self._item_bytes = REFERENCE_BYTES + (_STRING_BYTES if request is None else 0)
-        self.size_bytes = request_bytes + self._bytes_of(items)
+        self.total = total
+        self._item_bytes = REFERENCE_BYTES + (0 if is_shared else _STRING_BYTES)
+        self.size_bytes = self._bytes_of(items) + (0 if request is None else sum(map(len, request.arguments)))
 
-    def take(self, count: int, make: MakeRows) -> Table:
-        """Remove and return the next rows. If `make` raises an error, nothing is removed."""
-        rows: list[Row] = []
-        end, fewest = len(self.items), 1
-        while end and len(rows) < count:
-            wanted = count - len(rows)
-            tried = self.items[max(0, end - max(wanted, fewest)) : end][::-1]
-            made = make(tried)
-            rows += made[:wanted]
-            end -= len(tried) if len(made) <= wanted else tried.index(made[wanted][0])
-            fewest = _TRIED_AFTER_MISS
-        self.size_bytes -= self._bytes_of(self.items[end:])
-        del self.items[end:]
-        return Table(rows, self._total)
+    def keep(self, count: int) -> None:
+        """Remove all but the last `count` rows."""
+        self.size_bytes -= self._bytes_of(self.items[count:])
+        del self.items[count:]
 
     def _bytes_of(self, items: list[bytes]) -> int:
         return len(items) * self._item_bytes + sum(map(len, items))
+
+
+@final
+class Batch:
+    """The next `count` rows, while they are made. They leave the cursor at the end, so a failed read loses none."""
+
+    def __init__(self, unread: Unread, count: int) -> None:
+        self.unread = unread
+        self.count = count
+        # How many items the cursor has before this batch, and after it.
+        self.before = self.after = len(unread.items)
+        # The rows as a reply, once they are complete.
+        self.encoded = b""
+        self._rows: list[Row] = []
+        self._fewest = 1
+
+    def next_items(self) -> list[bytes]:
+        """Return the items whose rows add() needs next; none if the batch is complete."""
+        wanted = self.count - len(self._rows)
+        size = min(max(wanted, self._fewest), READ_AT_ONCE) if wanted else 0
+        return self.unread.items[max(0, self.after - size) : self.after][::-1]
+
+    def add(self, tried: list[bytes], made: list[Row]) -> None:
+        wanted = self.count - len(self._rows)
+        self._rows += made[:wanted]
+        self.after -= len(tried) if len(made) <= wanted else tried.index(made[wanted][0])
+        if len(made) < len(tried):
+            self._fewest = _TRIED_AFTER_MISS
+
+    def complete(self, make: MakeRows, protocol: int) -> Work["Batch"]:
+        while tried := self.next_items():
+            self.add(tried, make(tried))
+            yield
+        return (yield from self.encode(protocol))
+
+    def encode(self, protocol: int) -> Work["Batch"]:
+        reply = ReplyBuffer()
+        reply.protocol = protocol
+        yield from write_in_turns(reply, Table(self._rows, self.unread.total))
+        self.encoded = reply.take()
+        yield from release_in_turns(self._rows)
+        return self
+
+    def write(self, reply: ReplyBuffer, cursor_id: int) -> None:
+        reply.array(2)
+        reply.raw(self.encoded)
+        reply.integer(cursor_id)
 
 
 @dataclass
@@ -97,18 +137,6 @@ class _Cursor:
     read_at_ms: int
     # Whether this node has had the index. In a cluster, a node also runs queries on an index that it has yet to learn.
     has_had_index: bool
-
-
-@dataclass
-class Batch:
-    table: Table
-    # 0 if these are the last rows.
-    cursor_id: int
-
-    def write(self, reply: ReplyBuffer) -> None:
-        reply.array(2)
-        write_table(reply, self.table)
-        reply.integer(self.cursor_id)
 
 
 @final
@@ -145,11 +173,12 @@ class Cursors:
             # The clock may have been set back.
             cursor.read_at_ms = min(cursor.read_at_ms, now_ms)
 
-    def open(self, index: bytes, owner: object, unread: Unread, options: CursorOptions, make: MakeRows) -> Batch:
-        """Return the first rows, and keep the others."""
-        first = unread.take(options.count, make)
+    def open(self, index: bytes, owner: object, first: Batch, options: CursorOptions) -> int:
+        """Keep the rows after a complete batch. Return the ID of the cursor, or 0 if none are left."""
+        unread = first.unread
+        unread.keep(first.after)
         if not unread.items:
-            return Batch(first, 0)
+            return 0
         self._check_limits(index, unread.size_bytes)
         cursor_id = 0
         while cursor_id == 0 or cursor_id in self._cursors:
@@ -159,26 +188,34 @@ class Cursors:
             index, owner, unread, options.count, idle_ms, self._now_ms, self._has_index(index)
         )
         self.used_bytes += unread.size_bytes
-        return Batch(first, cursor_id)
+        return cursor_id
 
-    def unread_of(self, cursor_id: int, owner: object) -> Unread:
+    def begin_read(self, cursor_id: int, owner: object, count: int) -> Batch:
+        """Return the next batch, still without rows. A count of 0 repeats the last one."""
+        cursor = self._find(cursor_id, owner)
+        return Batch(cursor.unread, count or cursor.count)
+
+    def end_read(self, cursor_id: int, owner: object, batch: Batch) -> int:
+        """Remove the rows of a complete batch. Return the ID of the cursor, or 0 if none are left."""
+        cursor = self._find(cursor_id, owner)
+        unread = cursor.unread
+        if len(unread.items) != batch.before:
+            # Another connection has got these rows meanwhile. Redis also hides a cursor while it is being read.
+            raise not_found(cursor_id)
+        cursor.count = batch.count
+        self.used_bytes -= unread.size_bytes
+        unread.keep(batch.after)
+        self.used_bytes += unread.size_bytes
+        if not unread.items:
+            self._remove(cursor_id)
+        return cursor_id if unread.items else 0
+
+    def _find(self, cursor_id: int, owner: object) -> _Cursor:
         cursor = self._cursors.get(cursor_id)
         if cursor is None or cursor.owner != owner:
             raise not_found(cursor_id)
         cursor.read_at_ms = self._now_ms
-        return cursor.unread
-
-    def read(self, cursor_id: int, count: int, make: MakeRows) -> Batch:
-        """Return the next rows of a cursor that unread_of() has just found. A count of 0 repeats the last one."""
-        cursor = self._cursors[cursor_id]
-        unread = cursor.unread
-        cursor.count = count or cursor.count
-        before_bytes = unread.size_bytes
-        table = unread.take(cursor.count, make)
-        self.used_bytes -= before_bytes - unread.size_bytes
-        if not unread.items:
-            self._remove(cursor_id)
-        return Batch(table, cursor_id if unread.items else 0)
+        return cursor
 
     def delete(self, cursor_id: int, owner: object) -> None:
         cursor = self._cursors.get(cursor_id)

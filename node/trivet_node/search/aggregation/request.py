@@ -7,28 +7,31 @@ need only afterwards, for the rows that are left. The merge runs that SORTBY or 
 After a KNN query, a shard runs no step, because only the merge knows which rows are among the k nearest.
 
 The methods that return Work do the same in turns (search/turns.py). Only a part reads documents, which can change
-between two turns: current_rows.py follows them. The merge has rows of its own.
+between two turns: a scan follows them (search/scans.py). The merge has rows of its own.
 """
 
 from collections.abc import Callable
+from functools import partial
 from operator import itemgetter
 from random import Random
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from trivet_node.search import parts
 from trivet_node.search.aggregation.columns import Columns
 from trivet_node.search.aggregation.current_rows import CurrentRows
-from trivet_node.search.aggregation.cursors import Unread, pack
+from trivet_node.search.aggregation.cursors import Batch, Unread, pack
 from trivet_node.search.aggregation.loading import Loader
-from trivet_node.search.aggregation.replies import write_in_turns, write_table
+from trivet_node.search.aggregation.replies import write_in_turns
 from trivet_node.search.aggregation.steps import ROW_BYTES, Arrange, Budget, Filter, Group, Row, Step, Table
 from trivet_node.search.aggregation.syntax import Statement
 from trivet_node.search.aggregation.values import Selection, sort_key
 from trivet_node.search.definitions import IndexDefinition
-from trivet_node.search.matching import find_matches, needed_fields
+from trivet_node.search.matching import Matches, find_matches, needed_fields
 from trivet_node.search.query.parser import parse_query
+from trivet_node.search.ranking import ranks_by_distance
 from trivet_node.search.requests import Request
-from trivet_node.search.turns import Work, finished, mapped_in_turns, release_in_turns, sorted_in_turns
+from trivet_node.search.scans import Leaders, find_leaders, following
+from trivet_node.search.turns import Work, mapped_in_turns, release_in_turns, sorted_in_turns
 from trivet_node.search.views import View
 from trivet_node.values.progress import sort_in_runs, with_progress
 from trivet_wire.errors import CommandError
@@ -38,10 +41,10 @@ if TYPE_CHECKING:
     from trivet_node.search.index import Index
 
 _SCORE: Final = b"__score"
-# A part makes this many rows in one piece.
-_FEW_ROWS: Final = 1000
-# If a SORTBY or LIMIT keeps more than one in this many documents, a part that takes turns loads all rows in full.
-_LATE_SHARE: Final = 4
+# About the microseconds for a row on its way through a short pipeline.
+_ROW_US: Final = 10
+# If a SORTBY or LIMIT keeps no more rows than this, a part that takes turns loads their other fields at its end.
+_FEW_ROWS: Final = 2000
 # Only GROUPBY draws random numbers, and no shard runs it.
 _NO_DRAWS: Final = Random(0)
 # The only lists in a part's rows are those of split(), because no shard runs GROUPBY.
@@ -50,18 +53,19 @@ _decode_row: Final = parts.item_decoder(tuple[bytes, dict[bytes, float | bytes |
 
 @final
 class AggregateRequest(Request[Table, Table]):
-    def __init__(self, definition: IndexDefinition, statement: Statement, size_bytes: int = 0) -> None:
+    def __init__(self, definition: IndexDefinition, arguments: list[bytes], default_dialect: int) -> None:
+        statement = Statement(arguments, default_dialect)
         super().__init__(statement.options.timeout_ms)
         self.definition = definition
-        # That of the arguments, which a cursor may keep.
-        self._size_bytes = size_bytes
-        # None without WITHCURSOR. The caller keeps the cursors.
+        # A cursor sends them to the shards again for each read.
+        self.arguments = arguments
         self.cursor = statement.cursor
         self._adds_scores = statement.adds_scores
         self._query = parse_query(definition, statement.query, statement.options)
         self.needed_fields = needed_fields(self._query)
-        self._dialect = statement.options.dialect
-        self._defers_rows = False
+        self.dialect = statement.options.dialect
+        self.defers_rows = False
+        self._keys: list[bytes] | None = None
         columns = self._columns = Columns(
             definition, self._query.distance_names + ([_SCORE] if self._adds_scores else [])
         )
@@ -74,7 +78,7 @@ class AggregateRequest(Request[Table, Table]):
         self._early, self._late = self._loaders(columns.steps if columns.is_grouped else None)
 
     def defer_rows(self) -> None:
-        """Let a cursor keep only keys, if each row comes from one document. rows_of() makes the rows later.
+        """Let a cursor keep only keys, if each row comes from one document. See rows_of() and rows_from().
 
         The steps up to the last FILTER, SORTBY or LIMIT still run now, because they decide on the keys and the total.
         """
@@ -82,19 +86,33 @@ class AggregateRequest(Request[Table, Table]):
             return
         steps = self._columns.steps
         count = max((at + 1 for at, step in enumerate(steps) if isinstance(step, Filter | Arrange)), default=0)
-        self._defers_rows = True
+        self.defers_rows = True
         self._part_steps, self._merge_steps = _divide(steps[:count])
         self._early, self._late = self._loaders(steps[:count])
 
     def rows_of(self, index: "Index", view: View, keys: list[bytes]) -> list[Row]:
         """Return the finished rows of those keys that match now, in the same order."""
         budget = Budget(view.check_time)
-        found = dict(self._matching_rows(index, view, budget, keys))
-        loader = Loader(self.definition, self._dialect, self._columns.sources, self._columns.loads_all)
+        found = dict(self._rows(find_matches(index, self._query, view, index.documents_of(keys)), budget))
+        loader = Loader(self.definition, self.dialect, self._columns.sources, self._columns.loads_all)
         steps = [step for step in self._columns.steps if not isinstance(step, Arrange)]
         table = Table([(key, found[key]) for key in keys if key in found], 0)
         _load_and_run(table, loader, steps, view, budget)
         return [self._in_order(row) for row in with_progress(table.rows)]
+
+    def limit_to(self, keys: list[bytes]) -> None:
+        """Let a shard's part have only these keys, for rows_from()."""
+        self._keys = keys
+
+    def rows_from(self, parts: list[Table], keys: list[bytes], check_time: Callable[[], None]) -> list[Row]:
+        """Do the same as rows_of() with the parts of all shards. Release 0.6 also sends the rows of other keys."""
+        budget = Budget(check_time)
+        found = dict(row for part in parts for row in part.rows)
+        table = Table([(key, found[key]) for key in keys if key in found], 0)
+        for step in _divide(self._columns.steps)[1]:
+            if not isinstance(step, Arrange):
+                step.run(table, budget, _NO_DRAWS)
+        return [self._in_order(row) for row in table.rows]
 
     def _loaders(self, steps: list[Step] | None) -> tuple[Loader, Loader]:
         """Return the loaders that run before and after the steps of a shard. With `steps`, only for what those read."""
@@ -105,44 +123,48 @@ class AggregateRequest(Request[Table, Table]):
         late = {name: source for name, source in sources.items() if name in needed and name not in early}
         loads_all = self._columns.loads_all and steps is None
         return (
-            Loader(self.definition, self._dialect, early, False),
-            Loader(self.definition, self._dialect, late, loads_all),
+            Loader(self.definition, self.dialect, early, False),
+            Loader(self.definition, self.dialect, late, loads_all),
         )
 
     def run_part(self, index: "Index", view: View) -> Table:
         budget = Budget(view.check_time)
-        rows = sort_in_runs(self._matching_rows(index, view, budget, None), itemgetter(0))
+        matches = find_matches(index, self._query, view, None if self._keys is None else index.documents_of(self._keys))
+        view.expect_work(len(matches) * _ROW_US)
+        rows = sort_in_runs(self._rows(matches, budget), itemgetter(0))
         table = Table(rows, len(rows))
         _load_and_run(table, self._early, self._part_steps, view, budget)
         self._late.load(table.rows, view, budget)
         return table
 
     def part_in_turns(self, index: "Index", view: View) -> Work[Table]:
-        """The caller must bring the index up to date before each turn."""
-        if self._query.nearest is not None or len(index) <= _FEW_ROWS:
-            return self.run_part(index, view)
-        budget = Budget(view.check_time)
+        budget, nearest = Budget(view.check_time), self._query.nearest
+        if self._keys is not None:
+            view = view.limited_to(self._keys)
         row_steps = [step for step in self._part_steps if not isinstance(step, Arrange)]
         arrange = next((step for step in self._part_steps if isinstance(step, Arrange)), None)
-        keeps_few = arrange is not None and arrange.limit <= max(_FEW_ROWS, len(index) // _LATE_SHARE)
+        keeps_few = arrange is not None and arrange.limit <= _FEW_ROWS
 
-        def complete(rows: list[Row]) -> list[Row]:
-            table = Table(rows, len(rows))
+        def make(matches: Matches) -> list[Row]:
+            table = Table(self._rows(matches, budget), len(matches))
             _load_and_run(table, self._early, row_steps, view, budget)
             if not keeps_few:
                 self._late.load(table.rows, view, budget)
             return table.rows
 
-        current = CurrentRows(lambda keys: self._matching_rows(index, view, budget, keys), complete)
         rows: list[Row] = []
-        index.watchers[id(current)] = current.changed
-        try:
-            yield from current.make_all()
-            if arrange is not None and keeps_few:
-                rows = yield from current.first(arrange, budget, _NO_DRAWS)
-                self._late.load(rows, view, budget)
-        finally:
-            del index.watchers[id(current)]
+        if nearest is not None:
+            rank = partial(ranks_by_distance, nearest.name)
+            leaders = Leaders(index, self._query, view, count=nearest.count, rank=rank, complete=make)
+            yield from find_leaders(leaders)
+            rows = yield from sorted_in_turns(leaders.items(), itemgetter(0))
+            return Table(rows, len(rows))
+        current = CurrentRows(index, self._query, view, make)
+        if arrange is not None and keeps_few:
+            rows = yield from following([current], current.first(arrange, budget, _NO_DRAWS))
+            self._late.load(rows, view, budget)
+        else:
+            yield from following([current], current.run())
         unsorted = list(current.rows.items())
         current.rows.clear()
         table = Table(rows, len(unsorted))
@@ -153,49 +175,15 @@ class AggregateRequest(Request[Table, Table]):
         yield from release_in_turns(unsorted)
         return table
 
-    def encoded_part_in_turns(self, index: "Index", view: View) -> Work[bytes]:
-        part = yield from self.part_in_turns(index, view)
-        encoded = yield from self._encode(part)
-        yield from release_in_turns(part.rows)
-        return encoded
+    def first_batch(self, result: Table, is_alone: bool) -> Work[Batch]:
+        """Return a batch, still without rows, of what the cursor keeps. `is_alone`: the result is of this node only."""
+        assert self.cursor is not None
+        items = yield from mapped_in_turns(result.rows, itemgetter(0) if self.defers_rows else pack)
+        unread = Unread(items, result.total, self, is_alone) if self.defers_rows else Unread(items, result.total)
+        return Batch(unread, self.cursor.count)
 
-    def answer_alone(self, index: "Index", view: View, random: Random, protocol: int) -> Work[bytes | Unread]:
-        """Do the whole request on the only shard. Return the encoded reply, or the rows for a cursor."""
-        part = yield from self.part_in_turns(index, view)
-        return (yield from self._answer([part], view.check_time, random, protocol))
-
-    def answer_from(
-        self, encoded_parts: list[bytes], check_time: Callable[[], None], random: Random, protocol: int
-    ) -> Work[bytes | Unread]:
-        """Do the same as answer_alone() with the parts of all shards."""
-        decoded = []
-        for data in encoded_parts:
-            decoded.append((yield from self._decode(data)))
-        return (yield from self._answer(decoded, check_time, random, protocol))
-
-    def _answer(
-        self, parts: list[Table], check_time: Callable[[], None], random: Random, protocol: int
-    ) -> Work[bytes | Unread]:
-        table = yield from self._merge_in_turns(parts, check_time, random)
-        answer: bytes | Unread
-        if self._defers_rows:
-            answer = Unread(
-                (yield from mapped_in_turns(table.rows, itemgetter(0))), table.total, self, self._size_bytes
-            )
-        elif self.cursor is not None:
-            answer = Unread((yield from mapped_in_turns(table.rows, pack)), table.total)
-        else:
-            reply = ReplyBuffer()
-            reply.protocol = protocol
-            yield from write_in_turns(reply, table)
-            answer = reply.take()
-        for each in [*parts, table]:
-            yield from release_in_turns(each.rows)
-        return answer
-
-    def _matching_rows(self, index: "Index", view: View, budget: Budget, keys: list[bytes] | None) -> list[Row]:
-        """Return a row for each match, or for each among `keys`, in any order."""
-        matches = find_matches(index, self._query, view, None if keys is None else index.documents_of(keys))
+    def _rows(self, matches: Matches, budget: Budget) -> list[Row]:
+        """Return a row for each match, in their order."""
         budget.spend(0, len(matches) * ROW_BYTES)
         rows: list[Row] = [(key, {}) for key in with_progress(matches.keys())]
         for name in self._query.distance_names:
@@ -207,26 +195,17 @@ class AggregateRequest(Request[Table, Table]):
                 fields[_SCORE] = score
         return rows
 
-    def encode_part(self, part: Table) -> bytes:
-        return finished(self._encode(part))
-
-    def _encode(self, part: Table) -> Work[bytes]:
+    def encode_in_turns(self, part: Table) -> Work[bytes]:
         encoded = yield from mapped_in_turns(part.rows, parts.encode_item)
         return parts.encode((part.total, parts.list_of(encoded)))
 
-    def decode_part(self, data: bytes) -> Table:
-        return finished(self._decode(data))
-
-    def _decode(self, data: bytes) -> Work[Table]:
+    def decode_in_turns(self, data: bytes) -> Work[Table]:
         total, items = parts.decode(data, parts.ROWS)
         if total < len(items):
             raise CommandError(parts.UNREADABLE)
         return Table((yield from mapped_in_turns(items, _decode_row)), total)
 
-    def merge(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Table:
-        return finished(self._merge_in_turns(parts, check_time, random))
-
-    def _merge_in_turns(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Work[Table]:
+    def merge_in_turns(self, parts: list[Table], check_time: Callable[[], None], random: Random) -> Work[Table]:
         budget = Budget(check_time)
         table = yield from self._joined(parts)
         for step in self._merge_steps:
@@ -234,7 +213,7 @@ class AggregateRequest(Request[Table, Table]):
             yield from step.work(table, budget, random)
             if table.rows is not before:
                 yield from release_in_turns(before)
-        if not self._defers_rows:
+        if not self.defers_rows:
             before = table.rows
             table.rows = yield from mapped_in_turns(before, self._in_order)
             yield from release_in_turns(before)
@@ -256,8 +235,12 @@ class AggregateRequest(Request[Table, Table]):
         key, fields = row
         return key, {name: fields[name] for name in self._names if name in fields} | fields
 
-    def write_reply(self, reply: ReplyBuffer, result: Table) -> None:
-        write_table(reply, result)
+    def write_in_turns(self, reply: ReplyBuffer, result: Table) -> Work[None]:
+        return write_in_turns(reply, result)
+
+    def rows_in(self, part_or_result: Any) -> list[Any]:
+        table: Table = part_or_result
+        return table.rows
 
 
 def _divide(steps: list[Step]) -> tuple[list[Step], list[Step]]:
@@ -278,4 +261,4 @@ def _load_and_run(table: Table, loader: Loader, steps: list[Step], view: View, b
 
 def parse_aggregate(definition: IndexDefinition, arguments: list[bytes], default_dialect: int = 1) -> AggregateRequest:
     """Parse a whole FT.AGGREGATE. Raises CommandError."""
-    return AggregateRequest(definition, Statement(arguments, default_dialect), sum(map(len, arguments)))
+    return AggregateRequest(definition, arguments, default_dialect)

@@ -11,8 +11,11 @@ import heapq
 import math
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any, Final, final
+
+import msgspec
 
 from trivet_node.search import parts
 from trivet_node.search.aggregation.columns import Columns
@@ -24,13 +27,14 @@ from trivet_node.search.aggregation.values import Fields, Selection
 from trivet_node.search.arguments import shown
 from trivet_node.search.definitions import FieldDefinition, IndexDefinition
 from trivet_node.search.hybrid.syntax import Statement
-from trivet_node.search.matching import distance_order, find_matches, needed_fields
+from trivet_node.search.matching import Matches, distance_order, find_matches, needed_fields
 from trivet_node.search.query import tree
 from trivet_node.search.query.options import BM25STD_NORM
 from trivet_node.search.query.parser import parse_query
 from trivet_node.search.requests import Request
+from trivet_node.search.scans import Leaders, Rank, find_leaders
+from trivet_node.search.turns import Work, mapped_in_turns, sorted_in_turns
 from trivet_node.search.views import View
-from trivet_node.values.progress import sort_in_runs, with_progress
 from trivet_wire.errors import CommandError
 from trivet_wire.replies import ReplyBuffer
 
@@ -40,9 +44,11 @@ if TYPE_CHECKING:
 _KEY: Final = b"__key"
 _SCORE: Final = b"__score"
 _DISTANCE: Final = b"__distance"
-_PART: Final[Any] = tuple[
-    dict[bytes, float], dict[bytes, float], list[tuple[bytes, dict[bytes, float | bytes | Selection | None]]]
-]
+# About the microseconds for a candidate, from the ranking to the reply.
+_CANDIDATE_US: Final = 12
+# The scores, the distances and the rows.
+_PART: Final[Any] = tuple[dict[bytes, float], dict[bytes, float], list[msgspec.Raw]]
+_decode_row: Final = parts.item_decoder(tuple[bytes, dict[bytes, float | bytes | Selection | None]])
 
 
 @dataclass
@@ -58,8 +64,6 @@ class Candidates:
 class HybridRequest(Request[Candidates, Table]):
     def __init__(self, definition: IndexDefinition, statement: Statement) -> None:
         super().__init__(statement.options.timeout_ms)
-        # The reply has this figure. A request has no clock, so its caller sets it.
-        self.duration_ms = 0.0
         self._statement = statement
         vectors, fusion = statement.vectors, statement.fusion
         self._window = fusion.window
@@ -89,6 +93,7 @@ class HybridRequest(Request[Candidates, Table]):
     def run_part(self, index: "Index", view: View) -> Candidates:
         budget = Budget(view.check_time)
         key_of = index.key_of
+        view.expect_work((min(self._window, len(index)) + min(self._vector_count, len(index))) * _CANDIDATE_US)
         matches = find_matches(index, self._text_query, view)
         found = matches.scores_of(matches.documents)
         scores = _highest(((key_of[each], found.get(each, 0.0)) for each in matches.documents), self._window, budget)
@@ -102,27 +107,58 @@ class HybridRequest(Request[Candidates, Table]):
         self._loader.load(rows, view, budget)
         return Candidates(scores, distances, rows)
 
-    def encode_part(self, part: Candidates) -> bytes:
-        return parts.encode((part.scores, part.distances, part.rows))
+    def part_in_turns(self, index: "Index", view: View) -> Work[Candidates]:
+        budget = Budget(view.check_time)
 
-    def decode_part(self, data: bytes) -> Candidates:
-        scores, distances, rows = parts.decode(data, _PART)
+        def complete(values_of: Callable[[Matches], list[float]], matches: Matches) -> list[tuple[Row, float]]:
+            rows: list[Row] = [(key, {}) for key in matches.keys()]  # noqa: SIM118
+            budget.spend(len(rows), len(rows) * ROW_BYTES)
+            self._loader.load(rows, view, budget)
+            return list(zip(rows, values_of(matches), strict=True))
+
+        by_text, by_vector = (
+            Leaders(
+                index, query, view, count=count, rank=partial(_ranks, values, order), complete=partial(complete, values)
+            )
+            for query, count, values, order in (
+                (self._text_query, self._window, Matches.scores, _by_falling_value),
+                (self._vector_query, self._vector_count, _distances, _by_rising_value),
+            )
+        )
+        yield from find_leaders(by_text, by_vector)
+        scored, measured = by_text.items(), by_vector.items()
+        rows = {row[0]: row for row, _ in scored + measured}
+        yield
+        scores, distances = ({row[0]: value for row, value in pairs} for pairs in (scored, measured))
+        return Candidates(scores, distances, list(rows.values()))
+
+    def encode_in_turns(self, part: Candidates) -> Work[bytes]:
+        encoded = yield from mapped_in_turns(part.rows, parts.encode_item)
+        return parts.encode((part.scores, part.distances, parts.list_of(encoded)))
+
+    def decode_in_turns(self, data: bytes) -> Work[Candidates]:
+        scores, distances, items = parts.decode(data, _PART)
+        rows = yield from mapped_in_turns(items, _decode_row)
         if scores.keys() | distances.keys() != {key for key, _ in rows}:
             raise CommandError(parts.UNREADABLE)
         return Candidates(scores, distances, rows)
 
-    def merge(self, parts: list[Candidates], check_time: Callable[[], None], random: Random) -> Table:
+    def merge_in_turns(self, parts: list[Candidates], check_time: Callable[[], None], random: Random) -> Work[Table]:
         budget = Budget(check_time)
-        scores = _highest((pair for part in parts for pair in part.scores.items()), self._window, budget)
+        pairs = yield from sorted_in_turns([pair for part in parts for pair in part.scores.items()], _by_falling_value)
+        scores = dict(pairs[: self._window])
         best = max(scores.values(), default=0.0)
         if self._text_query.scorer == BM25STD_NORM and best > 0.0:
             scores = {key: score / best for key, score in scores.items()}
-        distances = _lowest((pair for part in parts for pair in part.distances.items()), self._vector_count, budget)
-        similarities = {key: _similarity(self._field, distance) for key, distance in distances.items()}
+        pairs = yield from sorted_in_turns(
+            [pair for part in parts for pair in part.distances.items()], _by_rising_value
+        )
+        similarities = {key: _similarity(self._field, distance) for key, distance in pairs[: self._vector_count]}
         loaded = dict(row for part in parts for row in part.rows)
         statement = self._statement
-        rows: list[Row] = []
-        for key, fused in self._fused(scores, similarities):
+
+        def row_of(pair: tuple[bytes, float]) -> Row:
+            key, fused = pair
             fields: Fields = {_KEY: key, _SCORE: fused}
             for alias, score in (
                 (statement.text_alias, scores.get(key)),
@@ -133,14 +169,16 @@ class HybridRequest(Request[Candidates, Table]):
                     fields[alias] = score
             fields |= {name: fields[path] for name, path in self._copies.items() if path in fields}
             budget.spend(len(fields), ROW_BYTES)
-            rows.append((key, loaded[key] | fields))
+            return key, loaded[key] | fields
+
+        rows = yield from mapped_in_turns((yield from self._fused(scores, similarities)), row_of)
         table = Table(rows, len(rows))
         for step in self._steps:
-            step.run(table, budget, random)
-        table.rows = [(key, self._shown(fields)) for key, fields in with_progress(table.rows)]
+            yield from step.work(table, budget, random)
+        table.rows = yield from mapped_in_turns(table.rows, lambda row: (row[0], self._shown(row[1])))
         return table
 
-    def _fused(self, scores: dict[bytes, float], similarities: dict[bytes, float]) -> list[tuple[bytes, float]]:
+    def _fused(self, scores: dict[bytes, float], similarities: dict[bytes, float]) -> Work[list[tuple[bytes, float]]]:
         """Return each key of the two rankings with its combined score, the highest first."""
         fusion = self._statement.fusion
         fused: dict[bytes, float] = {}
@@ -148,25 +186,29 @@ class HybridRequest(Request[Candidates, Table]):
             for rank, (key, score) in enumerate(ranking.items(), 1):
                 share = weight * score if fusion.is_linear else 1.0 / (fusion.constant + rank)
                 fused[key] = fused.get(key, 0.0) + share
-        return sort_in_runs(list(fused.items()), _by_falling_value)
+            yield
+        return (yield from sorted_in_turns(list(fused.items()), _by_falling_value))
 
     def _shown(self, fields: Fields) -> Fields:
         """Return the named fields in the order in which the request has named them, and then those of LOAD *."""
         ordered = {name: fields[name] for name in self._names if name in fields} | fields
         return {name: value for name, value in ordered.items() if name not in self._hidden}
 
-    def write_reply(self, reply: ReplyBuffer, result: Table) -> None:
+    def write_in_turns(self, reply: ReplyBuffer, result: Table) -> Work[None]:
+        """The caller must append the last item, the duration in milliseconds, because a request has no clock."""
         reply.map(4)
         reply.simple(b"total_results")
         reply.integer(result.total)
         reply.simple(b"results")
         reply.array(len(result.rows))
-        for _, fields in result.rows:
-            write_fields(reply, fields)
+        yield from mapped_in_turns(result.rows, lambda row: write_fields(reply, row[1]))
         reply.simple(b"warnings")
         reply.array(0)
         reply.simple(b"execution_time")
-        reply.double(self.duration_ms)
+
+    def rows_in(self, part_or_result: Any) -> list[Any]:
+        holder: Candidates | Table = part_or_result
+        return holder.rows
 
 
 def parse_hybrid(definition: IndexDefinition, arguments: list[bytes], default_dialect: int = 1) -> HybridRequest:
@@ -177,7 +219,7 @@ def parse_hybrid(definition: IndexDefinition, arguments: list[bytes], default_di
 def _text_query(definition: IndexDefinition, statement: Statement) -> tree.Query:
     query = _query_without_vectors(definition, statement.text, statement, b"SEARCH")
     # As in Redis, a tag only filters here. In FT.SEARCH it also adds to the score.
-    for node in _nodes(query.root):
+    for node in tree.nodes_of(query.root):
         if isinstance(node, tree.Tags):
             node.weight = 0.0
     return query
@@ -199,20 +241,9 @@ def _vector_query(definition: IndexDefinition, statement: Statement, field: Fiel
 
 def _query_without_vectors(definition: IndexDefinition, text: bytes, statement: Statement, clause: bytes) -> tree.Query:
     query = parse_query(definition, text, statement.options)
-    if query.nearest is not None or any(isinstance(node, tree.VectorRange) for node in _nodes(query.root)):
+    if query.nearest is not None or any(isinstance(node, tree.VectorRange) for node in tree.nodes_of(query.root)):
         raise CommandError(b"Vector expressions are not allowed in FT.HYBRID " + clause)
     return query
-
-
-def _nodes(root: tree.Node) -> Iterator[tree.Node]:
-    waiting = [root]
-    while waiting:
-        node = waiting.pop()
-        yield node
-        if isinstance(node, tree.And | tree.Or):
-            waiting += node.children
-        elif isinstance(node, tree.Not | tree.Maybe):
-            waiting.append(node.child)
 
 
 def _vector_field(definition: IndexDefinition, name: bytes) -> FieldDefinition:
@@ -257,6 +288,18 @@ def _similarity(field: FieldDefinition, distance: float) -> float:
     if math.isnan(distance):
         return 0.0
     return 1.0 / (1.0 + distance) if field.vector.metric == b"L2" else 1.0 - distance / 2.0
+
+
+def _distances(matches: Matches) -> list[float]:
+    distances = matches.search.distances[_DISTANCE]
+    return [distances[document] for document in matches.documents]
+
+
+def _ranks(
+    values_of: Callable[[Matches], list[float]], order: Callable[[tuple[bytes, float]], Rank], matches: Matches
+) -> list[Rank]:
+    pairs = zip(matches.keys(), values_of(matches), strict=True)
+    return [(*order(pair), document) for pair, document in zip(pairs, matches.documents, strict=True)]
 
 
 def _highest(pairs: Iterable[tuple[bytes, float]], count: int, budget: Budget) -> dict[bytes, float]:

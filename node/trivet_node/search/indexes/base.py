@@ -67,11 +67,27 @@ def texts_of(values: list[object]) -> list[bytes]:
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
+class Products:
+    """The products of one vector with all those of an index. Once complete, they speed up searches for it."""
+
+    def advance(self) -> bool:
+        """Compute some more. Return False if all were there. The index may change between the calls, and later."""
+        raise NotImplementedError
+
+    def close(self) -> None:
+        raise NotImplementedError
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
 class DistanceIndex(FieldIndex):
-    """What a search needs of the index of vectors. Both methods return the distance of each document they find.
+    """What a search needs of the index of vectors. A search returns the distance of each document that it finds.
 
     `within` is None for all documents. A document with several vectors has the distance of its nearest.
     """
+
+    def prepare(self, blob: bytes) -> Products:
+        """The caller must close the result."""
+        raise NotImplementedError
 
     def nearest(
         self, blob: bytes, count: int, within: BitMap | None, check_time: Callable[[], None]

@@ -80,11 +80,12 @@ class SortedTexts:
             del self._blocks[at]
             del self._limits[min(at, len(self._limits) - 1)]
 
-    def starting_with(self, start: bytes) -> Iterator[list[bytes]]:
-        """Yield the texts in order, some hundred at a time."""
-        for at in range(bisect_left(self._limits, start), len(self._blocks)):
+    def starting_with(self, start: bytes, lowest: bytes = b"") -> Iterator[list[bytes]]:
+        """Yield the texts in order, some hundred at a time. Skip those below `lowest`."""
+        lowest = max(start, lowest)
+        for at in range(bisect_left(self._limits, lowest), len(self._blocks)):
             block = self._blocks[at]
-            first = end = bisect_left(block, start)
+            first = end = bisect_left(block, lowest)
             while end < len(block) and block[end].startswith(start):
                 end += 1
             if first < end:

@@ -46,6 +46,10 @@ class TagIndex(FieldIndex):
                 PROGRESS.step()
                 self.terms.add(tag, document)
 
+    def terms_of(self, document: int) -> list[bytes]:
+        record = self._records[document]
+        return [] if record is None else record.split(b"\0")
+
     def used_bytes(self) -> int:
         return self.terms.used_bytes + self._record_bytes
 

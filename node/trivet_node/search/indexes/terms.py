@@ -93,6 +93,12 @@ class Terms:
             terms += block
         return terms
 
+    def next_from(self, start: bytes, lowest: bytes) -> list[bytes]:
+        """Return the first terms from `lowest` on that begin with `start`: some hundred, or none at the end."""
+        for block in self._sorted.starting_with(start, lowest):
+            return block
+        return []
+
     def fitting(self, pattern: Pattern, limit: int, check_time: Callable[[], None]) -> list[bytes]:
         """Return the terms of a pattern in sorted order. Stop once they are more than `limit`."""
         matcher = Matcher(pattern)

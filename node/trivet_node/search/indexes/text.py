@@ -90,6 +90,9 @@ class TextIndex(FieldIndex):
             repeated -= repeated_before
         self._add_words(added, repeated, document)
 
+    def terms_of(self, document: int) -> list[bytes]:
+        return [word for word in words_of(self.records[document]) if word != GAP]
+
     def words_with_stem(self, wanted: bytes) -> tuple[bytes, ...]:
         """Return the words of a stem, other than the stem itself."""
         words = self._words_by_stem.get(wanted)

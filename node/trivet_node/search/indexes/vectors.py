@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from pyroaring import BitMap
 
 from trivet_node.search.definitions import COSINE, L2, FieldDefinition, VectorDefinition
-from trivet_node.search.indexes.base import DistanceIndex, UnfitValue
+from trivet_node.search.indexes.base import DistanceIndex, Products, UnfitValue
 
 Numbers: TypeAlias = NDArray[Any]
 
@@ -56,6 +56,8 @@ class VectorIndex(DistanceIndex):
         # The first row of each document, and the further rows of those that have several vectors.
         self._first_rows: array[int] = array("i")
         self._more_rows: dict[int, list[int]] = {}
+        # Those of the queries that take turns.
+        self.prepared: list[_Products] = []
 
     def parse(self, values: list[object]) -> object:
         with np.errstate(all="ignore"):
@@ -79,6 +81,21 @@ class VectorIndex(DistanceIndex):
     def free_some(self, count: int) -> bool:
         del self._blocks[-1:]
         return len(self._blocks) > 0
+
+    def prepare(self, blob: bytes) -> Products:
+        with np.errstate(all="ignore"):
+            target = self._from_blob(blob)
+            products = _Products(self, target * self._factor(self._length(target)))
+        self.prepared.append(products)
+        return products
+
+    def row_count(self) -> int:
+        return len(self._documents)
+
+    def rows_from(self, start: int) -> Numbers:
+        """Return the vectors from a row to the end of its block, without a copy."""
+        at, place = divmod(start, self._block_rows)
+        return self._blocks[at][place : place + len(self._documents) - start]
 
     def nearest(
         self, blob: bytes, count: int, within: BitMap | None, check_time: Callable[[], None]
@@ -156,7 +173,12 @@ class VectorIndex(DistanceIndex):
         self._blocks[at][place] = vector
         self._documents.append(document)
         self._lengths.append(length)
+        self._note_change(row)
         return row
+
+    def _note_change(self, row: int) -> None:
+        for products in self.prepared:
+            products.stale_rows.add(row)
 
     def _remove_row(self, row: int) -> None:
         document, length = self._documents.pop(), self._lengths.pop()
@@ -164,6 +186,7 @@ class VectorIndex(DistanceIndex):
         if row != last:
             self._blocks[row // size][row % size] = self._blocks[last // size][last % size]
             self._documents[row], self._lengths[row] = document, length
+            self._note_change(row)
             if self._first_rows[document] == last:
                 self._first_rows[document] = row
             else:
@@ -183,7 +206,7 @@ class VectorIndex(DistanceIndex):
             rows = np.concatenate([rows, np.array(more, rows.dtype)])
         return np.sort(rows).astype(np.intp)
 
-    def _copies(self, rows: Numbers) -> Iterator[Numbers]:
+    def copies(self, rows: Numbers) -> Iterator[Numbers]:
         """Yield the vectors of rows that are in ascending order, at most a block at a time."""
         if 0 < len(rows) <= _FEW_ROWS:
             yield np.array([self._blocks[row // self._block_rows][row % self._block_rows] for row in rows.tolist()])
@@ -194,6 +217,9 @@ class VectorIndex(DistanceIndex):
                 yield self._blocks[at].take(rows[start:end] - at * self._block_rows, axis=0)
 
     def _products(self, target: Numbers, rows: Numbers | None, check_time: Callable[[], None]) -> Numbers:
+        for prepared in self.prepared:
+            if prepared.is_complete and prepared.target.tobytes() == target.tobytes():
+                return prepared.copy_of(rows)
         count = len(self._documents)
         if rows is not None and len(rows) * _COPY_COST > count:
             chosen: Numbers = self._products(target, None, check_time)[rows]
@@ -202,7 +228,7 @@ class VectorIndex(DistanceIndex):
         whole = (self._blocks[start // size][: count - start] for start in range(0, count, size))
         products = np.empty(count if rows is None else len(rows), self._type)
         done = 0
-        for vectors in whole if rows is None else self._copies(rows):
+        for vectors in whole if rows is None else self.copies(rows):
             check_time()
             np.matmul(vectors, target, out=products[done : done + len(vectors)])
             done += len(vectors)
@@ -214,8 +240,7 @@ class VectorIndex(DistanceIndex):
         """Return the distances without their constant term, and a bound for their error. Either may be NaN."""
         length = self._length(target)
         metric = self._vector.metric
-        factor = -2.0 if metric == L2 else -1.0 / length if metric == COSINE else -1.0
-        estimates = self._products(target * factor, rows, check_time)
+        estimates = self._products(target * self._factor(length), rows, check_time)
         lengths = np.frombuffer(self._lengths.tobytes(), self._type) if rows is None else _picked(self._lengths, rows)
         if metric == COSINE:
             estimates /= lengths
@@ -223,6 +248,10 @@ class VectorIndex(DistanceIndex):
         longest = float(np.fmax.reduce(lengths, initial=0.0))
         estimates += lengths * (lengths if metric == L2 else 0.0)
         return estimates, self._error * ((longest + length) ** 2 if metric == L2 else longest * length + 1.0)
+
+    def _factor(self, target_length: float) -> float:
+        metric = self._vector.metric
+        return -2.0 if metric == L2 else -1.0 / target_length if metric == COSINE else -1.0
 
     def _kth(self, estimates: Numbers, rows: Numbers | None, count: int) -> float:
         """Return the estimate of the `count`th nearest document, or NaN."""
@@ -236,7 +265,7 @@ class VectorIndex(DistanceIndex):
         if rows is None:
             rows = np.arange(len(self._documents))
         distances: list[float] = []
-        for vectors in self._copies(rows):
+        for vectors in self.copies(rows):
             check_time()
             distances += self._distances(vectors.astype(np.float64), target.astype(np.float64)).tolist()
         pairs = zip(_picked(self._documents, rows).tolist(), distances, strict=True)
@@ -260,6 +289,43 @@ class VectorIndex(DistanceIndex):
             products /= np.sqrt((vectors * vectors).sum(axis=1) * (target * target).sum())
         distances = 1 - products.astype(self._type)
         return distances
+
+
+@final
+class _Products(Products):
+    def __init__(self, index: VectorIndex, target: Numbers) -> None:
+        self._index: VectorIndex = index
+        self.target: Numbers = target
+        self.is_complete: bool = False
+        # The rows that have got another vector since the first product. copy_of() multiplies them again.
+        self.stale_rows: set[int] = set()
+        self._values: Numbers = np.empty(index.row_count(), target.dtype)
+        self._done: int = 0
+
+    def advance(self) -> bool:
+        end = min(len(self._values), self._index.row_count())
+        if self._done >= end:
+            self.is_complete = True
+            return False
+        vectors = self._index.rows_from(self._done)[: end - self._done]
+        with np.errstate(all="ignore"):
+            self._values[self._done : self._done + len(vectors)] = vectors @ self.target
+        self._done += len(vectors)
+        return True
+
+    def close(self) -> None:
+        self._index.prepared.remove(self)
+
+    def copy_of(self, rows: Numbers | None) -> Numbers:
+        count = self._index.row_count()
+        if count > len(self._values):
+            self._values = np.concatenate([self._values, np.empty(count - len(self._values), self.target.dtype)])
+        stale = np.array(sorted([row for row in self.stale_rows if row < count]), np.intp)
+        self.stale_rows.clear()
+        if len(stale) > 0:
+            self._values[stale] = np.concatenate([vectors @ self.target for vectors in self._index.copies(stale)])
+        chosen: Numbers = self._values[:count].copy() if rows is None else self._values[rows]
+        return chosen
 
 
 def _picked(items: "array[Any]", places: Numbers) -> Numbers:

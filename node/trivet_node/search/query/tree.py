@@ -174,3 +174,17 @@ class Query:
         self.nearest: Nearest | None = nearest
         self.distance_names: list[bytes] = distance_names
         self.scorer: bytes = scorer
+
+
+def nodes_of(root: Node) -> list[Node]:
+    """Return all nodes of a tree."""
+    nodes: list[Node] = []
+    waiting = [root]
+    while waiting:
+        node = waiting.pop()
+        nodes.append(node)
+        if isinstance(node, (And, Or)):
+            waiting += node.children
+        elif isinstance(node, (Not, Maybe)):
+            waiting.append(node.child)
+    return nodes

@@ -1,11 +1,14 @@
-"""Runs FT.SEARCH, FT.AGGREGATE, FT.INFO and FT.TAGVALS. `arguments[0]` must be the original name of the command.
+"""Runs the queries, such as FT.SEARCH and FT.INFO. `arguments[0]` must be the original name of the command.
 
 A query reads database 0, whichever one its client has selected. It records no access to the keys that it finds.
+
+Nobody can tell in advance how long a query takes, and working in turns costs up to several times as much. So each query
+first runs at once. If that proves long, its work is dropped, and it begins again in turns.
 """
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, cast, final
 
 from trivet_node.clients.client import Client
 from trivet_node.server.execution.blocking import may_block
@@ -23,26 +26,35 @@ if TYPE_CHECKING:
     from trivet_node.search.views import View
     from trivet_node.server.search.live import LiveIndex
 
-# An aggregation takes turns only on an index with more documents than this.
-_FEW_DOCUMENTS: Final = 1000
 TURN_US: Final = 4000
-# The second turn can be a whole tick away, so the first one is long enough for most queries.
-_FIRST_TURN_US: Final = 25_000
+_AT_ONCE_US: Final = 60_000
+
+
+@final
+class TooLong(CommandError):
+    """A query that runs at once should take turns instead."""
 
 
 @final
 class _TimeLimit:
     """The time limit of a request that begins to run now. Its checks also count as progress."""
 
-    def __init__(self, server: Server, timeout_ms: int) -> None:
+    def __init__(self, server: Server, timeout_ms: int, is_attempt: bool) -> None:
         self._server: Server = server
         self._timeout_ms: int = timeout_ms
         self._begin_ms: int = server.stopwatch.clock.monotonic_ms()
+        self._is_attempt: bool = is_attempt
+        self._begin_us: int = _lap_us(server) if is_attempt else 0
 
     def check(self) -> None:
         PROGRESS.report()
         if 0 < self._timeout_ms < self._server.stopwatch.clock.monotonic_ms() - self._begin_ms:
             raise CommandError(waiting.TIMED_OUT)
+        self.expect(0)
+
+    def expect(self, duration_us: int) -> None:
+        if self._is_attempt and _lap_us(self._server) - self._begin_us + duration_us > _AT_ONCE_US:
+            raise TooLong(waiting.TIMED_OUT)
 
 
 def run_query(
@@ -52,7 +64,7 @@ def run_query(
 
     If the index is incomplete, block the client instead. Its handler then runs again later. FT.INFO never waits.
     If other shards have a part, also block the client. `finish` is then called later.
-    The result of FT.AGGREGATE, which takes turns, is its encoded reply or the rows for its cursor.
+    The result of a query that has taken turns is its encoded reply. That of a cursor is always its first batch.
     """
     if needs_shards(server, client, False):
         from trivet_node.server.search.cluster.commands import start_query  # noqa: PLC0415 (loaded at first use)
@@ -67,13 +79,23 @@ def run_query(
     ready = live if command == b"FT.INFO" else ready_index(server, client, live, request, arguments)
     if ready is None:
         return
-    if waiting.turns_of(server, client) is None:
-        live.uses += 1
     if command == b"FT.AGGREGATE":
-        _aggregate(server, client, ready, request, arguments, finish=finish)
-        return
-    view = view_of(server, request, ready, rights_of(client, arguments), is_only_part=True)
-    result = _merge(server, request, [run_local_part(server, request, ready, view)])
+        cast(Any, request).defer_rows()
+    rights, turns = rights_of(client, arguments), waiting.turns_of(server, client)
+    result: Any = None
+    if turns is None:
+        live.uses += 1
+        is_attempt = command != b"FT.INFO" and may_block(server)
+        view = view_of(server, request, ready, rights, is_only_part=True, is_attempt=is_attempt)
+        try:
+            result = guarded(server, partial(_run_alone, server, client, request, ready, view))
+        except TooLong:
+            turns = new_turns(server)
+    if turns is not None:
+        if not _take_turn_alone(server, client, ready, request, rights, turns=turns):
+            waiting.wait_for_turn(server, client, live.entry.name, arguments, timeout_of(server, request), turns=turns)
+            return
+        result = turns.result
     if command == b"FT.INFO":
         result.is_indexing = not upkeep.is_complete(server, live)
         result.percent_indexed = live.built_share()
@@ -90,36 +112,39 @@ def ready_index(
     return serving if waiting.is_ready(server, client, serving, arguments, timeout_of(server, request)) else None
 
 
-def _aggregate(
+def write_result(client: Client, request: "Request[Any, Any]", result: object) -> None:
+    """Append the reply for a result of run_query()."""
+    if isinstance(result, bytes):
+        client.reply.raw(result)
+    else:
+        request.write_reply(client.reply, result)
+
+
+def _run_alone(server: Server, client: Client, request: "Request[Any, Any]", live: "LiveIndex", view: "View") -> object:
+    result = request.merge([request.run_part(live.index, view)], view.check_time, server.random)
+    if request.cursor is None:
+        return result
+    from trivet_node.search.answering import first_batch_alone  # noqa: PLC0415 (loaded at first use)
+    from trivet_node.search.turns import finished  # noqa: PLC0415 (loaded at first use)
+
+    return finished(first_batch_alone(cast(Any, request), result, live.index, view, int(client.reply.protocol)))
+
+
+def _take_turn_alone(
     server: Server,
     client: Client,
     live: "LiveIndex",
-    request: Any,
-    arguments: list[bytes],
+    request: "Request[Any, Any]",
+    rights: list[bytes] | None,
     *,
-    finish: "Callable[[Request[Any, Any], Any], None]",
-) -> None:
-    """Run one turn of an FT.AGGREGATE for which this node has all documents."""
-    # In a cluster, the documents of a cursor can move to another shard before they are read.
-    if server.cluster is None:
-        request.defer_rows()
-    rights = rights_of(client, arguments)
+    turns: "Turns",
+) -> bool:
+    """Run one turn of a query for which this node has all documents. Return whether it has ended."""
+    from trivet_node.search.answering import answer_alone  # noqa: PLC0415 (loaded at first use)
+
     view = view_of(server, request, live, rights, is_only_part=True)
-    earlier = waiting.turns_of(server, client)
-    turns = new_turns(server) if earlier is None else earlier
-    turn_us = TURN_US if server.search.has_waits else _FIRST_TURN_US
-    if not (may_block(server) and is_large(live)):
-        turn_us = 0
-    protocol = int(client.reply.protocol)
-    begin = partial(request.answer_alone, live.index, view, server.random, protocol)
-    if take_turn(server, turns, (live, rights), begin, turn_us):
-        finish(request, turns.result)
-    else:
-        waiting.wait_for_turn(server, client, live.entry.name, arguments, timeout_of(server, request), turns=turns)
-
-
-def is_large(live: "LiveIndex") -> bool:
-    return len(live.index) > _FEW_DOCUMENTS
+    begin = partial(answer_alone, request, live.index, view, server.random, int(client.reply.protocol))
+    return take_turn(server, turns, (live, rights), begin)
 
 
 def new_turns(server: Server) -> "Turns":
@@ -132,14 +157,14 @@ def _lap_us(server: Server) -> int:
     return int(server.stopwatch.clock.lap_us())
 
 
-def take_turn(server: Server, turns: "Turns", basis: object, begin: Callable[[], Any], turn_us: int) -> bool:
+def take_turn(server: Server, turns: "Turns", basis: object, begin: Callable[[], Any]) -> bool:
     """Do the same as Turns.advance(). Raises only CommandError."""
-    return bool(guarded(server, partial(turns.advance, basis, begin, turn_us)))
+    return bool(guarded(server, partial(turns.advance, basis, begin, TURN_US)))
 
 
 def time_check(server: Server, request: "Request[Any, Any]") -> Callable[[], None]:
     """Return a function that raises CommandError when the time limit of a request has passed from now on."""
-    return _TimeLimit(server, timeout_of(server, request)).check
+    return _TimeLimit(server, timeout_of(server, request), False).check
 
 
 def _merge(server: Server, request: "Request[Any, Any]", parts: list[Any]) -> Any:
@@ -188,12 +213,16 @@ def view_of(
     slots: bytes = b"",
     hidden: list[bytes] | None = None,
     is_only_part: bool = False,
+    is_attempt: bool = False,
 ) -> "View":
-    """Return what a request may see. Its time limit begins now. View explains the last three arguments."""
+    """Return what a request may see, with a time limit that begins now. The view of an attempt can raise TooLong."""
     from trivet_node.search.views import View  # noqa: PLC0415 (loaded at first use)
 
     may_see = key_filter(rights, live.definition.prefixes)
-    return View(live.visible_value, hidden, slots, may_see, time_check(server, request), is_only_part=is_only_part)
+    limit = _TimeLimit(server, timeout_of(server, request), is_attempt)
+    return View(
+        live.visible_value, hidden, slots, may_see, limit.check, is_only_part=is_only_part, expect_work=limit.expect
+    )
 
 
 def run_local_part(server: Server, request: "Request[Any, Any]", live: "LiveIndex", view: "View") -> Any:

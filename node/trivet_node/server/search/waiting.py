@@ -4,7 +4,7 @@ The client is blocked while the ticks build the index. Then its command is admit
 role, the user's rights or the index may have changed meanwhile. A transaction or a script cannot wait: its command
 finishes the build itself. Both end with an error at their time limit.
 
-A long aggregation waits in the same way between its turns: each tick runs its command again, which continues the work.
+A long query waits in the same way between its turns: each tick runs its command again, which continues the work.
 """
 
 from typing import TYPE_CHECKING, Final, final
@@ -42,7 +42,7 @@ class IndexWait(Wait):
         self.name: bytes = name
         # Whether the command, run again, has found that it must still wait.
         self.continues: bool = False
-        # The unfinished work of a long aggregation, and whether it waits for nothing but its next turn.
+        # The unfinished work of a long query, and whether it waits for nothing but its next turn.
         self.turns: Turns | None = None
         self.is_between_turns: bool = False
 

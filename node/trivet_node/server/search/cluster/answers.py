@@ -3,10 +3,11 @@
 It answers for a slot only if it would run a GET on that slot now, and changes something only if it would run a write.
 Otherwise the answer is Later: nothing waits here. The caller lets each answer pass the same checks as a reply.
 
-A long aggregation has no answer after one turn. The caller then asks again, so all checks are repeated for each turn.
+A long query has no answer after one turn. The caller then asks again, so all checks are repeated for each turn.
 """
 
 from collections import Counter
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -182,22 +183,15 @@ def _query(
     serving = upkeep.serving_index(server, live, request.needed_fields)
     if not upkeep.catch_up(server, serving) and not is_info:
         return None if turns.has_begun() else _BUILDING
-    live.uses += shard_request.role == AS_OWNER and not turns.has_begun()
-    slots = slot_flags(response.slots)
-    view = queries.view_of(server, request, serving, shard_request.rights, slots=slots, hidden=shard_request.hidden)
-    if shard_request.arguments[0] == b"FT.AGGREGATE":
-        # The part of a source must be of the same moment as the keys that it names, so it takes no turns.
-        turn_us = queries.TURN_US if shard_request.role == AS_OWNER and queries.is_large(serving) else 0
-        begin = partial(request.encoded_part_in_turns, serving.index, view)
-        if not queries.take_turn(server, turns, (serving, response.slots), begin, turn_us):
-            return None
-        encoded = turns.result
-    else:
-        part = queries.run_local_part(server, request, serving, view)
-        if is_info and shard_request.role != AS_OWNER:
-            # The other figures are those of the whole index, which this node gives as an owner.
-            part.counts = Counter(documents=part.counts["documents"])
-        encoded = request.encode_part(part)
+    live.uses += shard_request.role == AS_OWNER and shard_request.cursor_keys is None and not turns.has_begun()
+    if shard_request.may_defer_rows and request.cursor is not None:
+        request.defer_rows()
+        response = response._replace(has_deferred_rows=request.defers_rows)
+    elif shard_request.cursor_keys is not None and request.cursor is not None:
+        request.limit_to(shard_request.cursor_keys)
+    encoded = _encoded_part(server, serving, request, shard_request._replace(slots=response.slots), turns)
+    if encoded is None:
+        return None
     percent = int(_PERCENT * live.built_share())
     return response._replace(
         part=encoded,
@@ -205,6 +199,29 @@ def _query(
         uses=live.uses,
         keys=_keys_of_source(server, state, live, response.slots) if shard_request.role == AS_SOURCE else None,
     )
+
+
+def _encoded_part(
+    server: Server, live: "LiveIndex", request: Any, shard_request: ShardRequest, turns: Turns
+) -> bytes | None:
+    """Return None if the part needs a further turn."""
+    slots, is_owner = slot_flags(shard_request.slots), shard_request.role == AS_OWNER
+    is_info = shard_request.arguments[0] == b"FT.INFO"
+    view_of = partial(
+        queries.view_of, server, request, live, shard_request.rights, slots=slots, hidden=shard_request.hidden
+    )
+    if not turns.has_begun():
+        # The part of a source must be of the same moment as the keys that it names, so it takes no turns.
+        with suppress(queries.TooLong):
+            part = queries.run_local_part(server, request, live, view_of(is_attempt=is_owner and not is_info))
+            if is_info and not is_owner:
+                # The other figures are those of the whole index, which this node gives as an owner.
+                part.counts = Counter(documents=part.counts["documents"])
+            return bytes(request.encode_part(part))
+    from trivet_node.search.answering import encoded_part  # noqa: PLC0415 (needs the extra)
+
+    begin = partial(encoded_part, request, live.index, view_of())
+    return turns.result if queries.take_turn(server, turns, (live, shard_request.slots), begin) else None
 
 
 def _keys_of_source(server: Server, state: ClusterState, live: "LiveIndex", slots: int) -> list[bytes]:

@@ -1,6 +1,7 @@
 """The commands of clients in a cluster: each starts a job, and its client waits. `arguments[0]` is the original name.
 
-    start_query()       FT.SEARCH, FT.AGGREGATE, FT.INFO, FT.TAGVALS
+    start_query()       FT.SEARCH, FT.AGGREGATE, FT.HYBRID, FT.INFO, FT.TAGVALS
+    start_read()        the rows of a cursor that keeps only keys
     start_change()      FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP and the commands for aliases
 
 The catalog of this node decides nothing: it may be a replica that lags.
@@ -26,6 +27,7 @@ from trivet_node.server.search.rights import rights_of, rights_to_change
 from trivet_node.server.state import Server
 
 if TYPE_CHECKING:
+    from trivet_node.search.aggregation.cursors import Batch
     from trivet_node.search.requests import Request
 
 Merge = Callable[["Request[Any, Any]", list[Any]], Any]
@@ -39,6 +41,8 @@ _TRANSFER_MS: Final = 1000
 _UNLIMITED: Final = Limits(_RETRY_MAX_MS, 60_000, 2**62)
 _CHANGE_LIMITS: Final = Limits(_RETRY_MAX_MS, _RETRY_MAX_MS, 0)
 _CHANGE_ID_BYTES: Final = 16
+# Larger parts are merged in turns. So are those of an aggregation, whose steps can take long for few rows.
+_MERGED_AT_ONCE_BYTES: Final = 64 * 1024
 _PERCENT: Final = 100
 
 
@@ -55,7 +59,7 @@ def start_query(server: Server, client: Client, arguments: list[bytes], merge: M
     request = _parse_known(server, shard_request)
     timeout_ms = shard_request.timeout_ms if request is None or request.timeout_ms is None else request.timeout_ms
 
-    turns = queries.new_turns(server)
+    turns, is_info = queries.new_turns(server), arguments[0] == b"FT.INFO"
 
     def reply(job: Job) -> bool:
         answers: list[ShardResponse] = _result_of(job)
@@ -65,23 +69,75 @@ def start_query(server: Server, client: Client, arguments: list[bytes], merge: M
             if request is not None and definition is None
             else _parse(server, definition or words, shard_request)
         )
-        if arguments[0] == b"FT.AGGREGATE":
-            encoded, check_time = [answer.part for answer in answers], queries.time_check(server, parsed)
-            begin = partial(parsed.answer_from, encoded, check_time, server.random, client.reply.protocol)
-            if not queries.take_turn(server, turns, None, begin, queries.TURN_US):
+        encoded = [answer.part for answer in answers]
+        if arguments[0] == b"FT.AGGREGATE" or (sum(map(len, encoded)) > _MERGED_AT_ONCE_BYTES and not is_info):
+            from trivet_node.search.answering import answer_from  # noqa: PLC0415 (needs the extra)
+
+            if answers[0].has_deferred_rows:
+                parsed.defer_rows()
+            check_time = queries.time_check(server, parsed)
+            begin = partial(answer_from, parsed, encoded, check_time, server.random, client.reply.protocol)
+            if not queries.take_turn(server, turns, None, begin):
                 return False
             finish(parsed, turns.result)
             return True
-        result = merge(parsed, [parsed.decode_part(answer.part) for answer in answers])
-        if arguments[0] == b"FT.INFO":
+        result = merge(parsed, [parsed.decode_part(data) for data in encoded])
+        if is_info:
             _add_progress(result, answers)
             result.cursors = server.search.cursor_count((definition or words)[1])
         finish(parsed, result)
         return True
 
-    limits = Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED
-    plan = plans.fan_out(state, catalog, shard_request._replace(queue_limit_ms=limits.answer_ms - _TRANSFER_MS // 2))
-    _start(server, Job(plan, limits), ShardsWait(client, reply, None))
+    limits = _limits_of_query(timeout_ms)
+    plan = plans.query(state, catalog, shard_request._replace(queue_limit_ms=_queue_limit_ms(limits)))
+    _start(server, client, Job(plan, limits), reply)
+
+
+def start_read(
+    server: Server, client: Client, batch: "Batch", cursor_id: int, finish: "Callable[[Batch], None]"
+) -> None:
+    """Block the client, or keep it blocked, until the shards have sent the rows of a batch. Then call `finish`."""
+    if not isinstance(server.blocking.wait_of(client.id), ShardsWait):
+        _state_for_waiting(server, [b"FT.CURSOR READ"])
+    request, keys, turns = batch.unread.request, batch.next_items(), queries.new_turns(server)
+    assert request is not None
+    assert server.cluster is not None
+    timeout_ms = queries.timeout_of(server, request)
+    limits = _limits_of_query(timeout_ms)
+    # An alias may name another index by now. Without a version, each answer has the shard's definition.
+    arguments = [b"FT.AGGREGATE", request.definition.name, *request.arguments[2:]]
+    shard_request = ShardRequest(arguments, rights_of(client, arguments), b"", request.dialect, timeout_ms)._replace(
+        queue_limit_ms=_queue_limit_ms(limits), cursor_keys=keys
+    )
+
+    def reply(job: Job) -> bool:
+        from trivet_node.search.aggregation.cursors import not_found  # noqa: PLC0415 (needs the extra)
+        from trivet_node.search.answering import continue_batch  # noqa: PLC0415 (needs the extra)
+
+        answers: list[ShardResponse] = _result_of(job)
+        if not request.definition.is_part_of(answers[0].definition or []):
+            raise not_found(cursor_id)
+        encoded, check_time = [answer.part for answer in answers], queries.time_check(server, request)
+        begin = partial(continue_batch, batch, keys, encoded, check_time, client.reply.protocol)
+        if not queries.take_turn(server, turns, None, begin):
+            return False
+        if batch.encoded:
+            finish(batch)
+        else:
+            start_read(server, client, batch, cursor_id, finish)
+        return True
+
+    _start(
+        server, client, Job(plans.fan_out(server.cluster.state, server.search.catalog, shard_request), limits), reply
+    )
+
+
+def _limits_of_query(timeout_ms: int) -> Limits:
+    return Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED
+
+
+def _queue_limit_ms(limits: Limits) -> int:
+    return limits.answer_ms - _TRANSFER_MS // 2
 
 
 def start_change(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -107,7 +163,7 @@ def start_change(server: Server, client: Client, arguments: list[bytes]) -> None
         receipts.add_unknown_outcome(server, client, client.numbering)
     rights, write_rights = rights_to_change(client, arguments), rights_of(client, arguments, writes=True)
     plan = plans.change(state, server.search.catalog, change, rights, write_rights)
-    _start(server, Job(plan, limits), ShardsWait(client, reply, change))
+    _start(server, client, Job(plan, limits), reply, change)
 
 
 def _state_for_waiting(server: Server, arguments: list[bytes]) -> ClusterState:
@@ -117,11 +173,18 @@ def _state_for_waiting(server: Server, arguments: list[bytes]) -> ClusterState:
     return server.cluster.state
 
 
-def _start(server: Server, job: Job, wait: ShardsWait) -> None:
+def _start(
+    server: Server, client: Client, job: Job, finish: Callable[[Job], bool], change: plans.Change | None = None
+) -> None:
+    wait = server.blocking.wait_of(client.id)
+    if isinstance(wait, ShardsWait):
+        wait.job, wait.finish = job, finish
+    else:
+        wait = ShardsWait(client, job, finish, change)
+        server.blocking.block(wait)
     coordinator = coordinator_of(server)
     coordinator.jobs.start(job)
     coordinator.waits[job] = wait
-    server.blocking.block(wait)
     wake(server)
 
 

@@ -10,7 +10,7 @@ message does. This holds for the answers of a node to itself, too. `now_ms` is t
 
 Answers are read at once, and questions wait in a queue. A query that has waited for too long is refused without work.
 Otherwise an overloaded node would only work for coordinators that have given up, and their retries would add to that.
-A long aggregation returns to the end of the queue after each turn. Its merge takes turns in a queue of its own.
+A long query returns to the end of the queue after each turn. Its merge takes turns in a queue of its own.
 """
 
 from collections.abc import Iterator
@@ -217,6 +217,8 @@ def _finish(server: Server, wait: ShardsWait, job: Job) -> None:
     with _as_command(server):
         error = _append_reply(server, wait, job)
         server.caller = None
+    if wait.job is not job:
+        return
     if error is None:
         coordinator_of(server).merges.append((wait, job))
         return

@@ -65,6 +65,10 @@ class ShardRequest(NamedTuple):
     hidden: list[bytes] | None = None
     # The primary refuses the question if it has waited behind others for longer. 0: no limit.
     queue_limit_ms: int = 0
+    # Release 0.6 neither sends nor reads these two. The part needs no fields if a cursor can make its rows later.
+    may_defer_rows: bool = False
+    # For a read of such a cursor: the keys whose rows are wanted.
+    cursor_keys: list[bytes] | None = None
 
 
 class Confirm(NamedTuple):
@@ -110,6 +114,8 @@ class ShardResponse(NamedTuple):
     target_id: bytes = b""
     keys: list[bytes] | None = None
     table_version: bytes = b""
+    # Whether the primary has used `may_defer_rows`. Release 0.6 does not send this field.
+    has_deferred_rows: bool = False
 
 
 Question = Compare | Store | Decide | ShardRequest | Confirm
@@ -119,6 +125,8 @@ _KINDS: Final[dict[bytes, Any]] = {
     kind.__name__.upper().encode(): kind
     for kind in (Compare, Store, Decide, ShardRequest, Confirm, Same, Entries, Refused, Later, ShardResponse)
 }
+# The number of fields that release 0.6 sends. The others then have their defaults.
+_OLDEST_SIZES: Final[dict[Any, int]] = {Decide: 2, ShardRequest: 9, ShardResponse: 11}
 _EMPTY_LIST: Final = b"*0\r\n"
 
 
@@ -139,9 +147,9 @@ def decode(data: bytes) -> tuple[int, Question | Answer]:
     number, name, *fields = _decode_list(data)
     if name not in _KINDS:
         raise ValueError(f"unknown message {name[:32]!r}")
-    if _KINDS[name] is Decide and len(fields) == Decide._fields.index("rights"):
-        fields.append(_encode_list(None))
-    kinds = _KINDS[name].__annotations__.values()
+    kinds = list(_KINDS[name].__annotations__.values())
+    if len(fields) >= _OLDEST_SIZES.get(_KINDS[name], len(kinds)):
+        del kinds[len(fields) :]
     values = [_CODECS[kind][1](field) for kind, field in zip(kinds, fields[: len(kinds)], strict=True)]
     return int(number), _KINDS[name](*values)
 

@@ -19,11 +19,13 @@ class ShardsWait(Wait):
     """A client that waits for a job, which has its own time limits.
 
     `finish` appends the reply and returns True, or raises its error. If it returns False, it needs a further turn.
+    It can also give the wait a further job, with a new `finish`.
     """
 
-    def __init__(self, client: Client, finish: Callable[[Job], bool], change: Change | None) -> None:
+    def __init__(self, client: Client, job: Job, finish: Callable[[Job], bool], change: Change | None) -> None:
         super().__init__(client, FOREVER)
         self.can_be_unblocked = False
+        self.job = job
         self.finish = finish
         # None for a query.
         self.change = change
@@ -35,7 +37,7 @@ class QueuedQuestion(NamedTuple):
     question: Question
     # Monotonic time.
     arrived_ms: int
-    # The work that a long aggregation has done so far.
+    # The work that a long query has done so far.
     turns: Turns
 
 

@@ -1,4 +1,4 @@
-"""A long aggregation takes turns with other clients, and its result shows the data of one moment."""
+"""A long query takes turns with other clients, and its result shows the data of one moment."""
 
 from operator import itemgetter
 from random import Random
@@ -7,16 +7,31 @@ import pytest
 
 from tests.support.indexed_node import settle
 from tests.support.node import TestNode
+from trivet_node.metrics.clock import Clock
 from trivet_node.search.turns import finished, sorted_in_turns
 
 DOCUMENTS = 8000
+VECTOR = "PARAMS 2 v ab DIALECT 2"
 GROUPS = "FT.AGGREGATE docs * GROUPBY 1 @tag REDUCE COUNT 0 AS count REDUCE SUM 1 @n AS sum"
 
 
+class SlowMachine(Clock):
+    """While `lap_step_us` is large, each query seems to take long."""
+
+    lap_step_us = laps_us = 0
+
+    def lap_us(self):
+        self.laps_us += self.lap_step_us
+        return self.laps_us
+
+
 def filled() -> TestNode:
-    node = TestNode()
-    node.run("FT.CREATE docs PREFIX 1 doc: SCHEMA tag TAG n NUMERIC")
-    node.first.run_all("\r\n".join(f"HSET doc:{at} tag t{at % 3} n {at % 1000} x {at}" for at in range(DOCUMENTS)))
+    node = TestNode(clock=SlowMachine())
+    node.run(
+        "FT.CREATE docs PREFIX 1 doc: SCHEMA tag TAG n NUMERIC v VECTOR FLAT 6 TYPE UINT8 DIM 2 DISTANCE_METRIC L2"
+    )
+    lines = (f"HSET doc:{at} tag t{at % 3} n {at % 1000} x {at} v {at % 97:02}" for at in range(DOCUMENTS))
+    node.first.run_all("\r\n".join(lines))
     settle(node)
     return node
 
@@ -29,7 +44,10 @@ def shared():
 
 def begun(node, line):
     client = node.connect()
-    assert client.run_all(line) == []
+    node.server.stopwatch.clock.lap_step_us = 100_000
+    replies = client.run_all(line)
+    node.server.stopwatch.clock.lap_step_us = 0
+    assert replies == []
     return client
 
 
@@ -57,6 +75,12 @@ def write_some(node, random, keys):
         "FT.AGGREGATE docs * LOAD * SORTBY 2 @n DESC LIMIT 3 40",
         "FT.AGGREGATE docs * LOAD * SORTBY 2 @n ASC MAX 5000",
         "FT.AGGREGATE docs -@tag:{t2} LOAD * LIMIT 0 30",
+        f"FT.AGGREGATE docs '*=>[KNN 700 @v $v]' LOAD * {VECTOR}",
+        "FT.SEARCH docs @tag:{t0|t1} SORTBY n DESC LIMIT 2 900",
+        "FT.SEARCH docs '@n:[0 900]' SORTBY tag",
+        f"FT.SEARCH docs '@tag:{{t1}}=>[KNN 20 @v $v AS d]' SORTBY d {VECTOR}",
+        f"FT.SEARCH docs '@v:[VECTOR_RANGE 4000 $v]' SORTBY n {VECTOR}",
+        "FT.TAGVALS docs tag",
     ],
 )
 def test_the_result_is_that_of_the_turn_in_which_the_last_document_was_read(shared, line):
@@ -74,12 +98,44 @@ def test_the_result_is_that_of_the_turn_in_which_the_last_document_was_read(shar
 
 
 @pytest.mark.long
+def test_a_hybrid_query_takes_turns_and_reports_their_duration(shared):
+    line = "FT.HYBRID docs SEARCH '@n:[0 5]' VSIM @v $v PARAMS 2 v ab"
+    client = begun(shared, line)
+    settle(shared)
+    ((*reply, duration_ms),) = client.read()
+    assert (reply, float(duration_ms) >= 100) == (at_once(shared, line)[:-1], True)
+
+
+@pytest.mark.long
+def test_a_script_takes_no_turns(shared):
+    shared.server.stopwatch.clock.lap_step_us = 100_000
+    reply = shared.call("EVAL", "return redis.call('FT.SEARCH', 'docs', '*', 'NOCONTENT')", 0)
+    shared.server.stopwatch.clock.lap_step_us = 0
+    assert reply == shared.run("FT.SEARCH docs * NOCONTENT")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("steps", ["LOAD 1 x", "LOAD 1 x GROUPBY 1 @x"], ids=["keys", "rows"])
+def test_a_large_read_of_a_cursor_takes_turns(shared, steps):
+    total, *rows = at_once(shared, f"FT.AGGREGATE docs * {steps}")
+    client = begun(shared, f"FT.AGGREGATE docs * {steps} WITHCURSOR COUNT 2500")
+    settle(shared)
+    ((first, cursor),) = client.read()
+    client, late = begun(shared, f"FT.CURSOR READ docs {cursor}"), begun(shared, f"FT.CURSOR READ docs {cursor}")
+    settle(shared)
+    batches = [first, client.read()[0][0], late.read()[0][0]]
+    assert batches == [[total, *rows[start : start + 2500]] for start in (0, 2500, 5000)]
+    shared.run(f"FT.CURSOR DEL docs {cursor}")
+
+
+@pytest.mark.long
 def test_turns_give_the_rows_of_a_small_index(shared):
-    """An index with few documents takes another way."""
     shared.run("FT.CREATE few PREFIX 1 doc: FILTER @n<100 SCHEMA tag TAG n NUMERIC")
     settle(shared)
     for steps in ("LOAD * LIMIT 5 9", "LOAD * SORTBY 4 @tag ASC @n DESC MAX 300", "LOAD 1 n FILTER @n>7 GROUPBY 1 @n"):
-        assert at_once(shared, f"FT.AGGREGATE docs '@n:[0 99]' {steps}") == shared.run(f"FT.AGGREGATE few * {steps}")
+        client = begun(shared, f"FT.AGGREGATE docs '@n:[0 99]' {steps}")
+        settle(shared)
+        assert client.read() == [shared.run(f"FT.AGGREGATE few * {steps}")]
     shared.run("FT.DROPINDEX few")
 
 
@@ -103,19 +159,19 @@ def test_a_query_counts_once_and_keeps_the_order_of_its_pipeline(shared):
 
 
 @pytest.mark.long
-def test_a_query_follows_changes_of_its_rights_and_of_its_index():
+@pytest.mark.parametrize("count", ["FT.AGGREGATE docs * LOAD 1 n LIMIT 0 0", "FT.SEARCH docs * LIMIT 0 1 NOCONTENT"])
+def test_a_query_follows_changes_of_its_rights_and_of_its_index(count):
     node = filled()
-    count = "FT.AGGREGATE docs * LOAD 1 n GROUPBY 0 REDUCE COUNT 0 AS count"
     for lines, reply in [
-        ("ACL SETUSER default resetkeys ~doc:1", [1, [b"count", b"1"]]),
-        ("FT.ALTER docs SCHEMA ADD x NUMERIC", [1, [b"count", b"%d" % DOCUMENTS]]),
-        ("SWAPDB 0 1\r\nHSET doc:1 n 1", [1, [b"count", b"1"]]),
+        ("ACL SETUSER default resetkeys ~doc:1", 1),
+        ("FT.ALTER docs SCHEMA ADD x NUMERIC", DOCUMENTS),
+        ("SWAPDB 0 1\r\nHSET doc:1 n 1", 1),
         ("FLUSHALL", "No such index docs"),
     ]:
         client = begun(node, count)
         node.first.run_all(lines)
         settle(node)
-        assert client.read() == [reply], lines
+        assert [each if isinstance(each, str) else each[0] for each in client.read()] == [reply], lines
         node.first.run_all("ACL SETUSER default ~*" + ("\r\nSWAPDB 0 1" if "SWAPDB" in lines else ""))
         settle(node)
 

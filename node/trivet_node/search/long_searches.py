@@ -1,0 +1,96 @@
+"""FT.SEARCH in turns. Each function gives the same result as the method of SearchRequest that works at once."""
+
+from collections.abc import Callable
+from functools import partial
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any, Final
+
+from trivet_node.search import parts, ranking
+from trivet_node.search.index import Index
+from trivet_node.search.matching import Matches
+from trivet_node.search.ranking import Hit, Page
+from trivet_node.search.scans import Leaders, find_leaders
+from trivet_node.search.turns import Work, mapped_in_turns, sorted_in_turns
+from trivet_node.search.views import View
+from trivet_wire.replies import ReplyBuffer
+
+if TYPE_CHECKING:
+    from trivet_node.search.searching import SearchRequest
+
+_decode_hit: Final = parts.item_decoder(parts.HIT)
+# Stands for each row that LIMIT skips, if no other part is merged.
+_SKIPPED: Final = Hit(b"", 0.0, 0.0, None, [])
+
+
+def part(request: "SearchRequest", index: Index, view: View) -> Work[Page]:
+    statement, query = request.statement, request.query
+    end = statement.offset + statement.limit
+    start = statement.offset if view.is_only_part else 0
+    count, rank = end, partial(ranking.ranks, statement.order if end else None)
+    if query.nearest is not None:
+        count, rank = query.nearest.count, partial(ranking.ranks_by_distance, query.nearest.name)
+    # Which of the nearest are in the reply is then known only when all of them have their scores and values.
+    sorts_later = query.nearest is not None and end > 0 and not request.is_by_distance()
+    window = slice(None) if sorts_later else slice(start, end)
+    leaders = Leaders(index, query, view, count=count, rank=rank, complete=_hit_maker(request), window=window)
+    if request.is_normalized and query.nearest is None:
+        best = Leaders(index, query, view, count=1, rank=partial(ranking.ranks, None), complete=Matches.scores)
+        yield from find_leaders(leaders, best)
+        scores = best.items()
+    else:
+        yield from find_leaders(leaders)
+        scores = [hit.score for hit in leaders.items()] if request.is_normalized else []
+    total, hits = leaders.total(), leaders.items()
+    hits = (yield from _in_order(request, hits)) if sorts_later else [_SKIPPED] * min(start, total) + hits
+    return Page(total, hits, max(scores, default=0.0))
+
+
+def _hit_maker(request: "SearchRequest") -> Callable[[Matches], list[Hit]]:
+    """The limit on loaded fields holds for all calls of the result together."""
+    loaded_bytes = 0
+
+    def hits_of(matches: Matches) -> list[Hit]:
+        nonlocal loaded_bytes
+        matches.search.loaded_bytes = loaded_bytes
+        hits = request.hits_of(matches)
+        loaded_bytes = matches.search.loaded_bytes
+        return hits
+
+    return hits_of
+
+
+def encode(page: Page) -> Work[bytes]:
+    encoded = yield from mapped_in_turns(page.hits, lambda hit: parts.encode_item(hit.as_tuple()))
+    return parts.encode((page.total, parts.list_of(encoded), page.best_score))
+
+
+def decode(data: bytes) -> Work[Page]:
+    total, items, best_score = parts.decode(data, parts.RAW_PAGE)
+    return Page(total, (yield from mapped_in_turns(items, lambda item: Hit(*_decode_hit(item)))), best_score)
+
+
+def merge(request: "SearchRequest", pages: list[Page]) -> Work[Page]:
+    statement, nearest = request.statement, request.query.nearest
+    total = sum(page.total for page in pages)
+    hits = [hit for page in pages for hit in page.hits]
+    best_score = max([0.0, *(page.best_score for page in pages)])
+    if nearest is not None and len(pages) > 1:
+        total = min(total, nearest.count)
+        hits = (yield from sorted_in_turns(hits, ranking.by_distance))[: nearest.count]
+        best_score = max([0.0, *(hit.score for hit in hits)])
+    if len(pages) > 1:
+        hits = yield from _in_order(request, hits)
+    return Page(total, hits[statement.offset : statement.offset + statement.limit], best_score)
+
+
+def _in_order(request: "SearchRequest", hits: list[Hit]) -> Work[list[Hit]]:
+    order = request.statement.order
+    key: Callable[[Hit], Any] = ranking.by_score if order is None else order.rank_of_hit
+    ranked = yield from mapped_in_turns(hits, lambda hit: (key(hit), hit))
+    return list(map(itemgetter(1), (yield from sorted_in_turns(ranked, itemgetter(0)))))
+
+
+def write(request: "SearchRequest", reply: ReplyBuffer, page: Page) -> Work[None]:
+    request.write_start(reply, page)
+    yield from mapped_in_turns(page.hits, partial(request.write_hit, reply, page))
+    request.write_end(reply, page)
