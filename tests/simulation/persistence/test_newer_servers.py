@@ -13,7 +13,7 @@ BASE = "appendonlydir/appendonly.aof.1.base.rdb"
 CHANGES = """
     HSET book:1 year 1999 genre crime
     _FT._CREATEIFNX books PREFIX 1 book: SCHEMA year NUMERIC
-    _FT._CREATEIFNX books SCHEMA other TEXT
+    _FT._CREATEIFNX books PREFIX 1 book: SCHEMA year NUMERIC
     _FT._ALTERIFNX books SCHEMA ADD genre TAG
     _FT._ALTERIFNX books SCHEMA ADD genre TAG
     MULTI
@@ -93,6 +93,20 @@ def test_the_changes_of_indexes_in_a_file(world, prefix):
     assert node.restart().server.search.catalog.encode() == versions
     assert node.run("FT.DROPINDEX books") == b"OK"
     assert node.restart().run("FT._DUMP") == []
+
+
+@pytest.mark.parametrize(("schema", "is_kept"), [("title TEXT", True), ("area GEOSHAPE", False)])
+def test_a_later_definition_replaces_one_that_redis_has_dropped_at_a_flush(world, schema, is_kept):
+    node = world.start()
+    lines = f"""
+        _FT._CREATEIFNX books SCHEMA year NUMERIC
+        SELECT 1
+        FLUSHDB
+        SELECT 0
+        _FT._CREATEIFNX books SCHEMA {schema}
+    """
+    append(node, encoded(lines))
+    assert node.restart().run("FT._DUMP") == [f"FT.CREATE books SCHEMA {schema}".encode().split()] * is_kept
 
 
 def test_renamed_commands_do_not_hide_the_changes(world):

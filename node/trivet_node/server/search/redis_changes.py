@@ -28,16 +28,21 @@ def commands_of_redis() -> dict[bytes, Command]:
 
 
 def _create(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """_FT._CREATEIFNX index [option ...] SCHEMA field [field ...]."""
+    """_FT._CREATEIFNX index [option ...] SCHEMA field [field ...].
+
+    Redis propagates this only if it lacks the index. It drops its indexes at a FLUSHDB in any database, and Trivet
+    only at one in database 0. So an index of this name is out of date, also if Trivet cannot make the new one.
+    """
     from trivet_node.search.definitions import parse_create  # noqa: PLC0415 (loaded at first use)
 
-    entries: list[Entry] = []
-    if server.search.catalog.find(INDEX, arguments[1]) is None:
-        try:
-            entries.append(_entry(server, INDEX, arguments[1], parse_create(arguments).arguments()))
-        except CommandError as error:
-            _warn(server, "FT.CREATE", arguments[1], error.text)
-    _finish(server, client, entries)
+    words: list[bytes] = []
+    try:
+        words = parse_create(arguments).arguments()
+    except CommandError as error:
+        _warn(server, "FT.CREATE", arguments[1], error.text)
+    known = server.search.catalog.find(INDEX, arguments[1])
+    is_same = words == ([] if known is None else known.words)
+    _finish(server, client, [] if is_same else [_entry(server, INDEX, arguments[1], words)])
 
 
 def _alter(server: Server, client: Client, arguments: list[bytes]) -> None:
