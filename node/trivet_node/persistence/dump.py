@@ -31,6 +31,7 @@ from trivet_node.persistence.rdb_source import PIECE_BYTES, RdbSource
 from trivet_node.persistence.rdb_types import format_version, rdb_type_of, read_value, write_part
 from trivet_node.persistence.rdb_unsupported import judged_by_version
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.json.sizes import UNLIMITED
 from trivet_node.values.progress import PROGRESS
 
 _FOOTER_BYTES: Final = 10
@@ -83,9 +84,13 @@ def is_intact(payload: bytes, verify_checksum: bool = True) -> bool:
     return not verify_checksum or crc64(payload) == 0
 
 
-def restore_value(payload: bytes, limits: EncodingLimits) -> object:
-    """Return the value in an intact payload; None for an empty collection. Raises RdbError."""
+def restore_value(payload: bytes, limits: EncodingLimits, json_limit_bytes: int = UNLIMITED) -> object:
+    """Return the value in an intact payload; None for an empty collection.
+
+    Raises RdbError, or JsonError for a JSON document that needs more memory than the limit.
+    """
     source = _source(payload)
+    source.json_limit_bytes = json_limit_bytes
     rdb_type = int(source.byte())
     version = _version(payload)
     if rdb_type >= FIRST_OWN_TYPE_OF_VALKEY and version >= VERSION_VALKEY_9:

@@ -33,6 +33,7 @@ from trivet_node.persistence.value_format import ValueFormat
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.json.documents import JsonDocument, new_document, parse_document
 from trivet_node.values.json.errors import JsonError
+from trivet_node.values.json.sizes import OVER_MAXMEMORY, UNLIMITED, Allowance
 from trivet_node.values.json.trees import MAX_DEPTH, nests_deeper
 
 _NAME: Final = "ReJSON-RL"
@@ -64,9 +65,14 @@ class JsonFormat(ValueFormat[JsonDocument]):
         if encoding not in (_ITEMS, _TEXT_AND_INDEX, _TEXT, _CBOR):
             raise unsupported(begin, f"a JSON document in the encoding {encoding}")
         items = read_items(source)
+        allowance = Allowance(source.json_limit_bytes, UNLIMITED)
         try:
-            return _document(encoding, items)
+            document = _document(encoding, items, allowance)
+            allowance.require(int(document.tree_bytes))
+            return document
         except (JsonError, ValueError) as error:
+            if isinstance(error, JsonError) and error.text == OVER_MAXMEMORY:
+                raise
             reason = error.text.decode(errors="replace") if isinstance(error, JsonError) else str(error)
             raise RdbError(begin, f"a JSON document is malformed: {reason}") from None
 
@@ -89,11 +95,11 @@ def _write_text(sink: RdbSink, text: bytes) -> None:
     sink.length(ITEM_END)
 
 
-def _document(encoding: int, items: list[Item]) -> JsonDocument:
+def _document(encoding: int, items: list[Item], allowance: Allowance) -> JsonDocument:
     """Return the document of a value's items. Raises JsonError or ValueError."""
     if encoding == _ITEMS:
-        return new_document(tree_from_items(items))
+        return new_document(tree_from_items(items, allowance))
     data = items[0] if len(items) == 1 or (items and encoding == _TEXT_AND_INDEX) else None
     if not isinstance(data, bytes):
         raise ValueError("it is not one string")
-    return new_document(tree_from_cbor(data)) if encoding == _CBOR else parse_document(data)
+    return new_document(tree_from_cbor(data, allowance)) if encoding == _CBOR else parse_document(data, allowance)

@@ -2,7 +2,7 @@
 
 Encoding 0 has an item with the kind of each value, followed by its contents. Encoding 4 is CBOR (RFC 8949)
 with definite lengths, in which an array of numbers can be a tag and their bytes (RFC 8746).
-Malformed data raises ValueError.
+Malformed data raises ValueError. A tree that outgrows its allowance raises JsonError before it is complete.
 """
 
 import math
@@ -11,7 +11,9 @@ from collections.abc import Iterator
 from typing import Final, TypeVar, final
 
 from trivet_node.persistence.rdb_modules import Item
+from trivet_node.values.allocation import LIST_BYTES
 from trivet_node.values.json.numbers import narrow_arrays
+from trivet_node.values.json.sizes import Allowance, table_bytes
 from trivet_node.values.json.trees import MAX_LOADED_DEPTH
 from trivet_node.values.progress import PROGRESS, with_progress
 
@@ -32,20 +34,33 @@ _NARROW: Final = {84: b"FP16", 85: b"FP32", _BFLOAT16: b"BF16"}
 T = TypeVar("T")
 
 
-def tree_from_items(items: list[Item]) -> object:
+@final
+class _Growth:
+    """Counts the least memory of the arrays and objects so far. One byte of data can be such a value of 64 bytes."""
+
+    def __init__(self, allowance: Allowance) -> None:
+        self._allowance = allowance
+        self._size_bytes = 0
+
+    def add(self, is_object: bool, count: int) -> None:
+        self._size_bytes += table_bytes(min(count, 1)) if is_object else LIST_BYTES
+        self._allowance.require(self._size_bytes)
+
+
+def tree_from_items(items: list[Item], allowance: Allowance) -> object:
     """Return the tree of encoding 0."""
     rest = iter(items)
-    tree = _value(rest, 0)
+    tree = _value(rest, 0, _Growth(allowance))
     if next(rest, None) is not None:
         raise ValueError("data follows its end")
     return tree
 
 
-def _value(items: Iterator[Item], depth: int) -> object:
+def _value(items: Iterator[Item], depth: int, growth: _Growth) -> object:
     PROGRESS.step()
     kind = _next(items, int)
     if kind in (_OBJECT, _ARRAY):
-        return _container(items, kind, _deeper(depth))
+        return _container(items, kind, _deeper(depth), growth)
     if kind == _STRING:
         return _next(items, bytes).decode()
     if kind == _DOUBLE:
@@ -59,16 +74,17 @@ def _value(items: Iterator[Item], depth: int) -> object:
     return None
 
 
-def _container(items: Iterator[Item], kind: int, depth: int) -> object:
+def _container(items: Iterator[Item], kind: int, depth: int, growth: _Growth) -> object:
     count = _next(items, int)
+    growth.add(kind == _OBJECT, count)
     if kind == _ARRAY:
-        return [_value(items, depth) for _ in range(count)]
+        return [_value(items, depth, growth) for _ in range(count)]
     members: dict[str, object] = {}
     for _ in range(count):
         if _next(items, int) != _MEMBER:
             raise ValueError("an object lacks a member")
         name = _next(items, bytes).decode()
-        members[name] = _value(items, depth)
+        members[name] = _value(items, depth, growth)
     return members
 
 
@@ -79,9 +95,9 @@ def _next(items: Iterator[Item], kind: type[T]) -> T:
     return item
 
 
-def tree_from_cbor(data: bytes) -> object:
+def tree_from_cbor(data: bytes, allowance: Allowance) -> object:
     """Return the tree of encoding 4."""
-    reader = _CborReader(data)
+    reader = _CborReader(data, _Growth(allowance))
     tree = reader.value(0)
     if reader.position != len(data):
         raise ValueError("data follows its end")
@@ -90,8 +106,9 @@ def tree_from_cbor(data: bytes) -> object:
 
 @final
 class _CborReader:
-    def __init__(self, data: bytes) -> None:
+    def __init__(self, data: bytes, growth: _Growth) -> None:
         self._data = data
+        self._growth = growth
         self.position = 0
 
     def value(self, depth: int) -> object:
@@ -109,6 +126,7 @@ class _CborReader:
         return self._container(major, argument, _deeper(depth))
 
     def _container(self, major: int, argument: int, depth: int) -> object:
+        self._growth.add(major == _MAP, argument)
         if major == _TAG:
             return _numbers(argument, self._string(_BYTES))
         if major == _LIST:

@@ -26,6 +26,7 @@ from trivet_node.persistence.rdb_format import (
     RdbError,
 )
 from trivet_node.persistence.ziplist import MalformedPack, ziplist_texts
+from trivet_node.values.json.sizes import UNLIMITED
 from trivet_node.values.listpack import is_valid
 from trivet_node.values.progress import PROGRESS
 
@@ -44,6 +45,8 @@ class RdbSource:
         # The file offset of the piece, and the checksum of all bytes before it.
         self._piece_offset: int = 0
         self._piece_crc: int = 0
+        # The memory that a JSON document may need. Only the payload of a client has a limit.
+        self.json_limit_bytes: int = UNLIMITED
 
     def offset(self) -> int:
         """Return the file offset of the next byte."""

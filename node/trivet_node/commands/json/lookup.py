@@ -79,11 +79,17 @@ def allowance_of(server: Server, client: Client) -> Allowance:
     """
     if _is_replayed(server, client):
         return Allowance(UNLIMITED, UNLIMITED)
+    return Allowance(memory_limit_bytes(server, client), MAX_DOCUMENT_BYTES)
+
+
+def memory_limit_bytes(server: Server, client: Client) -> int:
+    """Return the memory that the JSON values of one command may need."""
     maximum_bytes = int(server.memory.maximum_bytes)
-    if maximum_bytes == 0 or (server.role.is_replica and server.config.replica_ignore_maxmemory):
-        return Allowance(UNLIMITED, MAX_DOCUMENT_BYTES)
+    is_exempt = server.role.is_replica and server.config.replica_ignore_maxmemory
+    if maximum_bytes == 0 or is_exempt or _is_replayed(server, client):
+        return UNLIMITED
     # Under a tiny maxmemory, small values are left to the check before the command, which a script can switch off.
-    return Allowance(max(maximum_bytes, SLACK_BYTES), MAX_DOCUMENT_BYTES)
+    return max(maximum_bytes, SLACK_BYTES)
 
 
 def _is_replayed(server: Server, client: Client) -> bool:

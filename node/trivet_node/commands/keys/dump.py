@@ -5,11 +5,13 @@ from typing import Final, final
 from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import ASKING, DENYOOM, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer, option
+from trivet_node.commands.json.lookup import memory_limit_bytes
 from trivet_node.persistence.dump import dump_value, is_intact, is_of_newer_server, restore_value
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.replication import replaced_data
 from trivet_node.server.state import Server
+from trivet_node.values.json.sizes import UNLIMITED
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
 from trivet_wire.units import MS_PER_S
@@ -64,13 +66,17 @@ class RestoreOptions:
 
 def restore(server: Server, client: Client, arguments: list[bytes]) -> None:
     """RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]."""
+    _restore(server, client, arguments, memory_limit_bytes(server, client))
+
+
+def _restore(server: Server, client: Client, arguments: list[bytes], json_limit_bytes: int) -> None:
     options = RestoreOptions(arguments)
     database = client.database
     key = arguments[1]
     if not options.replace and database.find(key) is not None:
         raise CommandError(errors.BUSY_KEY)
     expires_at_ms = _parse_expiry_ms(arguments[2], options, int(server.keyspace.now_ms))
-    value = _parse_payload(server, arguments[3])
+    value = _parse_payload(server, arguments[3], json_limit_bytes)
     if _counts_as_checked(server, client, value):
         server.stats.payloads_checked += 1
     deleted = options.replace and database.delete_even_expired(key)
@@ -95,7 +101,8 @@ def restore_asking(server: Server, client: Client, arguments: list[bytes]) -> No
     """RESTORE-ASKING: the form of RESTORE that MIGRATE sends in a cluster."""
     if client.flags & PRIMARY == 0 and RestoreOptions(arguments).replace:
         replaced_data.keep_imported(server, client, arguments[1], arguments[3])
-    restore(server, client, arguments)
+    # A refusal would leave the slot open, although the cluster already has the document.
+    _restore(server, client, arguments, UNLIMITED)
     if client.flags & PRIMARY == 0:
         server.reach(_RESTORED)
 
@@ -111,11 +118,11 @@ def _parse_expiry_ms(text: bytes, options: RestoreOptions, now_ms: int) -> int:
     return ttl_ms + now_ms if ttl_ms <= INTEGER_MAX - now_ms else -1
 
 
-def _parse_payload(server: Server, payload: bytes) -> object:
+def _parse_payload(server: Server, payload: bytes, json_limit_bytes: int) -> object:
     if not is_intact(payload, not server.debug.skips_checksums):
         raise CommandError(b"ERR DUMP payload version or checksum are wrong")
     try:
-        value = restore_value(payload, server.encoding_limits)
+        value = restore_value(payload, server.encoding_limits, json_limit_bytes)
     except RdbError as error:
         if error.is_unsupported and is_of_newer_server(payload):
             raise CommandError(b"%b: %b" % (_BAD_DATA, error.reason.encode())) from None

@@ -15,7 +15,7 @@ from mypy_extensions import i64
 from trivet_node.values.allocation import bytes_object_size, instance_bytes
 from trivet_node.values.digests import MODULE_TYPE, mix, mix_type
 from trivet_node.values.json.freeing import freeing_steps
-from trivet_node.values.json.sizes import tree_bytes
+from trivet_node.values.json.sizes import Allowance, tree_bytes
 from trivet_node.values.json.text import copy_tree, json_text, parse_canonical, parse_json, text_to_keep
 from trivet_node.values.json.trees import MAX_LOADED_DEPTH
 from trivet_node.values.value import NOT_PACKED, TypeName, Value
@@ -115,6 +115,6 @@ def new_document(tree: object) -> JsonDocument:
     return document
 
 
-def parse_document(text: bytes) -> JsonDocument:
-    """Return the document of a text from a file. Raises JsonError. The limits of commands do not apply."""
-    return new_document(parse_json(text, MAX_LOADED_DEPTH))
+def parse_document(text: bytes, allowance: Allowance | None = None) -> JsonDocument:
+    """Return the document of a text from a file. Raises JsonError. It may be deeper than commands allow."""
+    return new_document(parse_json(text, MAX_LOADED_DEPTH, allowance))

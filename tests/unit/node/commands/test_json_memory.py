@@ -7,6 +7,7 @@ import tracemalloc
 
 import pytest
 
+from tests.support.json_payloads import json_payload
 from tests.support.node import TestNode
 from tests.support.replication import ReplicationNode, synchronized
 from trivet_node.server.persistence.aof_loading import AofLoader
@@ -111,6 +112,33 @@ def test_many_values_are_refused_before_all_are_parsed():
     assert (replies, peak < 15_000_000) == ([OOM], True)
 
 
+def payload_of_lists(encoding, count):
+    """Return the payload of an array with `count` empty arrays."""
+    if encoding == 0:
+        return json_payload(0, 64, count, *[64, 0] * count)
+    if encoding == 4:
+        return json_payload(4, b"\x9a" + count.to_bytes(4, "big") + b"\x80" * count)
+    return json_payload(3, b"[%b]" % b",".join([b"[]"] * count))
+
+
+@pytest.mark.sweep(3)
+@pytest.mark.parametrize("encoding", [3, 4, 0], ids=["text", "cbor", "items"])
+def test_restore_has_the_same_limit_unless_it_moves_a_slot(encoding):
+    node, large = limited_node(), payload_of_lists(encoding, 20_000)
+    assert (node.call("RESTORE", "k", 0, large, "REPLACE"), node.run("JSON.GET k")) == (OOM, START)
+    assert node.call("RESTORE", "small", 0, payload_of_lists(encoding, 5000)) == b"OK"
+    assert node.call("RESTORE-ASKING", "moved", 0, large) == b"OK"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("encoding", [3, 4], ids=["text", "cbor"])
+def test_restore_refuses_a_huge_value_before_its_tree_is_built(encoding):
+    node, payload, replies = limited_node("5mb"), payload_of_lists(encoding, 1_500_000), []
+    node.run("DEBUG SET-SKIP-CHECKSUM-VALIDATION 1")
+    _, peak = traced(lambda: replies.append(node.call("RESTORE", "new", 0, payload)))
+    assert (replies, peak < 60_000_000) == ([OOM], True)
+
+
 def test_the_parser_refuses_only_a_tree_that_is_really_too_large():
     repeating = b"{%b}" % b",".join([b'"a":[[],[],[]]'] * 200)
     assert parse_in_pieces(repeating, parse_json, 50, Allowance(1000, UNLIMITED)) == {"a": [[], [], []]}
@@ -136,12 +164,13 @@ def large_writes():
         *(["JSON.SET", "a", "$", value], ["JSON.MSET", "b", "$", value], ["JSON.MERGE", "c", "$", value]),
         *(["JSON.ARRAPPEND", "k", "$.l", value], ["JSON.STRAPPEND", "k", "$.s", value]),
         ["EVAL", SCRIPT, 1, "d", value],
+        ["RESTORE", "e", 0, json_payload(3, value.encode())],
     ]
 
 
 def has_large_writes(node):
-    lengths = [node.run(f"JSON.STRLEN {place} ") for place in ("a", "b", "c", "d", "k .l[0]", "k .s")]
-    return lengths == [250_004] * 6
+    lengths = [node.run(f"JSON.STRLEN {place} ") for place in ("a", "b", "c", "d", "e", "k .l[0]", "k .s")]
+    return lengths == [250_004] * 7
 
 
 @pytest.mark.parametrize("ignores_maxmemory", [False, True])

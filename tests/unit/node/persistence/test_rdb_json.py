@@ -3,46 +3,23 @@
 import io
 import json
 import random
-import struct
 
 import pytest
 from click.testing import CliRunner
 
+from tests.support.json_payloads import json_payload, module_data
 from tests.support.node import TestNode
 from tests.support.snapshots import read_snapshot
 from trivet_deploy.cli import files
 from trivet_node.persistence.aof_writer import AofWriter
-from trivet_node.persistence.crc64 import crc64
 from trivet_node.persistence.dump import restore_value
 from trivet_node.persistence.rdb_format import RdbError
-from trivet_node.persistence.rdb_modules import module_identifier
-from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.server.persistence.aof_loading import AofLoader
 from trivet_node.values.encoding_limits import EncodingLimits
 
 
-def module_data(name, encoding, *items):
-    sink = RdbSink(False)
-    sink.number(module_identifier(name, encoding))
-    for item in items:
-        if isinstance(item, bytes):
-            sink.length(5)
-            sink.string(item)
-        elif isinstance(item, float):
-            sink.raw(b"\x04" + struct.pack("<d", item))
-        else:
-            sink.length(2)
-            sink.number(item % 2**64)
-    return sink.take() + b"\x00"
-
-
-def payload(encoding, *items):
-    body = b"\x07" + module_data("ReJSON-RL", encoding, *items) + b"\x0a\x00"
-    return body + struct.pack("<Q", crc64(body))
-
-
 def restored(encoding, *items):
-    return restore_value(payload(encoding, *items), EncodingLimits()).text().decode()
+    return restore_value(json_payload(encoding, *items), EncodingLimits()).text().decode()
 
 
 def snapshot(*auxiliary):
@@ -151,7 +128,7 @@ def test_any_damage_gives_a_valid_document_or_an_error():
 @pytest.mark.parametrize("depth", [127, 128, 256])
 def test_a_document_deeper_than_commands_allow_survives_a_rewrite_as_commands(depth):
     node, other, text = TestNode(), TestNode(), b"[" * depth + b"]" * depth
-    assert node.call("RESTORE", "k", 5000, payload(4, b"\x81" * (depth - 1) + b"\x80")) == b"OK"
+    assert node.call("RESTORE", "k", 5000, json_payload(4, b"\x81" * (depth - 1) + b"\x80")) == b"OK"
     loader = AofLoader(other.server, "base.aof", io.BytesIO(b"".join(AofWriter(node.keyspace).chunks())).read)
     while loader.step(100):
         pass
