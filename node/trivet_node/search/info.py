@@ -45,6 +45,8 @@ class InfoRequest(Request[Totals, Totals]):
     def __init__(self, definition: IndexDefinition) -> None:
         super().__init__()
         self._definition = definition
+        # During FT.ALTER, the counts are those of the old index, which has all documents.
+        self.needed_fields = 0
 
     def run_part(self, index: Index, view: View) -> Totals:
         if view.may_see is not None:

@@ -52,7 +52,8 @@ def split_tags(field: FieldDefinition, text: bytes) -> list[bytes]:
 def require_stemmer(language: bytes) -> None:
     """Raise ImportError if PyStemmer is of another line, and whatever it raises if it cannot stem this language."""
     if not Stemmer.version().startswith(STEMMER_LINE + "."):
-        raise ImportError(f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has {Stemmer.version()}")
+        # The error names no version, because 3.0.0 calls itself 2.0.1.
+        raise ImportError(f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has another version")
     stem(language, b"word")
 
 

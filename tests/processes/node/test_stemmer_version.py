@@ -27,11 +27,13 @@ def test_the_extra_allows_only_the_line_that_a_node_accepts():
     assert f"PyStemmer>={STEMMER_LINE},<{major}.{int(minor) + 1}" in extras["search"]
 
 
-@pytest.mark.parametrize("version", ["3.0.0", "3.10.0"])
-def test_a_node_with_another_line_names_it_and_makes_no_index_of_text(tmp_path, version):
+# PyStemmer 3.0.0 calls itself 2.0.1.
+@pytest.mark.parametrize("version", ["2.0.1", "3.10.0"])
+def test_a_node_with_another_line_makes_no_index_of_text(tmp_path, version):
     (tmp_path / "Stemmer.py").write_text(f"def version():\n    return {version!r}\n")
     environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(tmp_path), str(ROOT)])}
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], env=environment, text=True, timeout=120)
     first, second, indexes, found_by_tag = output.splitlines()
-    assert f"PyStemmer must be {STEMMER_LINE}.x on all nodes, but this one has {version}" in first
+    assert f"PyStemmer must be {STEMMER_LINE}.x on all nodes" in first
+    assert version not in first
     assert (second, indexes, found_by_tag) == (first, "[]", "[1, b'a']")

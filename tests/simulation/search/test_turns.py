@@ -3,8 +3,11 @@
 import pytest
 
 from tests.simulation.search.library import BY_YEAR, SLOT, YEARS
-from trivet_node.server.search import queries
+from trivet_node.server.search import queries, upkeep
 from trivet_node.server.search.cluster import commands
+from trivet_node.server.search.live import LiveIndex
+
+pytestmark = pytest.mark.long
 
 COUNT = 3000
 FILL = "for at = 1, ARGV[1] do redis.call('HSET', 'book:{b}many' .. at, 'year', 1) end"
@@ -46,6 +49,35 @@ def test_each_document_counts_once_while_its_slot_moves(large, query, result):
             break
     assert target.claims(SLOT)
     assert large.call(source, query) == result
+
+
+@pytest.mark.parametrize("query", [SUM, "FT.SEARCH books * SORTBY year"], ids=["aggregate", "search"])
+def test_a_write_between_the_turns_of_a_shard_is_in_the_result(large, monkeypatch, query):
+    shard, _, coordinator = large.primaries
+    take_turn, deleted = queries.take_turn, []
+
+    def delete_after_turn(server, *arguments):
+        has_ended = take_turn(server, *arguments)
+        if server is shard.server and not has_ended and not deleted:
+            deleted.append(server.keyspace.database(0).delete(b"book:{b}many1"))
+        return has_ended
+
+    monkeypatch.setattr(queries, "take_turn", delete_after_turn)
+    reply = large.call(coordinator, query)
+    assert (deleted, int(reply[1][1] if query == SUM else reply[0])) == ([True], COUNT + len(YEARS) - 1)
+
+
+@pytest.mark.interpreted
+def test_searches_and_counts_go_on_while_the_shards_rebuild_after_ft_alter(large, monkeypatch):
+    node = large.primaries[2]
+    assert large.call(node, SUM) == RESULT
+    build_one = LiveIndex.build_one
+    monkeypatch.setattr(LiveIndex, "build_one", lambda live: None if live.previous else build_one(live))
+    monkeypatch.setattr(upkeep, "work", lambda server: False)
+    assert large.call(node, "FT.ALTER books SCHEMA ADD title TEXT") == b"OK"
+    assert large.call(node, SUM) == RESULT
+    info = large.call(node, "FT.INFO books")
+    assert [info[info.index(name) + 1] for name in (b"indexing", b"num_docs")] == [1, COUNT + len(YEARS)]
 
 
 def test_a_cursor_has_the_rows_of_all_shards_during_ft_alter(large):

@@ -76,7 +76,9 @@ def run_query(
     request = parse_query(server, live.definition, arguments, server.config.search_default_dialect)
     if command == b"FT.INFO":
         upkeep.catch_up(server, live)
-    ready = live if command == b"FT.INFO" else ready_index(server, client, live, request, arguments)
+        ready: LiveIndex | None = upkeep.serving_index(server, live, request.needed_fields)
+    else:
+        ready = ready_index(server, client, live, request, arguments)
     if ready is None:
         return
     if command == b"FT.AGGREGATE":

@@ -166,7 +166,8 @@ def test_searches_on_the_old_fields_go_on_during_ft_alter_and_see_each_write(alt
     assert altered.run("FT.SEARCH docs @tag:{blue} RETURN 1 n") == [1, b"doc:new", [b"n", b"5"]]
     assert altered.run("FT.AGGREGATE docs @tag:{blue} GROUPBY 1 @n") == [1, [b"n", b"5"]]
     assert altered.run("FT.TAGVALS docs tag") == [b"blue", b"red"]
-    assert int(index_info(altered)["indexing"]) == 1
+    info = index_info(altered)
+    assert (int(info["indexing"]), int(info["num_docs"]), len(info["attributes"]) > 1) == (1, MANY - 2, True)
 
 
 @pytest.mark.sweep(2)
