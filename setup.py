@@ -28,9 +28,8 @@ GROUPS = {
         "node/trivet_node/metrics/*.py",
         "node/trivet_node/receipts/*.py",
         "node/trivet_node/server/**/*.py",
-        "node/trivet_node/shell/clock.py",
-        "node/trivet_node/shell/other_tasks.py",
-        "node/trivet_node/shell/reactor.py",
+        *(f"node/trivet_node/shell/{name}.py" for name in ("bus_link", "clock", "cluster_bus", "cron")),
+        *(f"node/trivet_node/shell/{name}.py" for name in ("other_tasks", "reactor")),
         "node/trivet_node/system/clock.py",
         "node/trivet_node/system/other_tasks.py",
         "wire/trivet_wire/build.py",
@@ -41,6 +40,7 @@ GROUPS = {
         "wire/trivet_wire/errors.py",
         "wire/trivet_wire/glob.py",
         "wire/trivet_wire/host/acceptor.py",
+        "wire/trivet_wire/process/clock.py",
         "wire/trivet_wire/pushes.py",
         "wire/trivet_wire/quoting.py",
         "wire/trivet_wire/replies.py",
@@ -74,15 +74,9 @@ GROUPS = {
 }
 # These modules stay interpreted: compiling them takes long, and does not speed up the requests of applications.
 INTERPRETED = [
-    # What a cluster rarely does. Heartbeats and redirection are compiled.
-    *(
-        f"node/trivet_node/cluster/{name}.py"
-        for name in ("administration", "config_file", "confirmation", "description")
-    ),
-    *(f"node/trivet_node/cluster/{name}.py" for name in ("election", "manual_failover", "membership", "open_slots")),
-    *(f"node/trivet_node/cluster/{name}.py" for name in ("replica_migration", "slot_migration", "timeline")),
-    "node/trivet_node/cluster/slot_ledger.py",
-    "node/trivet_node/cluster/invariants.py",
+    # What a cluster rarely does. Redirection is compiled, and so is all that each heartbeat runs in an idle node.
+    *(f"node/trivet_node/cluster/{name}.py" for name in ("administration", "config_file", "description")),
+    *(f"node/trivet_node/cluster/{name}.py" for name in ("invariants", "slot_ledger", "slot_migration", "timeline")),
     "node/trivet_node/commands/cluster/*.py",
     "node/trivet_node/commands/connections/client_list.py",
     "node/trivet_node/commands/debug/*.py",
@@ -100,7 +94,8 @@ INTERPRETED = [
     "node/trivet_node/scripting/bridge_loader.py",
     "node/trivet_node/server/config.py",
     *(f"node/trivet_node/server/search/{name}.py" for name in ("changes", "redis_changes", "sharing")),
-    "node/trivet_node/server/search/cluster/*.py",
+    # All but usage.py, which each message of the cluster bus asks.
+    "node/trivet_node/server/search/cluster/[!u]*.py",
     "node/trivet_node/server/modules.py",
     # Of INFO, only the section `replication` is compiled: a lock of the client asks for it.
     *(f"node/trivet_node/server/info/{name}.py" for name in ("commands", "general", "memory*", "persistence")),

@@ -48,7 +48,7 @@ def test_the_link_to_a_primary(tmp_path):
         wait_until(lambda: replica.call("GET", "k") == b"v", 30, "the replica has the key")
 
 
-@pytest.mark.parametrize("function", ["open_tcp_stream", "_check_length"])
+@pytest.mark.parametrize("function", ["open_tcp_stream", pytest.param("_check_length", marks=pytest.mark.interpreted)])
 def test_the_links_of_a_cluster_node(tmp_path, function):
     with (
         start_server([*PYTHON, "trivet_node"], tmp_path, "--cluster-enabled", "yes") as node,

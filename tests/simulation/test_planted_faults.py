@@ -27,6 +27,7 @@ def found(is_broken, message):
     return pytest.raises(AssertionError, match=message) if is_broken else contextlib.nullcontext()
 
 
+@pytest.mark.interpreted
 def test_two_votes_in_one_epoch(witness, monkeypatch, is_broken):
     system, handle_event = witness.system, cluster.handle_event
 
@@ -48,6 +49,7 @@ def test_two_votes_in_one_epoch(witness, monkeypatch, is_broken):
         witness.settle(may_lose=lambda write: True)
 
 
+@pytest.mark.interpreted
 def test_a_returned_primary_asks_nobody(witness, monkeypatch, is_broken):
     system = witness.system
     primary, replica = system.shards[1]

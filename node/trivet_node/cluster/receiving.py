@@ -275,7 +275,7 @@ def _update_slots(state: ClusterState, link: Link, sender: ClusterNode, record: 
         accept_claim(state, sender, record.config_epoch, record.slots)
     primary = state.shard_primary(sender)
     owners = dead_claims.unknown_to(state, sender, record)
-    if primary is not None and record.slots & ~primary.slots:
+    if primary is not None and record.slots != primary.slots and record.slots & ~primary.slots:
         owners += newer_owners(state, primary, record.config_epoch, record.slots)
     for owner in dead_claims.disown_replaced(state, sender):
         sending.send_message(state, link.number, messages.UPDATE, [messages.encode_claim(owner, owner.slots)])

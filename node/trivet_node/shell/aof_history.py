@@ -7,6 +7,7 @@ before their time if the disk runs short.
 import contextlib
 import zlib
 from pathlib import Path
+from typing import BinaryIO
 
 from trivet_node.persistence import aof_marks
 from trivet_node.persistence.aof import ALWAYS
@@ -39,6 +40,7 @@ class HistoryFiles:
         self._history = server.aof.history
         self._directory = directory
         self._name = name
+        self._alive_path = directory / alive_name(name)
         self._boot = zlib.crc32(host.boot_id().encode())
 
     def resume(self, loaded: LoadedTimes) -> None:
@@ -52,7 +54,7 @@ class HistoryFiles:
             return
         alive = None
         with contextlib.suppress(OSError):
-            alive = decode_alive(self._disk.read(self._directory / alive_name(self._name)))
+            alive = decode_alive(self._disk.read(self._alive_path))
         gap = loaded.find_gap(alive, self._boot, server.config.appendfsync == ALWAYS)
         alive_ms = max(loaded.last_ms, alive.at_ms if alive is not None and loaded.is_timed and gap is None else 0)
         self._history.from_ms = loaded.first_ms
@@ -63,10 +65,15 @@ class HistoryFiles:
 
     def write_alive(self, increment: int, size_bytes: int) -> None:
         """Overwrite the file in place: after a truncation or a rename, ext4 would write it to disk each time."""
-        path = self._directory / alive_name(self._name)
         alive = Alive(int(self._server.keyspace.now_ms), increment, size_bytes, self._boot)
-        with contextlib.suppress(OSError), self._disk.open(path, "r+b" if self._disk.is_file(path) else "wb") as file:
+        with contextlib.suppress(OSError), self._open_alive() as file:
             self._disk.write_all(file, [encode_alive(alive)])
+
+    def _open_alive(self) -> BinaryIO:
+        try:
+            return self._disk.open(self._alive_path, "r+b")
+        except FileNotFoundError:
+            return self._disk.open(self._alive_path, "wb")
 
     def keep(self, replaced: Manifest) -> bool:
         """Write the list of a generation that a new base is about to replace. Return whether its files must stay."""

@@ -1,11 +1,13 @@
 """One connection of the cluster bus."""
 
 import socket
+from typing import final
 
 from trivet_node.cluster.secret import SecretCheck
 from trivet_wire.requests import RequestParser
 
 
+@final
 class BusLink:
     """One connection. `number` identifies it in events and effects of the cluster machine."""
 

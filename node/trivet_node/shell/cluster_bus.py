@@ -1,13 +1,14 @@
 """The cluster bus: the links to the other nodes, the file nodes.conf, and the timer of the cluster machine.
 
-One poller watches all links, which are plain non-blocking sockets. A task waits for it, and for the timer. A
-command that takes long calls serve_while_busy() meanwhile: the other nodes regard a silent node as failed.
+One poller watches all links, which are plain non-blocking sockets. serve() is due when it is readable, and at the
+machine's next deadline. A command that takes long calls serve_while_busy() meanwhile: the other nodes regard a silent
+node as failed. Nothing here waits: duty_tasks.py has the tasks.
 """
 
 import socket
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Final, final
 
 from trivet_node.cluster.config_file import ConfigFileError, encode_config
 from trivet_node.cluster.effects import (
@@ -18,7 +19,6 @@ from trivet_node.cluster.effects import (
     LinkDown,
     LinkFull,
     LinkUp,
-    OlderPrimaryPaused,
     PauseOlderPrimary,
     PromoteOlderReplica,
     Received,
@@ -35,8 +35,8 @@ from trivet_node.server import cluster
 from trivet_node.server.drivers import ClusterBusControl
 from trivet_node.server.search.cluster.usage import is_in_use
 from trivet_node.server.state import Server
-from trivet_node.shell import older_nodes
 from trivet_node.shell.bus_link import BusLink
+from trivet_node.shell.other_tasks import Duty
 from trivet_node.shell.tls import NodeTls
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import to_bytes
@@ -44,7 +44,7 @@ from trivet_wire.host.disk import Disk
 from trivet_wire.host.file_lock import FileLock
 from trivet_wire.host.host import Host
 from trivet_wire.host.sockets import READABLE, WRITABLE, ListenError
-from trivet_wire.host.tasks import CancelScope, Nursery
+from trivet_wire.host.tasks import CancelScope
 from trivet_wire.requests import ProtocolError
 from trivet_wire.units import MS_PER_S
 
@@ -52,8 +52,6 @@ from trivet_wire.units import MS_PER_S
 _UNKNOWN_PEER_MAX_BYTES: Final = 1024 * 1024
 _RECEIVE_BYTES: Final = 65536
 _BUSY_ROUNDS_MAX: Final = 16
-# The pause after an error, such as too many open files.
-_ACCEPT_RETRY_S: Final = 0.1
 _PORT_MAX: Final = 65535
 # The limit of a link if cluster-link-sendbuf-limit is 0.
 _UNSENT_MAX_BYTES: Final = 64 * 1024 * 1024
@@ -88,6 +86,19 @@ def join_cluster(disk: Disk, server: Server) -> FileLock:
     return lock
 
 
+@final
+class AcceptLater:
+    """Asks for a task that calls resume_accepting() after a pause."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.descriptor = descriptor
+
+
+# What needs a task of its own.
+SlowWork = Connect | PauseOlderPrimary | PromoteOlderReplica | AcceptLater
+
+
+@final
 class ClusterBus(ClusterBusControl):
     """The cluster bus of this node.
 
@@ -120,40 +131,42 @@ class ClusterBus(ClusterBusControl):
         # Links that have too much unsent data.
         self._full_links: list[int] = []
         # Connections that are not established yet, by the number of their link.
-        self._attempts: dict[int, CancelScope] = {}
+        self.attempts: dict[int, CancelScope] = {}
         self._last_accepted = 0
         self._next_refusal_log_ms = 0
         # Links that hold messages until their peer has proven the secret, by number.
         self._unproven: dict[int, BusLink] = {}
-        self._nursery: Nursery | None = None
-        self._timer = self._host.cancel_scope()
+        # Starts a task. None before open() and after close().
+        self._start_task: Callable[[SlowWork], None] | None = None
+        self._clock = server.stopwatch.clock
+        self.duty = Duty(self.serve, host.monotonic_s, self._poller)
         # Whether a command runs, which the effects on data and roles must not disturb.
         self._is_busy = False
 
-    async def run(self) -> None:
-        """Serve the bus until cancelled."""
+    def open(self, start_task: Callable[[SlowWork], None]) -> None:
+        """Begin to accept and to open links."""
         for descriptor in self._listeners:
             self._poller.register(descriptor, READABLE)
-        try:
-            async with self._host.open_nursery() as nursery:
-                self._nursery = nursery
-                self._handle_event(Tick())
-                while True:
-                    with self._host.cancel_scope() as self._timer:
-                        self._reset_timer()
-                        await self._host.wait_readable(self._poller)
-                    self._serve()
-                    self._finish_events()
-        finally:
-            self._nursery = None
-            for link in list(self._links.values()):
-                self._remove_link(link)
-            for listener in self._listeners.values():
-                listener.close()
-            self._poller.close()
+        self._start_task = start_task
+        self.handle_event(Tick())
+        self._reset_timer()
+
+    def close(self) -> None:
+        self._start_task = None
+        for link in list(self._links.values()):
+            self._remove_link(link)
+        for listener in self._listeners.values():
+            listener.close()
+        self._poller.close()
+
+    def serve(self) -> None:
+        """Handle the ready sockets and the timer, and schedule the next call."""
+        self._serve()
+        self._finish_events()
+        self._reset_timer()
 
     def serve_while_busy(self) -> None:
-        if self._nursery is None or self._is_busy:
+        if self._start_task is None or self._is_busy:
             return
         self._is_busy = True
         # A PING may wait behind new connections, or behind many publications.
@@ -161,23 +174,20 @@ class ClusterBus(ClusterBusControl):
             if not self._serve():
                 break
         self._is_busy = False
-        # As soon as the command has ended, run() carries out the effects that had to wait.
-        self._timer.relative_deadline = 0
+        # As soon as the command has ended, serve() carries out the effects that had to wait.
+        self.duty.schedule(0.0)
 
     def perform(self, effect: Effect) -> None:
         if isinstance(effect, Send):
             self._send(effect.link, effect.data)
-        elif isinstance(effect, Connect):
-            if self._nursery is not None:
-                self._nursery.start_soon(self._connect, effect)
         elif isinstance(effect, Disconnect):
             self._disconnect(effect.link)
         elif isinstance(effect, SaveConfig):
             self._save(effect.durably)
         elif isinstance(effect, ResetTimer):
             self._reset_timer()
-        elif isinstance(effect, PauseOlderPrimary | PromoteOlderReplica) and self._nursery is not None:
-            self._nursery.start_soon(self._ask_older_node, effect)
+        elif isinstance(effect, (Connect, PauseOlderPrimary, PromoteOlderReplica)) and self._start_task is not None:
+            self._start_task(effect)
 
     def apply_secrets(self) -> None:
         for link in self._links.values():
@@ -186,7 +196,7 @@ class ClusterBus(ClusterBusControl):
     def _configure_check(self, link: BusLink) -> None:
         config = self._server.config
         secrets = [to_bytes(secret) for secret in (config.cluster_secret, config.cluster_secret_previous) if secret]
-        link.check.configure(secrets, config.cluster_secret_required, self._host.monotonic_ms())
+        link.check.configure(secrets, config.cluster_secret_required, self._clock.monotonic_ms())
         self._write(link, link.check.take_output())
         if not link.check.is_open:
             self._unproven[link.number] = link
@@ -200,7 +210,7 @@ class ClusterBus(ClusterBusControl):
                 if link.number in self._links:
                     self._step(Received(link.number, arguments, link.peer_host, link.local_host))
             return
-        now_ms = self._host.monotonic_ms()
+        now_ms = self._clock.monotonic_ms()
         problem = link.check.problem(now_ms, _UNSENT_MAX_BYTES if self._is_known(link) else _UNKNOWN_PEER_MAX_BYTES)
         if problem:
             self._log_refusal(link, problem)
@@ -208,22 +218,10 @@ class ClusterBus(ClusterBusControl):
             self._step(LinkDown(link.number))
 
     def _log_refusal(self, link: BusLink, problem: str) -> None:
-        if self._host.monotonic_ms() >= self._next_refusal_log_ms:
-            self._next_refusal_log_ms = self._host.monotonic_ms() + _REFUSAL_LOG_INTERVAL_MS
+        if self._clock.monotonic_ms() >= self._next_refusal_log_ms:
+            self._next_refusal_log_ms = self._clock.monotonic_ms() + _REFUSAL_LOG_INTERVAL_MS
             advice = "All nodes need the same cluster-secret"
             self._host.log("warning", f"Refused {link.peer_host} on the cluster bus: {problem}. {advice}")
-
-    async def _ask_older_node(self, effect: PauseOlderPrimary | PromoteOlderReplica) -> None:
-        password = self._server.config.masterauth or self._server.config.requirepass
-        if isinstance(effect, PromoteOlderReplica):
-            await older_nodes.promote_replica(self._host, effect, password)
-        else:
-            await older_nodes.pause_primary(
-                self._host,
-                effect,
-                password,
-                lambda offset: self._handle_event(OlderPrimaryPaused(effect.request, offset)),
-            )
 
     def _serve(self) -> bool:
         """Serve each ready socket once, and the timer if it is due. Return whether a socket was ready."""
@@ -243,23 +241,23 @@ class ClusterBus(ClusterBusControl):
                 self._follow_check(waiting)
         while self._full_links:
             self._step(LinkFull(self._full_links.pop()))
-        if self._host.monotonic_ms() >= self._machine.next_deadline():
+        if self._clock.monotonic_ms() >= self._machine.next_deadline():
             self._step(Tick())
         return bool(events)
 
     def _reset_timer(self) -> None:
         """Set the timer to the next deadline of the cluster machine, or of the searches."""
         if self._full_links:
-            self._timer.relative_deadline = 0
+            self.duty.schedule(0.0)
             return
         due_ms = self._machine.next_deadline()
         if is_in_use(self._server, self._machine.state):
             from trivet_node.server.search.cluster import driver  # noqa: PLC0415 (loaded at first use)
 
             due_ms = earliest(due_ms, driver.next_deadline(self._server, self._machine.state))
-        self._timer.relative_deadline = max(0, due_ms - self._host.monotonic_ms()) / MS_PER_S
+        self.duty.schedule(max(0, due_ms - self._clock.monotonic_ms()) / MS_PER_S)
 
-    def _handle_event(self, event: Event) -> None:
+    def handle_event(self, event: Event) -> None:
         self._step(event)
         self._finish_events()
 
@@ -268,7 +266,7 @@ class ClusterBus(ClusterBusControl):
             # Without requests from clients, this clock can be 100 ms slow. CLUSTER TIMELINE shows its time.
             self._server.update_time()
         try:
-            cluster.handle_event(self._server, event, self._host.monotonic_ms(), is_busy=self._is_busy)
+            cluster.handle_event(self._server, event, self._clock.monotonic_ms(), is_busy=self._is_busy)
         except Exception:
             self._host.log_exception("The cluster machine failed on an event of the bus")
 
@@ -286,7 +284,7 @@ class ClusterBus(ClusterBusControl):
 
         server, state = self._server, self._machine.state
         try:
-            driver.work(server, state, self._host.monotonic_ms())
+            driver.work(server, state, self._clock.monotonic_ms())
             cluster.carry_out_deferred(server)
             self._flush_clients()
             driver.send(server, state)
@@ -305,8 +303,8 @@ class ClusterBus(ClusterBusControl):
         except OSError as error:
             self._host.log("warning", f"Accepting a cluster bus connection: {error.strerror}")
             self._poller.unregister(descriptor)
-            if self._nursery is not None:
-                self._nursery.start_soon(self._accept_again, descriptor)
+            if self._start_task is not None:
+                self._start_task(AcceptLater(descriptor))
             return
         self._last_accepted -= 1
         try:
@@ -314,34 +312,18 @@ class ClusterBus(ClusterBusControl):
         except OSError:
             sock.close()
 
-    async def _accept_again(self, descriptor: int) -> None:
-        await self._host.sleep(_ACCEPT_RETRY_S)
+    def resume_accepting(self, descriptor: int) -> None:
         self._poller.register(descriptor, READABLE)
 
-    async def _connect(self, effect: Connect) -> None:
-        scope = self._host.cancel_scope()
-        self._attempts[effect.link] = scope
-        sock: socket.socket | None = None
-        with scope:
-            try:
-                source = self._server.config.bind_source_addr
-                sock = await self._host.connect(effect.host, effect.port, self._tls.for_cluster(), source)
-            except Exception as error:
-                if not isinstance(error, OSError):
-                    self._host.log_exception(f"Failed to connect to the cluster bus of {effect.host!a}")
-                self._attempts.pop(effect.link, None)
-                self._handle_event(LinkDown(effect.link, refused=isinstance(error, ConnectionRefusedError)))
-                return
-        self._attempts.pop(effect.link, None)
-        if sock is None:
-            return
+    def connected(self, number: int, sock: socket.socket) -> None:
+        """Take the socket that the effect Connect has asked for."""
         try:
-            self._add_link(effect.link, sock)
+            self._add_link(number, sock)
         except OSError:
             sock.close()
-            self._handle_event(LinkDown(effect.link))
+            self.handle_event(LinkDown(number))
             return
-        self._handle_event(LinkUp(effect.link))
+        self.handle_event(LinkUp(number))
 
     def _add_link(self, number: int, sock: socket.socket) -> None:
         """Serve a new connection from now on. Raises OSError if it is closed already."""
@@ -362,7 +344,7 @@ class ClusterBus(ClusterBusControl):
         link.sock.close()
 
     def _disconnect(self, number: int) -> None:
-        scope = self._attempts.pop(number, None)
+        scope = self.attempts.pop(number, None)
         if scope is not None:
             scope.cancel()
         link = self._links.get(number)
@@ -382,7 +364,7 @@ class ClusterBus(ClusterBusControl):
                 if link.check.passes(arguments):
                     self._step(Received(link.number, arguments, link.peer_host, link.local_host))
                 else:
-                    link.check.receive(arguments, self._host.monotonic_ms())
+                    link.check.receive(arguments, self._clock.monotonic_ms())
                     self._follow_check(link)
             if data:
                 return

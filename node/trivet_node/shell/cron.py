@@ -1,12 +1,16 @@
-"""The periodic work of a node: `hz` times a second, and less often while nothing is due."""
+"""The periodic work of a node: `hz` times a second, and less often while nothing is due.
 
-from typing import Final
+Its task is in duty_tasks.py.
+"""
+
+from typing import Final, final
 
 from trivet_node.engine import Engine
 from trivet_node.server.cluster import check_absence
 from trivet_node.server.connections.limits import close_idle_clients
 from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.migrate import MigrateConnections
+from trivet_node.shell.other_tasks import Duty
 from trivet_node.shell.process import NodeProcess
 from trivet_node.shell.reactor import Reactor
 from trivet_wire.host.tls_contexts import TlsContexts
@@ -16,6 +20,7 @@ _IDLE_TICK_S: Final = 0.25
 _LEASE_TICK_S: Final = 0.1
 
 
+@final
 class Cron:
     """Runs the engine's ticks, closes idle clients and connections, and loads renewed certificates."""
 
@@ -37,49 +42,52 @@ class Cron:
         self._server = engine.server
         self._reactor = reactor
         self._migrate = migrate
-        self._wake = self._host.event()
+        self._ticks = 0
+        self.duty = Duty(self._tick_in_reactor, self._host.monotonic_s)
 
     def wake_if_due(self) -> None:
         """End a long pause if the last requests have left periodic work."""
-        if self._engine.needs_ticks():
-            self._wake.set()
+        if self._reactor.is_cron_idle and self._engine.needs_ticks():
+            self.duty.wake_task()
 
-    async def run(self) -> None:
-        """Run until cancelled."""
-        ticks = 0
-        while True:
-            await self._wait_for_tick()
-            ticks += 1
-            check_absence(self._server, self._host.monotonic_ms())
-            while self._engine.tick(self._server.stopwatch.clock.now_ms()):
-                self._reactor.lingers = False
-                self._reactor.flush_pending()
-                self._background.advanced()
-                await self._host.sleep(0)
-            if not self._reactor.lingers:
-                self._background.finished()
-            self._reactor.lingers = True
-            self._tls.reload_if_due(self._host)
-            ticks_per_second = self._server.config.hz
-            if ticks % ticks_per_second == 0 and not self._server.debug.cron_paused:
-                self._migrate.close_unused()
-                close_idle_clients(self._server)
-            self._reactor.flush_pending()
-            if ticks % ticks_per_second == 0:
-                self._process.second_passed(ticks // ticks_per_second)
+    def tick(self) -> bool:
+        """Do the work that is due, and schedule the next tick. True: work is left, so call this again soon."""
+        reactor, server = self._reactor, self._server
+        is_continued = not reactor.lingers
+        if not is_continued:
+            reactor.is_cron_idle = False
+            self._ticks += 1
+            check_absence(server, server.stopwatch.clock.monotonic_ms())
+        if self._engine.tick(server.stopwatch.clock.now_ms()):
+            reactor.lingers = False
+            reactor.flush_pending()
+            self._background.advanced()
+            return True
+        if is_continued:
+            self._background.finished()
+        reactor.lingers = True
+        self._tls.reload_if_due(self._host)
+        is_second_over = self._ticks % server.config.hz == 0
+        if is_second_over and not server.debug.cron_paused:
+            self._migrate.close_unused()
+            close_idle_clients(server)
+        reactor.flush_pending()
+        if is_second_over:
+            self._process.second_passed(self._ticks // server.config.hz)
+        self.schedule()
+        return False
 
-    async def _wait_for_tick(self) -> None:
+    def _tick_in_reactor(self) -> None:
+        if self.tick():
+            self.duty.wake_task()
+
+    def schedule(self) -> None:
+        """Set the time of the next tick."""
         tick_s = 1 / self._server.config.hz
         if self._server.cluster is not None:
             # check_absence() needs a call this often.
             tick_s = min(tick_s, _IDLE_TICK_S)
         if self._server.held_replies.is_on or self._server.config.replication_mode == "sync":
             tick_s = min(tick_s, _LEASE_TICK_S)
-        if self._engine.needs_ticks():
-            await self._host.sleep(tick_s)
-            return
-        self._wake = self._host.event()
-        self._reactor.is_cron_idle = True
-        with self._host.cancel_scope(max(tick_s, _IDLE_TICK_S)):
-            await self._wake.wait()
-        self._reactor.is_cron_idle = False
+        self._reactor.is_cron_idle = not self._engine.needs_ticks()
+        self.duty.schedule(max(tick_s, _IDLE_TICK_S) if self._reactor.is_cron_idle else tick_s)

@@ -1,6 +1,7 @@
 """A node on a host: the engine, its drivers, and the tasks that run them."""
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -17,6 +18,7 @@ from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.cluster_bus import ClusterBus, join_cluster, open_bus_listeners
 from trivet_node.shell.config import NodeConfig
 from trivet_node.shell.cron import Cron
+from trivet_node.shell.duty_tasks import BusTasks, run_cron
 from trivet_node.shell.in_sync import InSyncFile
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.primary_link import PrimaryLink
@@ -128,8 +130,9 @@ class Node:
         nursery.start_soon(self.process.attend, server, self.shut_down)
         roles.take_configured_role(server)
         serves_while_loading = cluster.may_serve_while_loading(server)
-        if self._cluster_bus is not None and serves_while_loading:
-            nursery.start_soon(self._cluster_bus.run)
+        bus = None if self._cluster_bus is None else BusTasks(self._host, self._cluster_bus, self.config, self._tls)
+        if bus is not None and serves_while_loading:
+            nursery.start_soon(bus.run)
         with self._host.cancel_scope() as loading:
             nursery.start_soon(self._cancel_at_end, loading)
             if not await load_dataset(self._host, server, self._snapshots.path(), self._aof):
@@ -137,10 +140,11 @@ class Node:
         if loading.cancelled_caught:
             return True
         self.process.data_loaded()
-        for driver in (self._cron, self._snapshots, self._aof, self._primary_link, self._slot_migration):
+        self._start_driver(nursery, partial(run_cron, self._host, self._cron))
+        for driver in (self._snapshots, self._aof, self._primary_link, self._slot_migration):
             self._start_driver(nursery, driver.run)
-        if self._cluster_bus is not None and not serves_while_loading:
-            self._start_driver(nursery, self._cluster_bus.run)
+        if bus is not None and not serves_while_loading:
+            self._start_driver(nursery, bus.run)
         cluster.finish_loading(server)
         server.log.notice("Ready to accept connections")
         self.process.notify_supervisor("STATUS=Ready to accept connections\nREADY=1")
@@ -160,7 +164,10 @@ class Node:
         scope.cancel()
 
     async def _serve_clients(self) -> None:
-        self.reactor.other_tasks = self.process.other_tasks(self.reactor.poller)
+        self.reactor.other_tasks = other_tasks = self.process.other_tasks(self.reactor.poller)
+        other_tasks.share(self._cron.duty)
+        if self._cluster_bus is not None:
+            other_tasks.share(self._cluster_bus.duty)
         while True:
             if self.reactor.engine.unfinished:
                 await self._host.sleep(0)

@@ -2,7 +2,8 @@
 
 One poller watches all sockets; there is no task for a client or a request. A burst reads each socket that is
 ready, lets the engine run the requests, and then writes all replies. A task waits until the poller is
-readable, and then runs bursts until another task has work. Everything that is slow or rare is done by other tasks.
+readable, and then runs bursts until another task has work. Between bursts it can do the duties of cron and of the
+cluster bus (other_tasks.py). Everything that is slow or rare is done by other tasks.
 
 Within a burst, all requests run before the first reply is sent. The replication stream is sent before the replies: if
 the process is killed in between, no acknowledged write is lost. A script that exceeds `busy-reply-threshold` may never
@@ -180,7 +181,7 @@ class Reactor(SocketControl):
         end = clock() + _RUN_S
         wait_s = 0.0
         try:
-            while self.burst(wait_s) != 0:
+            while self.burst(wait_s) != 0 or self.other_tasks.has_due_duty():
                 may_wait = len(self._sockets) <= _WAITING_SOCKETS_MAX and not (
                     self.is_cron_idle and self.engine.needs_ticks()
                 )
@@ -248,6 +249,11 @@ class Reactor(SocketControl):
         unfinished = len(self.engine.unfinished)
         if not events and unfinished == 0:
             return 0
+        duty_fd = self.other_tasks.duty_fd
+        if len(events) == 1 and unfinished == 0 and events[0][0] == duty_fd and busy is None:
+            self.other_tasks.serve_duty_fd()
+            return 1
+        is_duty_ready = False
         clock = self.engine.server.stopwatch.clock
         begin_us: i64 = clock.lap_us()
         self._burst_began_us = begin_us
@@ -259,6 +265,8 @@ class Reactor(SocketControl):
                 _drop_withdrawn_orders(entry.client)
             if entry is None and fd == self.other_tasks.fd:
                 self.other_tasks.have_io = True
+            elif entry is None and fd == duty_fd:
+                is_duty_ready = True
             elif entry is None:
                 self._accept(fd)
             elif busy is None or (entry.client is not busy and entry.client.flags & PRIMARY == 0):
@@ -270,6 +278,8 @@ class Reactor(SocketControl):
         self._end_burst(touched, begin_ms, busy)
         if busy is None:
             self.engine.server.stats.burst_us += max(0, clock.lap_us() - begin_us)
+            if is_duty_ready:
+                self.other_tasks.serve_duty_fd()
         return len(events) + unfinished
 
     def _begin_burst(self) -> i64:

@@ -5,7 +5,6 @@ the page table. The kernel moves the memory in a thread, while the node goes on.
 """
 
 import re
-from collections.abc import Callable
 from typing import Final
 
 import trio
@@ -13,7 +12,6 @@ import trio
 from trivet_wire.process import linux
 
 _PAGE_BYTES: Final = 2 * 1024 * 1024
-_CHECK_EVERY_S: Final = 1.0
 # A node without data has about 44 MiB. With 20 MiB of data, GET takes 15 % less processor time in huge pages.
 _RESIDENT_MIN_BYTES: Final = 48 * 1024 * 1024
 # The memory is examined again when it has grown by this much and by this share.
@@ -28,29 +26,36 @@ _REGION: Final = re.compile(
 )
 
 
-async def use_huge_pages(has_data: Callable[[], bool]) -> None:
-    """Move the memory of this process to huge pages whenever it has grown. Ends if the kernel cannot do that."""
-    if linux.IS_PORTABLE:
-        return
-    examined_bytes = 0
-    while True:
-        await trio.sleep(_CHECK_EVERY_S)
-        if not has_data():
-            # A node of `trivet up` is large enough without data, and would only copy the memory that it shares.
-            continue
+class HugePages:
+    """Moves the memory of this process to huge pages whenever it has grown."""
+
+    def __init__(self) -> None:
+        self._examined_bytes = 0
+        # None while run() does not wait.
+        self._has_grown: trio.Event | None = None
+
+    def check(self) -> None:
+        """Call this about once a second, if the node has data."""
+        if self._has_grown is None:
+            return
         if linux.has_children():
             # They share the memory, and a huge page would be a copy. Each write meanwhile splits a huge page.
-            examined_bytes = 0
-            continue
-        resident_bytes = _resident_bytes()
-        growth_bytes = resident_bytes - examined_bytes
-        if resident_bytes < _RESIDENT_MIN_BYTES or growth_bytes < max(
-            _GROWTH_MIN_BYTES, resident_bytes // _GROWTH_SHARE
-        ):
-            continue
-        if not await trio.to_thread.run_sync(_collapse_regions):
+            self._examined_bytes = 0
             return
-        examined_bytes = _resident_bytes()
+        resident_bytes = _resident_bytes()
+        enough_bytes = max(_GROWTH_MIN_BYTES, resident_bytes // _GROWTH_SHARE)
+        if resident_bytes >= _RESIDENT_MIN_BYTES and resident_bytes - self._examined_bytes >= enough_bytes:
+            self._has_grown.set()
+
+    async def run(self) -> None:
+        """Move the memory when check() asks for it. Ends if the kernel cannot do that."""
+        while not linux.IS_PORTABLE:
+            self._has_grown = trio.Event()
+            await self._has_grown.wait()
+            self._has_grown = None
+            if not await trio.to_thread.run_sync(_collapse_regions):
+                return
+            self._examined_bytes = _resident_bytes()
 
 
 def used_regions(smaps: bytes) -> list[tuple[int, int]]:

@@ -24,7 +24,7 @@ from trivet_node.shell.process import NodeProcess
 from trivet_node.system.clock import SystemClock
 from trivet_node.system.free_memory import FreeMemory
 from trivet_node.system.garbage import GarbageCollector, empty_free_lists
-from trivet_node.system.huge_pages import use_huge_pages
+from trivet_node.system.huge_pages import HugePages
 from trivet_node.system.imports import report_imports
 from trivet_node.system.os_tuning import CHILD, PRIMARY, REPLICA, OomScore, keep_crash_log, set_affinity, title_of
 from trivet_node.system.other_tasks import watch_trio
@@ -106,22 +106,20 @@ class SystemProcess(NodeProcess):
         self._free_memory = FreeMemory()
         self._garbage = GarbageCollector()
         self._memory_at_start = memory_info()["used_memory_rss"]
-        self._is_loaded = trio.Event()
+        self._huge_pages = HugePages()
+        self._has_data: Callable[[], bool] = lambda: False
         # Whether a signal to end has arrived that the node has not handled yet.
         self._end_signal_waits = False
 
     async def attend(self, server: Server, shut_down: Callable[[frozenset[str]], None]) -> None:
         gc.disable()
+        self._has_data = lambda: server.keyspace.size() != 0
         with self._receive_end_signals() as received:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._use_huge_pages, server)
+                if self._config.huge_pages:
+                    nursery.start_soon(self._huge_pages.run)
                 async for number in received:
                     shut_down(self._handle_signal(server, number))
-
-    async def _use_huge_pages(self, server: Server) -> None:
-        await self._is_loaded.wait()
-        if self._config.huge_pages:
-            await use_huge_pages(lambda: server.keyspace.size() != 0)
 
     def _handle_signal(self, server: Server, number: int) -> frozenset[str]:
         """Return the options of the shutdown."""
@@ -173,13 +171,15 @@ class SystemProcess(NodeProcess):
     def data_loaded(self) -> None:
         # Exclude the loaded objects from garbage collection.
         gc.freeze()
-        self._is_loaded.set()
 
     def second_passed(self, seconds: int) -> None:
         if seconds % _COLLECT_OLDER_EVERY_S == 0:
             self._garbage.collect_older()
         else:
             self._garbage.collect_new()
+        # A node of `trivet up` is large enough without data, and would only copy the memory that it shares.
+        if self._has_data():
+            self._huge_pages.check()
 
     def report_imports(self, is_on: bool) -> None:
         report_imports(is_on)

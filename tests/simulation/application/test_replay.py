@@ -187,6 +187,7 @@ def test_pytest_keeps_the_real_time(tmp_path):
     assert "s call " not in output
 
 
+@pytest.mark.interpreted
 def test_an_interruption_inside_a_node_reaches_the_application_as_it_is(monkeypatch):
     class Interruption(BaseException):
         pass

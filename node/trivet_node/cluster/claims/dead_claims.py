@@ -19,7 +19,7 @@ from trivet_node.cluster.state import ClusterState
 def unknown_to(state: ClusterState, sender: ClusterNode, record: NodeRecord) -> list[ClusterNode]:
     """Return the owners whose claims the sender of a heartbeat must learn, beside ownership.newer_owners()."""
     if sender.is_primary():
-        disputed = record.slots & ~sender.slots & ~state.table.unclaimed
+        disputed = 0 if record.slots == sender.slots else record.slots & ~sender.slots & ~state.table.unclaimed
         if not disputed:
             return []
         return [

@@ -30,6 +30,9 @@ def accept_claim(state: ClusterState, claimant: ClusterNode, epoch: int, claimed
 
 def _assign_claimed(state: ClusterState, claimant: ClusterNode, epoch: int, claimed: int) -> None:
     table = state.table
+    if claimed == claimant.slots and not table.unclaimed:
+        # Nearly every heartbeat ends here. Each operation below makes a number of 2 KB.
+        return
     if epoch >= claimant.config_epoch:
         table.unclaimed = (table.unclaimed & ~(claimed & claimant.slots)) | (claimant.slots & ~claimed)
     if not claimed & ~claimant.slots:

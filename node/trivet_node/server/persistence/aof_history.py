@@ -99,7 +99,7 @@ def _current_state(server: Server) -> NodeState:
     return NodeState(
         server.role.is_primary,
         server.config.port or server.config.tls_port,
-        server.config.database_count(),
+        server.keyspace.database_count(),
         "" if link is None else link.name(),
         link is not None and link.state == CONNECTED and not server.replication.divergence,
         history.id.decode(),

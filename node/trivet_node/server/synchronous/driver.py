@@ -50,17 +50,21 @@ def start(server: Server, files: state_file.LoadedFiles) -> bool:
 def advance(server: Server) -> None:
     """Do all that follows from the present configuration, settings and acknowledgements."""
     machine = server.synchronous
+    may_act = server.checks & (CHECK_LOADING | CHECK_BUSY) == 0 and server.shutdown.state != FINISHED
+    if may_act and machine.rests(server.config.replication_mode == "sync"):
+        _forget_ledger(server)
+        if not machine.voting.may_push():
+            # Each tick of most nodes ends here. Whoever needs the reports of the sentinels observes them first.
+            return
+        may_act = False
     _observe_sentinels(server)
-    if server.checks & (CHECK_LOADING | CHECK_BUSY) == 0 and server.shutdown.state != FINISHED:
-        if machine.rests(server.config.replication_mode == "sync"):
-            _forget_ledger(server)
-        else:
-            cluster.carry_out_deferred(server)
-            machine.observe(facts.collect(server))
-            for effect in machine.effects():
-                _carry_out(server, effect)
-            server.changes.report()
-            _assert_rules(server)
+    if may_act:
+        cluster.carry_out_deferred(server)
+        machine.observe(facts.collect(server))
+        for effect in machine.effects():
+            _carry_out(server, effect)
+        server.changes.report()
+        _assert_rules(server)
     _push_requests(server)
 
 

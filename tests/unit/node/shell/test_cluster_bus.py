@@ -7,6 +7,7 @@ import trio
 
 from tests.support.cluster_node import OTHER_ID, TestClusterNode
 from trivet_node.shell.cluster_bus import ClusterBus
+from trivet_node.shell.duty_tasks import BusTasks
 from trivet_node.shell.tls import NodeTls
 from trivet_wire.connection import encode_request
 from trivet_wire.host.file_lock import FileLock
@@ -34,9 +35,9 @@ async def test_subscribers_are_written_to_as_soon_as_a_message_has_come_over_the
         async with trio.open_nursery() as nursery:
             tls = NodeTls(node.server.config)
             nodes_conf = FileLock(DISK, tmp_path / "nodes.conf", create=True)
-            nursery.start_soon(
-                ClusterBus(SystemHost(), node.server, [listening], tls, flush, nodes_conf=nodes_conf).run
-            )
+            host = SystemHost()
+            bus = ClusterBus(host, node.server, [listening], tls, flush, nodes_conf=nodes_conf)
+            nursery.start_soon(BusTasks(host, bus, node.server.config, tls).run)
             peer.connect(listening.getsockname())
             peer.sendall(b"".join(encode_request(["PUBLISH", _HEADER, "news", text]) for text in ("one", "two")))
             with trio.fail_after(20):

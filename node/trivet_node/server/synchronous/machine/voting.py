@@ -70,6 +70,10 @@ class Voting:
             self.proposer.propose(proposal)
         return is_new
 
+    def may_push(self) -> bool:
+        """Return False if take_pushes() would return nothing at any time."""
+        return bool(self._pushes) or self.proposer.is_busy()
+
     def take_pushes(self, now_ms: int) -> list[Push]:
         """Return the requests that are due. Call this after all other calls, and as time passes."""
         proposal = self.proposer.proposal
