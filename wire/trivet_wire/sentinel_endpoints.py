@@ -4,7 +4,11 @@ A hello message cannot have further fields. So this one goes before it on the sa
 `host,port,external host,external port`. Sentinels of Redis and of earlier releases ignore it.
 """
 
+from typing import Final
+
 from trivet_wire.addresses import Address
+
+_COMMAS: Final = 3
 
 
 def encode(address: Address, external: Address) -> str:
@@ -13,6 +17,8 @@ def encode(address: Address, external: Address) -> str:
 
 def decode(payload: bytes) -> tuple[Address, Address] | None:
     """Return the sentinel's own address and its external endpoint, or None for another message."""
+    if payload.count(b",") != _COMMAS:
+        return None
     try:
         host, port, external_host, external_port = payload.decode().split(",")
         return Address(host, int(port)), Address(external_host, int(external_port))

@@ -7,7 +7,8 @@ message.
 (Redis Sentinel documentation, "Sentinels and replicas auto discovery".)
 """
 
-from functools import partial
+from functools import lru_cache, partial
+from typing import Final
 
 import attrs
 
@@ -17,6 +18,10 @@ from trivet_sentinel.machine.state import Group, Instance, Peer, Sentinel
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
 from trivet_wire.pushes import CHANGE_PREFIX, HANDOVER_PREFIX, HELLO_CHANNEL, WRITE_PREFIX
+
+# The same messages come again and again, and over several nodes. So this many short ones are kept decoded.
+_KNOWN_MAX: Final = 2048
+_KNOWN_BYTES_MAX: Final = 512
 
 
 @attrs.frozen
@@ -40,6 +45,10 @@ def encode(message: Hello) -> str:
 
 def decode(payload: bytes) -> Hello | None:
     """Return the message in `payload`, or None if it is not a hello message."""
+    return _decode_known(payload) if len(payload) <= _KNOWN_BYTES_MAX else _decode(payload)
+
+
+def _decode(payload: bytes) -> Hello | None:
     fields = payload.decode(errors="replace").split(",")
     if len(fields) != 8:
         return None
@@ -49,6 +58,9 @@ def decode(payload: bytes) -> Hello | None:
         return Hello(Address(host, int(port)), run_id, int(epoch), name, primary, int(config_epoch))
     except ValueError:
         return None
+
+
+_decode_known: Final = lru_cache(_KNOWN_MAX)(_decode)
 
 
 def publish_if_due(sentinel: Sentinel, group: Group, instance: Instance) -> None:

@@ -5,7 +5,6 @@ much unsent output is closed.
 """
 
 import contextlib
-import math
 import socket
 from collections.abc import Callable
 from typing import Final
@@ -132,11 +131,12 @@ class Clients:
 
     async def _receive(self, client: Client, stream: Stream) -> bytes:
         """Return the next bytes, or none if the connection ends or is idle for too long. Subscribers may be idle."""
-        while True:
-            with self._host.cancel_scope(self._config.idle_timeout_s or math.inf):
+        while self._config.idle_timeout_s:
+            with self._host.cancel_scope(self._config.idle_timeout_s):
                 return await stream.receive_some(_RECEIVE_BYTES)
             if not client.subscriptions:
                 return b""
+        return await stream.receive_some(_RECEIVE_BYTES)
 
     async def _write(self, client: Client, incoming: _Incoming) -> None:
         while True:

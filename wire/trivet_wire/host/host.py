@@ -142,5 +142,9 @@ class Host(ABC):
     @abstractmethod
     async def wait_readable(self, source: Waitable) -> None: ...
 
+    async def yield_before_read(self, sock: socket.socket) -> None:
+        """Let other tasks run, for a task that reads `sock` next. The host may wait until the socket is readable."""
+        await self.sleep(0)
+
     @abstractmethod
     async def wait_writable(self, sock: socket.socket) -> None: ...

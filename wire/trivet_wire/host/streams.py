@@ -51,7 +51,7 @@ class Stream:
 
     async def receive_some(self, max_bytes: int) -> bytes:
         """Wait for data. Return about `max_bytes` at most, and nothing at the end of the connection. Raises OSError."""
-        await self._host.sleep(0)
+        await self._host.yield_before_read(self.sock)
         while True:
             try:
                 return self.sock.recv(max_bytes)

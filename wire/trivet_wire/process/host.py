@@ -58,8 +58,8 @@ class SystemHost(Host):
     def monotonic_ms(self) -> int:
         return clock.monotonic_ms()
 
-    def monotonic_s(self) -> float:
-        return time.monotonic()
+    # Compiled code calls this at each wake-up, and should not have to enter the interpreter for it.
+    monotonic_s = staticmethod(time.monotonic)
 
     def block(self, seconds: float) -> None:
         time.sleep(seconds)
@@ -103,6 +103,13 @@ class SystemHost(Host):
 
     async def wait_readable(self, source: Waitable) -> None:
         await trio.lowlevel.wait_readable(source)
+
+    async def yield_before_read(self, sock: socket.socket) -> None:
+        if sock.fileno() < 0:
+            await trio.lowlevel.checkpoint()
+        else:
+            # Between servers, data have seldom come yet. To find that out first would take a second turn of trio.
+            await trio.lowlevel.wait_readable(sock)
 
     async def wait_writable(self, sock: socket.socket) -> None:
         await trio.lowlevel.wait_writable(sock)
