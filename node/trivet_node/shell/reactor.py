@@ -228,6 +228,9 @@ class Reactor(SocketControl):
             for acceptor in self._listeners.values():
                 self._accept_up_to(acceptor, max(1, server.config.tcp_backlog))
             masks: dict[int, int] = dict(self.poller.poll(0.0))
+            if self.other_tasks.fd in masks:
+                # The poller reports it only once, and the reactor might keep the thread for ever.
+                self.other_tasks.have_io = True
             for fd, entry in list(self._sockets.items()):
                 mask = masks.get(fd, 0)
                 if mask & BROKEN:

@@ -25,7 +25,7 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous import output_commit
 from trivet_node.server.synchronous.machine.held_replies import HELD_MAX_BYTES
 from trivet_node.shell.reactor import Reactor
-from trivet_wire.host.sockets import BROKEN, set_reset_on_close
+from trivet_wire.host.sockets import BROKEN, READABLE, set_reset_on_close
 from trivet_wire.process import linux
 from trivet_wire.process.clock import monotonic_ms
 from trivet_wire.process.host import SystemHost
@@ -191,6 +191,17 @@ def test_the_waiting_requests_of_a_sentinel_do_not_run_after_its_reset(node: Rea
     with closing(node.connect()) as other:
         other.sendall(b"EXISTS late\r\n")
         assert node.serve_until_received(other, 4) == b":0\r\n"
+
+
+def test_the_io_of_another_task_is_noted_during_a_long_command(node: ReactorNode) -> None:
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        node.reactor.other_tasks.fd = ours.fileno()
+        node.reactor.poller.register(ours.fileno(), READABLE)
+        theirs.send(b"x")
+        node.server.stopwatch.clock.time_us += 100_000
+        node.reactor.answer_sentinels()
+        assert node.reactor.other_tasks.have_io
 
 
 def test_protocol_errors_are_answered_before_the_connection_closes(node: ReactorNode) -> None:
