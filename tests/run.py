@@ -315,7 +315,7 @@ def benchmarks(run: Run) -> None:
     run.step("the history of the append-only file", *bench, "--history", "--quick", "--rounds=45")
     run.step("the proxy", *bench, "--proxy", "--quick")
     run.step("failovers behind the proxy", *bench, "--proxy", "--only=failover")
-    run.step("large clusters", *bench, "--large", "--nodes=6,30,100")
+    run.step("large clusters", *bench, "--large", "--nodes=6,30,100", *(peer for peer in peers if "valkey" in peer))
     run.step("a client to compare with", COMPILED / "bin/pip", "install", "--quiet", "valkey-glide")
     run.step("clients", *bench, "--clients")
     run.step("embedded servers", BIN / "trivet", "bench", "--embedded")

@@ -222,23 +222,32 @@ def _seconds(value: float | None) -> str:
 
 
 def _load(load: Result | None) -> str:
-    return "" if load is None else f"{load['cpu_percent']:.1f}%, {load['bytes_per_s'] / 1000:.0f} KB/s"
+    return "" if load is None else f"{load['cpu_percent']:.2f}%, {load['bytes_per_s'] / 1000:.0f} KB/s"
+
+
+def _peer_load(row: Result, name: str) -> str:
+    peer = next((each for each in row.get("peers", ()) if each["name"] == name), None)
+    return "" if peer is None else f"{_load(peer['watched'])} / {_load(peer['alone'])}"
 
 
 def large(results: Results) -> str:
+    figures = results.figures("large")
+    peers = list({peer["name"]: None for row in figures for peer in row.get("peers", ())})
     rows = (
         (
             f"{row['nodes']:,}, {row['kind']}",
             _seconds(row["ready_s"]),
             _load(row["node"]),
+            *(_peer_load(row, name) for name in peers),
             _load(row["sentinel"]),
             _seconds(row["failover_s"]),
             " / ".join(filter(None, map(_seconds, (row["third_lost_s"], row["third_lost_cpu_s"])))),
         )
-        for row in results.figures("large")
+        for row in figures
     )
     third = "a third of the primaries fail: failover / CPU time of the busiest server"
-    return table(("nodes", "ready", "an idle node", "an idle sentinel", "failover", third), rows)
+    of_peers = (f"an idle node of {name}: with sentinels / alone" for name in peers)
+    return table(("nodes", "ready", "an idle node", *of_peers, "an idle sentinel", "failover", third), rows)
 
 
 def _grid(corner: str, cells: dict[str, dict[str, Any]], value: Callable[[Any], float]) -> str:

@@ -170,7 +170,8 @@ def bench(
         if embedded:
             figures = bench_embedded(rounds, only, console)
         elif large:
-            figures = bench_large(LargeOptions(nodes, simulated_nodes, budget_s, python, quick, interpreted), console)
+            sizes = LargeOptions(nodes, simulated_nodes, budget_s, python, quick, interpreted, peers)
+            figures = bench_large(sizes, console)
         elif clients:
             figures = bench_clients(rounds, only, quick, console)
         else:

@@ -11,7 +11,7 @@ from trivet_wire.process import linux
 
 @pytest.mark.parametrize(
     ("processors", "primaries", "warning"),
-    [(2, 30, ""), (2, 50, "(2) carry about 60"), (4, 50, ""), (0.5, 3, ""), (0.5, 8, "(0.5) carry about 15")],
+    [(2, 45, ""), (2, 50, "(2) carry about 90"), (4, 50, ""), (0.5, 3, ""), (0.5, 12, "(0.5) carry about 22")],
 )
 def test_up_warns_and_starts_anyway(monkeypatch, tmp_path, processors, primaries, warning):
     started = []

@@ -9,6 +9,7 @@ from rich.table import Table
 
 from trivet_deploy.bench.errors import BenchError
 from trivet_deploy.bench.large.figures import Figures, Load
+from trivet_deploy.bench.servers import redis_server_command
 from trivet_deploy.tables import print_table
 
 REAL_SIZES: Final = "6,30"
@@ -30,23 +31,31 @@ class LargeOptions:
     python: str
     quick: bool
     interpreted: bool
+    peers: Sequence[str]
 
 
 def bench_large(options: LargeOptions, console: Console) -> dict[str, Any]:
     """Measure all sizes, print the table, and return the figures. Raises BenchError."""
     # The other benchmarks do not need the code of nodes and sentinels.
-    from trivet_deploy.bench.large.real import measure_real  # noqa: PLC0415
+    from trivet_deploy.bench.large.real import measure_peer, measure_real  # noqa: PLC0415
     from trivet_deploy.bench.large.simulated import measure_simulated  # noqa: PLC0415
 
     real, simulated = _sizes(options.real), _sizes(options.simulated)
     if not real and not simulated:
         raise BenchError("--nodes and --simulated-nodes name no size")
+    peers = [redis_server_command(peer)[0] for peer in options.peers] if real else []
     rows: list[Figures] = []
     try:
         for nodes in real:
             console.print(f"starting {nodes} nodes")
             idle_s = _QUICK_IDLE_S if options.quick else _IDLE_S
             rows.append(measure_real(nodes, options.python, idle_s, interpreted=options.interpreted))
+            for peer in peers:
+                console.print(f"starting {nodes} nodes of {peer}")
+                try:
+                    rows[-1].peers.append(measure_peer(nodes, peer, idle_s))
+                except BenchError as error:
+                    rows[-1].remark = "; ".join(filter(None, (rows[-1].remark, str(error))))
         for nodes in simulated:
             console.print(f"simulating {nodes} nodes, for at most {options.budget_s:g} s of CPU time")
             rows += measure_simulated(nodes, options.budget_s)
@@ -70,7 +79,8 @@ def _sizes(text: str) -> list[int]:
 def _table(rows: Sequence[Figures]) -> Table:
     caption = (
         "ready: seconds (CPU seconds of all servers); node, sentinel: idle CPU and KB/s in both directions; "
-        "third: seconds to replace a third of the primaries (CPU seconds of the busiest server)"
+        "third: seconds to replace a third of the primaries (CPU seconds of the busiest server); "
+        "a peer's node: with its sentinels, and without"
     )
     table = Table(title="Large clusters", caption=caption, box=None, pad_edge=False, collapse_padding=True)
     for heading in ("nodes", "", "ready", "node", "sentinel", "failover", "third"):
@@ -85,6 +95,9 @@ def _table(rows: Sequence[Figures]) -> Table:
             _seconds(row.failover_s),
             _seconds(row.third_lost_s, row.third_lost_cpu_s),
         )
+        for peer in row.peers:
+            table.add_row("", peer.name, "", _load(peer.watched))
+            table.add_row("", "alone", "", _load(peer.alone))
     return table
 
 

@@ -15,6 +15,18 @@ class Load:
     bytes_per_s: float | None
 
 
+@attrs.frozen
+class PeerLoad:
+    """An idle node of a peer with the settings of `trivet up`. `name` includes the version.
+
+    `watched` is with three sentinels of the peer. These cannot replace a primary of a cluster, so users run it `alone`.
+    """
+
+    name: str
+    watched: Load
+    alone: Load
+
+
 @attrs.define
 class Figures:
     """A figure is None if it was not measured. `remark` says why a measurement has ended early, or is doubtful.
@@ -29,6 +41,7 @@ class Figures:
     ready_cpu_s: float | None = None
     node: Load | None = None
     sentinel: Load | None = None
+    peers: list[PeerLoad] = attrs.field(factory=list)
     failover_s: float | None = None
     third_lost_s: float | None = None
     # The most CPU time that one server has needed for that. In virtual time, work takes none.

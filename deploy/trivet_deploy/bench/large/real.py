@@ -1,4 +1,4 @@
-"""Measures a cluster of `trivet up` on this machine."""
+"""Measures a cluster of `trivet up` on this machine, and the idle cluster of a peer in the same arrangement."""
 
 import re
 import shutil
@@ -7,18 +7,25 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
 import psutil
 
+from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.large.figures import SENTINELS, Figures, Load
-from trivet_deploy.bench.servers import Server, require_compiled, wait_for
+from trivet_deploy.bench.large.figures import SENTINELS, Figures, Load, PeerLoad
+from trivet_deploy.bench.servers import Server, require_compiled, running_command, wait_for
+from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.launcher import lifecycle
 from trivet_deploy.local.launcher import state as state_file
+from trivet_deploy.local.launcher.plan import Shape, failover_settings
 from trivet_deploy.local.launcher.state import ClusterState
 from trivet_deploy.local.supervisor.processes import kill_all
+from trivet_deploy.network import LOOPBACK, free_port
+from trivet_deploy.testing.cluster import LocalCluster
+from trivet_wire.config_text import Line, config_lines
 from trivet_wire.reply_reader import ErrorReply
 
 _SETTLING_SHARE: Final = 0.3
@@ -58,7 +65,6 @@ def _measure_running(figures: Figures, state: ClusterState, idle_s: float, inter
     figures.ready_cpu_s = sum(server.cpu_s() for server in servers)
     if not interpreted:
         require_compiled(nodes[0])
-    time.sleep(idle_s * _SETTLING_SHARE)
     figures.node, figures.sentinel = _idle_loads([nodes, sentinels], idle_s)
     # The sentinels ask the first node for the shards. So its loss is the hardest one.
     first = state.plan.nodes[0]
@@ -90,8 +96,52 @@ def _accepts_write(node: Server) -> bool:
     return True
 
 
+def measure_peer(count: int, program: str, idle_s: float) -> PeerLoad:
+    """Watch `count` nodes of Redis or Valkey for `idle_s`, alone and with sentinels. Raises BenchError."""
+    shape = Shape(count // 2, sentinels=SENTINELS)
+    node_timeout_ms = next(line[1] for line in failover_settings(shape) if line[0] == "cluster-node-timeout")
+    try:
+        with ExitStack() as stack:
+            cluster = stack.enter_context(
+                LocalCluster(shape.primaries, 1, 0, int(str(node_timeout_ms)), server=program)
+            )
+            nodes = [_peer_node(each.name, each.port) for each in cluster.nodes]
+            [alone] = _idle_loads([nodes], idle_s)
+            ports = [each.port for each in cluster.nodes if each.role == "primary"]
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="trivet-bench-")))
+            sentinels = [_start_peer_sentinel(stack, program, ports, shape, folder) for _ in range(SENTINELS)]
+            wait_for(lambda: all(_knows_all(each, shape) for each in sentinels), f"the sentinels of {program}")
+            [watched] = _idle_loads([nodes], idle_s)
+            info = nodes[0].info("server")
+    except (OSError, ErrorReply, LocalServerError) as error:
+        raise BenchError(f"the cluster of {count} nodes of {program} has failed: {error}") from error
+    name = f"Valkey {info['valkey_version']}" if "valkey_version" in info else f"Redis {info['redis_version']}"
+    return PeerLoad(name, watched, alone)
+
+
+def _peer_node(name: str, port: int) -> Server:
+    return Server(name, port, int(Server(name, port, 0).info("server")["process_id"]))
+
+
+def _start_peer_sentinel(stack: ExitStack, program: str, primaries: list[int], shape: Shape, folder: Path) -> Server:
+    """The sentinel monitors the primary at each of these ports. It only watches, because no quorum is possible."""
+    port = free_port()
+    lines: list[Line] = [("port", port), ("bind", LOOPBACK), ("dir", folder)]
+    for primary in primaries:
+        lines.append(("sentinel", "monitor", f"shard-{primary}", LOOPBACK, primary, SENTINELS + 1))
+        lines.append(("sentinel", "down-after-milliseconds", f"shard-{primary}", shape.down_after_ms))
+    path = folder / f"sentinel-{port}.conf"
+    path.write_text(config_lines(*lines))
+    return stack.enter_context(running_command(path.stem, [program, str(path), "--sentinel"], port, folder))
+
+
+def _knows_all(sentinel: Server, shape: Shape) -> bool:
+    return not sentinel_problem(sentinel.call("SENTINEL", "MASTERS"), shape.primaries, shape.replicas, SENTINELS)
+
+
 def _idle_loads(kinds: Sequence[Sequence[Server]], idle_s: float) -> list[Load]:
     """Return the load of each kind of servers."""
+    time.sleep(idle_s * _SETTLING_SHARE)
     bytes_before, counted_s = _bytes_by_process(), time.monotonic()
     cpu_before, started_s = [sum(server.cpu_s() for server in kind) for kind in kinds], time.monotonic()
     time.sleep(idle_s)

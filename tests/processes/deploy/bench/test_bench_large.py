@@ -1,12 +1,17 @@
 """The benchmark of large clusters, with the real servers of a small one."""
 
+import json
 import sys
 
 import pytest
+from rich.console import Console
 
+from docs.tools import performance_page
+from tests.support.tools import newer_server
 from trivet_deploy import LocalCluster
+from trivet_deploy.bench.large.command import LargeOptions, bench_large
 from trivet_deploy.bench.large.figures import Figures
-from trivet_deploy.bench.large.real import measure_failover, measure_real
+from trivet_deploy.bench.large.real import measure_failover
 from trivet_deploy.bench.servers import Server
 
 pytestmark = pytest.mark.release
@@ -16,9 +21,18 @@ def server_of(node):
     return Server(node.name, node.port, int(Server(node.name, node.port, 0).info("server")["process_id"]))
 
 
-def test_a_real_cluster_is_measured():
-    figures = measure_real(6, sys.executable, 0.5, interpreted=True)
-    assert min(figures.ready_s, figures.node.cpu_percent, figures.sentinel.cpu_percent, figures.failover_s) > 0
+def test_a_real_cluster_is_measured_with_valkey_beside_it(tmp_path):
+    console = Console(record=True)
+    result = bench_large(LargeOptions("6", "", 1, sys.executable, True, True, [str(newer_server("valkey"))]), console)
+    [row] = result["large"]
+    [peer] = row["peers"]
+    loads = (row["node"], row["sentinel"], peer["watched"], peer["alone"])
+    assert min(row["ready_s"], row["failover_s"], *(load["cpu_percent"] for load in loads)) > 0
+    assert "Valkey 9" in console.export_text()
+    if peer["alone"]["bytes_per_s"] is not None:
+        assert peer["watched"]["bytes_per_s"] > peer["alone"]["bytes_per_s"]
+        (tmp_path / "large.json").write_text(json.dumps(result))
+        assert "| an idle node of Valkey 9" in performance_page.large(performance_page.Results(tmp_path))
 
 
 def test_a_shard_that_has_failed_over_is_measured_with_a_remark():
