@@ -225,9 +225,9 @@ def _load(load: Result | None) -> str:
     return "" if load is None else f"{load['cpu_percent']:.2f}%, {load['bytes_per_s'] / 1000:.0f} KB/s"
 
 
-def _peer_load(row: Result, name: str) -> str:
+def _peer_loads(row: Result, name: str) -> tuple[str, str]:
     peer = next((each for each in row.get("peers", ()) if each["name"] == name), None)
-    return "" if peer is None else f"{_load(peer['watched'])} / {_load(peer['alone'])}"
+    return ("", "") if peer is None else (_load(peer["watched"]), _load(peer["alone"]))
 
 
 def large(results: Results) -> str:
@@ -238,7 +238,7 @@ def large(results: Results) -> str:
             f"{row['nodes']:,}, {row['kind']}",
             _seconds(row["ready_s"]),
             _load(row["node"]),
-            *(_peer_load(row, name) for name in peers),
+            *(cell for name in peers for cell in _peer_loads(row, name)),
             _load(row["sentinel"]),
             _seconds(row["failover_s"]),
             " / ".join(filter(None, map(_seconds, (row["third_lost_s"], row["third_lost_cpu_s"])))),
@@ -246,7 +246,7 @@ def large(results: Results) -> str:
         for row in figures
     )
     third = "a third of the primaries fail: failover / CPU time of the busiest server"
-    of_peers = (f"an idle node of {name}: with sentinels / alone" for name in peers)
+    of_peers = (text for name in peers for text in (f"an idle node of {name}", "the same without sentinels"))
     return table(("nodes", "ready", "an idle node", *of_peers, "an idle sentinel", "failover", third), rows)
 
 
