@@ -63,7 +63,7 @@ GROUPS = {
         *(f"node/trivet_node/search/{name}.py" for name in ("proximity", "ranking", "requests", "scorers")),
         *(f"node/trivet_node/search/{name}.py" for name in ("searching", "views", "words")),
         *(f"node/trivet_node/search/indexes/{name}.py" for name in ("base", "numbers", "places", "t*", "vectors")),
-        *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "parser", "t*")),
+        *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "pa*", "t*")),
     ],
     "trivet_tunnel": [
         "sentinel/trivet_proxy/machine/[!_]*.py",
