@@ -231,9 +231,10 @@ class Leaders(Scan, Generic[T]):
 
     def add(self, matches: Matches) -> None:
         self._is_settled = False
-        for rank in self._rank(matches) if len(matches) else ():
-            self._ranks[rank[-1]] = rank
-            heappush(self._heap, rank)
+        ranks, heap = self._rank(matches) if len(matches) else [], self._heap
+        self._ranks.update(zip(matches.documents, ranks, strict=True))
+        for rank in ranks:
+            heappush(heap, rank)
 
     def forget(self, document: int, key: bytes) -> None:
         self._is_settled = False

@@ -26,6 +26,8 @@ Numbers: TypeAlias = NDArray[Any]
 _BLOCK_BYTES: Final = 8 * 1024 * 1024
 # So many rows are copied one by one, which needs fewer calls of numpy than a copy from each block.
 _FEW_ROWS: Final = 32
+# Measuring makes several copies in double precision, so it takes fewer rows at a time than a block has.
+_MEASURED_BYTES: Final = 512 * 1024
 _FIRST_ROWS: Final = 8
 _NO_ROW: Final = -1
 # To copy a row costs about as much as to multiply so many.
@@ -265,9 +267,11 @@ class VectorIndex(DistanceIndex):
         if rows is None:
             rows = np.arange(len(self._documents))
         distances: list[float] = []
-        for vectors in self.copies(rows):
+        size = max(1, _MEASURED_BYTES // self._row_bytes)
+        for start in range(0, len(rows), size):
             check_time()
-            distances += self._distances(vectors.astype(np.float64), target.astype(np.float64)).tolist()
+            for vectors in self.copies(rows[start : start + size]):
+                distances += self._distances(vectors.astype(np.float64), target.astype(np.float64)).tolist()
         pairs = zip(_picked(self._documents, rows).tolist(), distances, strict=True)
         if not self._more_rows:
             return dict(pairs)
