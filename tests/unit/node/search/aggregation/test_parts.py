@@ -11,6 +11,7 @@ from trivet_node.search.aggregation.request import AggregateRequest, parse_aggre
 from trivet_node.search.aggregation.steps import Budget, Table
 from trivet_node.search.definitions import parse_create
 from trivet_node.search.index import Index
+from trivet_node.search.turns import finished
 from trivet_node.search.views import View
 from trivet_node.values.json.documents import JsonDocument, parse_document
 from trivet_wire.errors import CommandError
@@ -106,3 +107,17 @@ def test_a_budget_limits_memory():
     budget.spend(1, 100)
     with pytest.raises(CommandError, match="exceed the limit of 100 bytes"):
         budget.spend(1, 1)
+
+
+def test_a_cursor_gets_its_rows_also_from_a_shard_that_ignores_their_keys():
+    """Release 0.6 does so. It can take over a shard while a cursor is open."""
+    values, line = documents(Random(1), 60), "* LOAD 1 n SORTBY 1 @n MAX 50 APPLY 7 AS seven"
+    index, view = shard(values, list(values)), View(values.get)
+    whole = parse(line).run_part(index, view)
+    keys = [key for key, _ in whole.rows[20:25]]
+    limited = parse(line)
+    limited.limit_to(keys)
+    parts = [whole, limited.run_part(index, view), finished(limited.part_in_turns(index, view))]
+    assert [len(part.rows) for part in parts] == [50, 5, 5]
+    for part in parts:
+        assert parse(line).rows_from([part], keys, view.check_time) == parse(line).rows_of(index, view, keys)
