@@ -26,6 +26,8 @@ from librt.strings import BytesWriter, read_i32_le, read_i64_le, write_i64_le
 from librt.vecs import vec
 from mypy_extensions import i64, u8
 
+from trivet_node.values.progress import PROGRESS
+
 REGISTERS: Final = 16384
 # The largest value of a register: the hash has 50 bits besides those that select the register.
 LARGEST_REGISTER: Final = 51
@@ -55,9 +57,21 @@ _BEYOND: Final = 2**63
 # Eight registers are handled at once: as the bytes of a word, or as the six bytes that they have in a dense sketch.
 _WORD_BYTES: Final = 8
 _PACKED_WORD_BYTES: Final = 6
+_BYTES: Final[list[bytes]] = [bytes([byte]) for byte in range(256)]
 _ALL_ZERO: Final = bytes(REGISTERS)
 _NO_COUNTS: Final[vec[i64]] = vec[i64]([0] * 64)
 _EMPTY_SKETCH: Final = b"HYLL" + bytes([_SPARSE]) + bytes(_HEADER_BYTES - _ENCODING_AT - 1) + b"\x7f\xff"
+# The weight of a register is 2**-value in units of 2**-32, shifted by this many bits; or 1 if the register is zero.
+# So one sum has both numbers that the estimate needs.
+_WEIGHT_SHIFT: Final = 16
+_ZEROS_MASK: Final = 0xFFFF
+_WEIGHT_UNIT: Final = 2.0**-32
+
+# What an attempt to raise a register of a sparse sketch has found.
+_INVALID: Final = -1
+_UNCHANGED: Final = 0
+_CHANGED: Final = 1
+_NEEDS_DENSE: Final = 2
 
 # A run of a sparse sketch: its position, and its first register.
 _Run = tuple[i64, i64]
@@ -86,11 +100,41 @@ def is_dense(sketch: bytes | bytearray) -> bool:
     return sketch[_ENCODING_AT] == _DENSE
 
 
-def add(sketch: bytearray, element: bytes, sparse_max_bytes: int) -> i64:
-    """Add an element. Return 1 if a register has changed, 0 if not, -1 if the sketch is invalid.
+def add(sketch: bytearray, elements: list[bytes], first: i64, sparse_max_bytes: int) -> i64:
+    """Add the elements from index `first` on. Return how many have changed a register, or -1 if the sketch is invalid.
 
-    A sparse sketch that would exceed `sparse_max_bytes` becomes dense.
+    A sparse sketch that would exceed `sparse_max_bytes` becomes dense. An invalid one keeps the earlier changes.
     """
+    changes: i64 = 0
+    outcome: i64 = _UNCHANGED
+    if not is_dense(sketch):
+        # Compiled code reads and joins bytes much faster than a bytearray.
+        text = bytes(sketch)
+        while first < len(elements):
+            PROGRESS.step()
+            index, value = _register_of(elements[first])
+            outcome, text, _ = _raise_sparse(text, index, value, sparse_max_bytes, (_HEADER_BYTES, 0))
+            if outcome in (_INVALID, _NEEDS_DENSE):
+                break
+            changes += outcome
+            first += 1
+        if changes != 0:
+            # Compiled code makes a bytearray from a slice directly. Python would convert the bytes by a slow call.
+            sketch[:] = bytearray(text[:])
+        if outcome == _NEEDS_DENSE and not make_dense(sketch):
+            outcome = _INVALID
+    while first < len(elements) and outcome != _INVALID:
+        PROGRESS.step()
+        index, value = _register_of(elements[first])
+        changes += i64(_raise_dense(sketch, index, value))
+        first += 1
+    if changes != 0:
+        invalidate_estimate(sketch)
+    return -1 if outcome == _INVALID else changes
+
+
+def _register_of(element: bytes) -> tuple[i64, i64]:
+    """Return the index of an element's register, and the value that the register must at least have."""
     high, low = _hash(element)
     # The hash without the bits that select the register, and a one that ends the run.
     rest: i64 = (high << 18) | (low >> 14) | (1 << 50)
@@ -98,11 +142,7 @@ def add(sketch: bytearray, element: bytes, sparse_max_bytes: int) -> i64:
     while rest & 1 == 0:
         rest >>= 1
         length += 1
-    index: i64 = low & (REGISTERS - 1)
-    encoding: i64 = sketch[_ENCODING_AT]
-    if encoding == _DENSE:
-        return 1 if _raise_dense(sketch, index, length) else 0
-    return _raise_sparse(sketch, index, length, sparse_max_bytes, (_HEADER_BYTES, 0))[0]
+    return low & (REGISTERS - 1), length
 
 
 def raise_registers(sketch: bytearray, registers: bytes, sparse_max_bytes: int) -> None:
@@ -186,34 +226,74 @@ def largest(one: bytes, other: bytes) -> bytes:
 
 def estimate(registers: bytes) -> int:
     """Return the estimated number of elements."""
-    return _estimate(_histogram(registers))
-
-
-def estimate_of(sketch: bytearray) -> int:
-    """Return the estimated number of elements in a sketch, or -1 if it is invalid."""
-    text = bytes(sketch)
-    if is_dense(text):
-        return estimate(_unpacked(text))
-    histogram = _NO_COUNTS[:]
-    registers: i64 = 0
-    at: i64 = _HEADER_BYTES
-    while at < len(text):
-        first: i64 = text[at]
-        run = _run_length(text, at)
-        histogram[_value_of(first)] += run
-        registers += run
-        at += _run_bytes(first)
-    return _estimate(histogram) if registers == REGISTERS else -1
-
-
-def _estimate(histogram: vec[i64]) -> int:
-    """Return the estimate for the number of registers with each value. (Redis: hllCount.)"""
+    histogram = _histogram(registers)
     total = float(REGISTERS)
     harmonic = total * _tau((total - float(histogram[LARGEST_REGISTER])) / total)
     for value in range(LARGEST_REGISTER - 1, 0, -1):
         harmonic += float(histogram[value])
         harmonic *= 0.5
-    harmonic += total * _sigma(float(histogram[0]) / total)
+    return _estimate(harmonic, histogram[0])
+
+
+def estimate_of(sketch: bytearray) -> int:
+    """Return the estimated number of elements in a sketch, or -1 if it is invalid.
+
+    Up to a value of 32, which needs billions of elements, the sum in estimate() has no rounding errors. So a sum of
+    weights gives the same result, and is several times faster than a histogram.
+    """
+    text = bytes(sketch)
+    is_text_dense = is_dense(text)
+    weight = _dense_weight(text) if is_text_dense else _sparse_weight(text)
+    if weight < 0:
+        return estimate(_unpacked(text)) if is_text_dense else -1
+    return _estimate(float(weight >> _WEIGHT_SHIFT) * _WEIGHT_UNIT, weight & _ZEROS_MASK)
+
+
+def _dense_weight(text: bytes) -> i64:
+    """Return the weight of all registers; -1 if one is 32 or more."""
+    pairs = _PAIR_WEIGHTS
+    weight: i64 = 0
+    seen: i64 = 0
+    at: i64 = _HEADER_BYTES + _PACKED_WORD_BYTES - _WORD_BYTES
+    while at <= _DENSE_BYTES - _WORD_BYTES:
+        word = read_i64_le(text, at) >> 16
+        seen |= word
+        weight += (
+            pairs[word & 0x7DF] + pairs[word >> 12 & 0x7DF] + pairs[word >> 24 & 0x7DF] + pairs[word >> 36 & 0x7DF]
+        )
+        at += _PACKED_WORD_BYTES
+    return weight if seen & 0x820820820820 == 0 else -1
+
+
+def _sparse_weight(text: bytes) -> i64:
+    """Return the weight of all registers; -1 if the sketch is invalid."""
+    lengths, weights = _RUN_LENGTHS, _RUN_WEIGHTS
+    weight: i64 = 0
+    registers: i64 = 0
+    at: i64 = _HEADER_BYTES
+    end: i64 = len(text)
+    while 0 <= at < end and registers <= REGISTERS:
+        first: i64 = text[at]
+        if first & 0xC0 == 0x40:
+            run = _run_length(text, at)
+            registers += run
+            weight += run
+            at += 2
+        else:
+            registers += lengths[first]
+            weight += weights[first]
+            at += 1
+    return weight if registers == REGISTERS else -1
+
+
+def _weight(value: int) -> int:
+    return 1 if value == 0 else 1 << (_WEIGHT_SHIFT + _LARGEST_SPARSE - value)
+
+
+def _estimate(harmonic: float, zeros: i64) -> int:
+    """Return the estimate. `harmonic` is the sum for the registers that are not zero. (Redis: hllCount.)"""
+    total = float(REGISTERS)
+    harmonic += total * _sigma(float(zeros) / total)
     if harmonic == 0.0:
         return _BEYOND
     if math.isinf(harmonic):
@@ -241,53 +321,45 @@ def describe_runs(sketch: bytearray) -> bytes:
 
 def _raise_each(sketch: bytearray, registers: bytes, sparse_max_bytes: int) -> None:
     """Raise the registers of a sparse sketch in ascending order, until it becomes dense."""
-    old = read_registers(sketch) or _ALL_ZERO
+    text = bytes(sketch)
+    old = read_registers(text) or _ALL_ZERO
     known: _Run = (_HEADER_BYTES, 0)
+    outcome: i64 = _UNCHANGED
     index: i64 = 0
-    while index < REGISTERS:
+    while index < REGISTERS and outcome != _NEEDS_DENSE:
         if index & (_WORD_BYTES - 1) == 0 and read_i64_le(registers, index) == read_i64_le(old, index):
             index += _WORD_BYTES
             continue
         if registers[index] > old[index]:
-            known = _raise_sparse(sketch, index, registers[index], sparse_max_bytes, known)[1]
-            if is_dense(sketch):
-                return
+            outcome, text, known = _raise_sparse(text, index, registers[index], sparse_max_bytes, known)
         index += 1
+    sketch[:] = text
+    if outcome == _NEEDS_DENSE:
+        make_dense(sketch)
 
 
-def _raise_sparse(sketch: bytearray, index: i64, value: i64, sparse_max_bytes: int, known: _Run) -> tuple[i64, _Run]:
-    """Raise a register of a sparse sketch to `value`. The sketch may become dense. (Redis: hllSparseSet.)
+def _raise_sparse(text: bytes, index: i64, value: i64, sparse_max_bytes: int, known: _Run) -> tuple[i64, bytes, _Run]:
+    """Raise a register of a sparse sketch to `value`. (Redis: hllSparseSet.)
 
-    The search for the register begins at the run `known`. Return the result of add(), and the run at which the search
-    for a later register may begin.
+    The search for the register begins at the run `known`. Return the outcome, the new sketch, and the run at which the
+    search for a later register may begin.
     """
     if value > _LARGEST_SPARSE:
-        return _raise_as_dense(sketch, index, value), known
-    text = bytes(sketch)
+        return i64(_NEEDS_DENSE), text, known
     (at, start), before = _find_run(text, index, known)
     if at < 0:
-        return -1, known
+        return i64(_INVALID), text, known
     first: i64 = text[at]
-    run = _run_length(text, at)
-    if first >= 0x80 and _value_of(first) >= value:
-        return 0, before
-    if run == 1 and (first >= 0x80 or first < 0x40):
-        sketch[at] = _value_run(value, 1)
-    else:
-        new_runs = _split_run(first, run, index - start, value)
-        growth = len(new_runs) - _run_bytes(first)
-        if growth > 0 and len(sketch) + growth > sparse_max_bytes:
-            return _raise_as_dense(sketch, index, value), known
-        sketch[at : at + _run_bytes(first)] = new_runs
-    _merge_runs(sketch, before[0])
-    invalidate_estimate(sketch)
-    return 1, before
-
-
-def _raise_as_dense(sketch: bytearray, index: i64, value: i64) -> i64:
-    if not make_dense(sketch):
-        return -1
-    return 1 if _raise_dense(sketch, index, value) else 0
+    if _value_of(first) >= value:
+        return i64(_UNCHANGED), text, before
+    # The run becomes up to three: before the register, the register itself, and behind it.
+    left = _encoded_run(_value_of(first), index - start)
+    right = _encoded_run(_value_of(first), start + _run_length(text, at) - index - 1)
+    growth = len(left) + 1 + len(right) - _run_bytes(first)
+    if growth > 0 and len(text) + growth > sparse_max_bytes:
+        return i64(_NEEDS_DENSE), text, known
+    text = b"%b%b%b%b%b" % (text[:at], left, _encoded_run(value, 1), right, text[at + _run_bytes(first) :])
+    return i64(_CHANGED), _merge_runs(text, before[0]), before
 
 
 def _raise_dense(sketch: bytearray, index: i64, value: i64) -> bool:
@@ -316,6 +388,7 @@ def _find_run(text: bytes, index: i64, known: _Run) -> tuple[_Run, _Run]:
     if at != _HEADER_BYTES and index < start + _run_length(text, at):
         # The run before the known one is unknown.
         at, start = _HEADER_BYTES, 0
+    at, start = _skip_words(text, index, at, start)
     end: i64 = len(text)
     before = (at, start)
     while at < end:
@@ -326,6 +399,44 @@ def _find_run(text: bytes, index: i64, known: _Run) -> tuple[_Run, _Run]:
         start += run
         at += _run_bytes(text[at])
     return (-1, start), before
+
+
+def _skip_words(text: bytes, index: i64, at: i64, start: i64) -> _Run:
+    """Return a run shortly before that of the register `index`, or else the run `(at, start)`, where the search begins.
+
+    The processor cannot predict the kind of the next run, so this adds the lengths of seven bytes of runs at once.
+    Each of the masks has the lowest bit of a byte set if that byte is of its kind.
+    """
+    ones: i64 = 0x01010101010101
+    last: i64 = len(text) - _WORD_BYTES
+    earlier_at, earlier_start = at, start
+    while at <= last:
+        word = read_i64_le(text, at)
+        values = word >> 7 & ones
+        like_xzeros = word >> 6 & (ones ^ values)
+        # The second byte of an XZERO can look like a first byte. Only a foreign sketch has another XZERO behind it.
+        if like_xzeros & like_xzeros >> 8 & like_xzeros >> 16 != 0:
+            break
+        xzeros = like_xzeros & ~(like_xzeros << 8)
+        seconds = xzeros << 8
+        singles = ones & ~(xzeros | seconds)
+        # A byte for each length less one, which for an XZERO is its lower byte, and then the ones.
+        lows = word & (singles * 0x3F ^ (singles & values) * 0x3C) | word >> 8 & xzeros * 0xFF
+        lows += singles + seconds
+        highs = word & xzeros * 0x3F
+        # Add neighbors: bytes to four sums, these to two, and these to one.
+        sums = (lows & 0x00FF00FF00FF00FF) + (lows >> 8 & 0x00FF00FF00FF00FF)
+        sums += (highs | highs << 8) & 0x3F003F003F003F00
+        sums = (sums & 0x0000FFFF0000FFFF) + (sums >> 16 & 0x0000FFFF0000FFFF)
+        behind = start + ((sums + (sums >> 32)) & 0xFFFFF)
+        if behind > index:
+            break
+        earlier_at, earlier_start = at, start
+        at += _WORD_BYTES - 1 + (seconds >> 56)
+        start = behind
+    if at < len(text) and start + _run_length(text, at) <= index:
+        return at, start
+    return earlier_at, earlier_start
 
 
 def _run_length(text: bytes, at: i64) -> i64:
@@ -352,40 +463,28 @@ def _value_run(value: i64, length: i64) -> i64:
     return 0x80 | (value - 1) << 2 | (length - 1)
 
 
-def _write_run(writer: BytesWriter, value: i64, length: i64) -> None:
-    """Write a run, unless it is empty."""
+def _encoded_run(value: i64, length: i64) -> bytes:
+    """Return the bytes of a run; none if it is empty."""
     if length > _LONGEST_ZERO:
-        writer.append(u8(0x40 | (length - 1) >> 8))
-        writer.append(u8((length - 1) & 0xFF))
-    elif length != 0:
-        writer.append(u8(length - 1 if value == 0 else _value_run(value, length)))
+        return _BYTES[0x40 | (length - 1) >> 8] + _BYTES[(length - 1) & 0xFF]
+    if length == 0:
+        return b""
+    return _BYTES[length - 1 if value == 0 else _value_run(value, length)]
 
 
-def _split_run(first: i64, run: i64, index: i64, value: i64) -> bytes:
-    """Return the runs that replace a run when its register `index` changes to `value`."""
-    writer = BytesWriter()
-    _write_run(writer, _value_of(first), index)
-    _write_run(writer, value, 1)
-    _write_run(writer, _value_of(first), run - index - 1)
-    return writer.getvalue()
-
-
-def _merge_runs(sketch: bytearray, at: i64) -> None:
+def _merge_runs(text: bytes, at: i64) -> bytes:
     """Merge equal runs of values that follow each other, among the next few from `at` on."""
-    for _ in range(_MERGED_RUNS_MAX):
-        if at >= len(sketch):
-            return
-        first: i64 = sketch[at]
-        if first < 0x80:
-            at += _run_bytes(first)
-            continue
-        second: i64 = sketch[at + 1] if at + 1 < len(sketch) else 0
+    left: i64 = _MERGED_RUNS_MAX
+    while left > 0 and at + 1 < len(text):
+        left -= 1
+        first: i64 = text[at]
+        second: i64 = text[at + 1]
         length = (first & 3) + (second & 3) + 2
-        if second >= 0x80 and _value_of(first) == _value_of(second) and length <= _LONGEST_VALUE:
-            sketch[at + 1] = _value_run(_value_of(first), length)
-            del sketch[at]
+        if first >= 0x80 and first >> 2 == second >> 2 and length <= _LONGEST_VALUE:
+            text = b"%b%b%b" % (text[:at], _encoded_run(_value_of(first), length), text[at + 2 :])
         else:
-            at += 1
+            at += _run_bytes(first)
+    return text
 
 
 def _packed(registers: bytes) -> bytes:
@@ -506,3 +605,10 @@ def _times(high: i64, low: i64) -> tuple[i64, i64]:
     top += near * 0xC6A4A793 + ((far * 0xC6A4A793 & 0xFFFF) << 16)
     top += (high & 0xFFFF) * 0x5BD1E995 + (((high >> 16) * 0x5BD1E995 & 0xFFFF) << 16)
     return top & _LOW_32, bottom & _LOW_32
+
+
+# The weight of two registers below 32 by their twelve bits. The length and the weight of a run of one byte.
+_WEIGHTS: Final[list[int]] = [_weight(value) for value in range(32)]
+_PAIR_WEIGHTS: Final[vec[i64]] = vec[i64]([second + first for second in _WEIGHTS for first in _WEIGHTS * 2])
+_RUN_LENGTHS: Final[vec[i64]] = vec[i64]([_run_length(bytes([first]), 0) for first in range(256)])
+_RUN_WEIGHTS: Final[vec[i64]] = vec[i64]([_RUN_LENGTHS[first] * _weight(_value_of(first)) for first in range(256)])

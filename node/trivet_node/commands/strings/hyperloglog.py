@@ -34,19 +34,16 @@ def pfadd(server: Server, client: Client, arguments: list[bytes]) -> None:
     changes = 0
     if sketch is None:
         sketch = hyperloglog.new_sketch()
+        hyperloglog.invalidate_estimate(sketch)
         database.replace_quietly(key, sketch)
         changes = 1
-    limit = server.encoding_limits.hll_sparse_max_bytes
-    for index in range(2, len(arguments)):
-        PROGRESS.step()
-        changed = hyperloglog.add(sketch, arguments[index], limit)
-        if changed < 0:
-            # The earlier elements may have enlarged the value.
-            database.count_changes(key, 0)
-            raise CommandError(_CORRUPT)
-        changes += changed
+    added = hyperloglog.add(sketch, arguments, 2, server.encoding_limits.hll_sparse_max_bytes)
+    if added < 0:
+        # The earlier elements may have enlarged the value.
+        database.count_changes(key, 0)
+        raise CommandError(_CORRUPT)
+    changes += added
     if changes != 0:
-        hyperloglog.invalidate_estimate(sketch)
         database.modified(key, changes)
         notify(server, STRING, b"pfadd", key, database)
     client.reply.integer(1 if changes != 0 else 0)
@@ -212,8 +209,8 @@ def _test_estimates(random: Random, sparse_max_bytes: int) -> bytes:
     checkpoint = 1
     for count in range(1, _TESTED_ELEMENTS + 1):
         element = salt + b"%d" % count
-        hyperloglog.add(dense, element, 0)
-        hyperloglog.add(sparse, element, sparse_max_bytes)
+        hyperloglog.add(dense, [element], 0, 0)
+        hyperloglog.add(sparse, [element], 0, sparse_max_bytes)
         if count < checkpoint:
             continue
         checkpoint *= 10

@@ -12,8 +12,7 @@ _NO_LIMIT = 1 << 20
 
 def _sketch(elements: list[bytes], sparse_max_bytes: int = 3000) -> bytearray:
     sketch = hyperloglog.new_sketch()
-    for element in elements:
-        hyperloglog.add(sketch, element, sparse_max_bytes)
+    hyperloglog.add(sketch, elements, 0, sparse_max_bytes)
     return sketch
 
 
@@ -73,13 +72,13 @@ def test_registers_are_merged_by_the_larger_one() -> None:
 def test_a_merge_gives_the_same_bytes_as_raising_one_register_after_the_other() -> None:
     rng = random.Random(4)
     merged = _sketch([rng.randbytes(4) for _ in range(100)])
-    stepwise = merged[:]
+    stepwise = bytes(merged)
     registers = bytearray(hyperloglog.read_registers(merged))
     for index in range(9000, 9300):
         value = rng.choice([0, 1, 1, 1, 1, 2])
         registers[index] = max(registers[index], value)
         if value:
-            hyperloglog._raise_sparse(stepwise, index, value, _NO_LIMIT, (16, 0))
+            _, stepwise, _ = hyperloglog._raise_sparse(stepwise, index, value, _NO_LIMIT, (16, 0))
     hyperloglog.raise_registers(merged, bytes(registers), _NO_LIMIT)
     assert merged == stepwise
     assert hyperloglog.read_registers(merged) == registers
@@ -117,4 +116,38 @@ def test_other_strings_are_recognized() -> None:
         assert hyperloglog.read_registers(broken_sketch) is None
         assert hyperloglog.estimate_of(broken_sketch) == -1
         assert not hyperloglog.make_dense(broken_sketch)
-    assert hyperloglog.add(bytearray(sketch[:16]), b"a", 3000) == -1
+    assert hyperloglog.add(bytearray(sketch[:16]), [b"a"], 0, 3000) == -1
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_a_register_is_found_among_any_runs(seed: int) -> None:
+    """Also among those that Redis never writes, such as two XZEROs in a row."""
+    rng = random.Random(seed)
+    runs, left = b"", hyperloglog.REGISTERS
+    while left > 0:
+        length = min(left, rng.choice((1, 2, 4, 30, 64, 70, 128, 129, 256, 400)[: 10 - seed]))
+        if length <= 4 and rng.random() < 0.9:
+            runs += bytes([0x80 | rng.randrange(3) << 2 | length - 1])
+        else:
+            runs += bytes([length - 1]) if length <= 64 else (0x4000 | length - 1).to_bytes(2, "big")
+        left -= length
+    sparse = hyperloglog.new_sketch()[:16] + runs
+    dense = sparse.copy()
+    assert hyperloglog.make_dense(dense)
+    for number in range(60):
+        elements = [b"%d:%d" % (seed, number)]
+        assert hyperloglog.add(sparse, elements, 0, _NO_LIMIT) == hyperloglog.add(dense, elements, 0, _NO_LIMIT)
+    assert not hyperloglog.is_dense(sparse)
+    assert hyperloglog.read_registers(sparse) == hyperloglog.read_registers(dense)
+    assert hyperloglog.estimate_of(sparse) == hyperloglog.estimate_of(dense) == _estimate(dense)
+
+
+@pytest.mark.parametrize("largest", [1, 5, 31, 32, 33, hyperloglog.LARGEST_REGISTER])
+@pytest.mark.parametrize("place", [0, 5, hyperloglog.REGISTERS - 1])
+def test_the_estimate_of_a_sketch_is_that_of_its_registers(largest: int, place: int) -> None:
+    for others in (0, min(largest, 31)):
+        registers = bytearray([others]) * hyperloglog.REGISTERS
+        registers[place] = largest
+        sketch = hyperloglog.new_sketch()
+        hyperloglog.raise_registers(sketch, bytes(registers), 30)
+        assert hyperloglog.estimate_of(sketch) == hyperloglog.estimate(bytes(registers))
