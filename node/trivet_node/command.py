@@ -139,6 +139,7 @@ class KeySpec:
         self.keynum: int = keynum
         self.first: int = first
         self.is_unknown: bool = is_unknown
+        self._is_plain_range: bool = self.is_range() and limit <= 1 and begin > 0
 
     def is_range(self) -> bool:
         """Return whether fixed positions limit the keys: no keyword, no number of keys."""
@@ -156,10 +157,26 @@ class KeySpec:
             last = begin + (len(arguments) - begin) // self.limit + self.last
         return range(begin, last + 1, self.step) if last < len(arguments) else range(0)
 
+    def add_keys(self, arguments: list[bytes], keys: list[bytes]) -> None:
+        """Append the arguments at positions() to `keys`."""
+        if not self._is_plain_range:
+            keys.extend([arguments[position] for position in self.positions(arguments)])
+            return
+        # A cluster node needs the keys of each request, and a `range` object costs more than this loop.
+        count: i64 = len(arguments)
+        index: i64 = self.begin
+        last: i64 = self.last
+        last += index if last >= 0 else count
+        while index <= last < count:
+            keys.append(arguments[index])
+            index += self.step
+
     def is_unbalanced(self, arguments: list[bytes]) -> bool:
         """Return whether keys and their values do not pair, as in `STREAMS a b 0`."""
+        if self.limit <= 1:
+            return False
         begin = self._begin_index(arguments)
-        return self.limit > 1 and begin > 0 and (len(arguments) - begin) % self.limit != 0
+        return begin > 0 and (len(arguments) - begin) % self.limit != 0
 
     def _begin_index(self, arguments: list[bytes]) -> int:
         if self.is_unknown:
@@ -289,9 +306,12 @@ class Command:
         """
         if self.find_keys is not None:
             return self.find_keys(arguments)
-        if any(spec.is_unbalanced(arguments) for spec in self.key_specs):
-            return []
-        return [arguments[index] for spec in self.key_specs for index in spec.positions(arguments)]
+        keys: list[bytes] = []
+        for spec in self.key_specs:
+            if spec.is_unbalanced(arguments):
+                return []
+            spec.add_keys(arguments, keys)
+        return keys
 
     def has_keys(self) -> bool:
         """Return whether the command can have keys."""

@@ -75,6 +75,7 @@ from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.http_requests import HTTP_WARNING, HTTP_WORDS
 from trivet_wire.requests import SCRIPT_KEY_INDEX, ProtocolError
+from trivet_wire.slots import common_slot
 
 # The commands that MULTI does not queue. (Redis: processCommand.)
 _NOT_QUEUED: Final = frozenset(["exec", "discard", "multi", "watch", "quit", "reset"])
@@ -83,6 +84,8 @@ _TURN_US: Final = 2_000
 # For two or three requests, prefetching is slower.
 _PREFETCHED_MIN_BYTES: Final = 100
 _PREFETCHED_KEY_MAX_BYTES: Final = 128
+# Admission finds the slot of a longer request, because it reports its progress meanwhile.
+_QUICKLY_CHECKED_ARGUMENTS: Final = 1000
 # To free more arguments than this takes long.
 _ARGUMENTS_FREED_AT_ONCE: Final = 10_000
 
@@ -315,7 +318,13 @@ class Engine:
         """Return whether the command surely runs on this node of the cluster. If not, admission decides."""
         if command.has_single_key:
             return self.server.served_slots[client.database.slot_of(arguments[1])] != 0
-        return command.is_keyless
+        if command.is_keyless:
+            return True
+        if len(arguments) > _QUICKLY_CHECKED_ARGUMENTS:
+            return False
+        keys = command.keys(arguments)
+        slot = common_slot(keys)
+        return self.server.served_slots[slot] != 0 if slot >= 0 else not keys
 
     def _execute_checked(self, client: Client, command: Command, arguments: list[bytes]) -> None:
         """Refuse, postpone, queue or run a command of a client in a special state, or while any check is on."""

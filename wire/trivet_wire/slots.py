@@ -20,6 +20,7 @@ SLOT_COUNT: Final = 16384
 
 _SLOT_MASK: Final = 16383
 _OPENING_BRACE: Final = 123
+_CLOSING_BRACE: Final = 125
 _XMODEM_POLYNOMIAL: Final = 0x11021
 _BYTE_TABLE: Final[list[int]] = list(crcmod.Crc(_XMODEM_POLYNOMIAL, initCrc=0, rev=False).table)
 
@@ -43,30 +44,57 @@ _TABLE_3: Final[bytes] = _pack(_advance(_advance(_advance(_BYTE_TABLE))))
 
 def key_slot(key: bytes) -> i64:
     """Return the hash slot (0 to 16383) of `key`, as CLUSTER KEYSLOT does."""
+    if not IS_COMPILED and _OPENING_BRACE not in key:
+        return crc_hqx(key, 0) & _SLOT_MASK
+    start, stop = _hashed_range(key)
     if not IS_COMPILED:
-        return crc_hqx(_hashed_part(key) if _OPENING_BRACE in key else key, 0) & _SLOT_MASK
-    position: i64 = 0
+        return crc_hqx(key[start:stop], 0) & _SLOT_MASK
+    return _crc16(key, start, stop) & _SLOT_MASK
+
+
+def common_slot(keys: list[bytes]) -> i64:
+    """Return the slot that all keys have; -1 if their slots differ, or if there is no key."""
+    slot: i64 = -1
+    for key in keys:
+        its_slot = key_slot(key)
+        if slot not in (-1, its_slot):
+            return -1
+        slot = its_slot
+    return slot
+
+
+def has_hash_tag(key: bytes) -> bool:
+    """Return whether only a tag decides the slot of `key`, and so also that of all keys which begin with `key`."""
+    return _hashed_range(key)[0] != 0
+
+
+def _hashed_range(key: bytes) -> tuple[i64, i64]:
+    """Return the range of the hash tag, between the first `{` and the next `}`. If it is empty, that of the key."""
     length: i64 = len(key)
-    while position < length:
+    start = _find(key, _OPENING_BRACE, 0) + 1
+    stop = _find(key, _CLOSING_BRACE, start)
+    if start < stop < length:
+        return start, stop
+    return 0, length
+
+
+def _find(key: bytes, wanted: i64, position: i64) -> i64:
+    """Return the first position of a byte from `position` on, or else one that is not inside the key."""
+    length: i64 = len(key)
+    if not IS_COMPILED:
+        found: i64 = key.find(wanted, position)
+        return length if found < 0 else found
+    while 0 <= position < length:
         byte: i64 = key[position]
-        if byte == _OPENING_BRACE:
-            return _crc16(_hashed_part(key)) & _SLOT_MASK
+        if byte == wanted:
+            break
         position += 1
-    return _crc16(key) & _SLOT_MASK
+    return position
 
 
-def _hashed_part(key: bytes) -> bytes:
-    """Return the hash tag: the text between the first `{` and the next `}`. If it is empty, return the whole key."""
-    opening = key.find(b"{")
-    closing = key.find(b"}", opening + 1)
-    return key[opening + 1 : closing] if closing > opening + 1 else key
-
-
-def _crc16(data: bytes) -> i64:
+def _crc16(data: bytes, position: i64, stop: i64) -> i64:
     crc: i64 = 0
-    position: i64 = 0
-    length: i64 = len(data)
-    while position + 4 <= length:
+    while position + 4 <= stop:
         word = i64(read_i32_be(data, position)) ^ (crc << 16)
         crc = (
             i64(read_i16_le(_TABLE_3, (word >> 23) & 0x1FE))
@@ -75,7 +103,7 @@ def _crc16(data: bytes) -> i64:
             ^ i64(read_i16_le(_TABLE, (word << 1) & 0x1FE))
         ) & 0xFFFF
         position += 4
-    while position < length:
+    while position < stop:
         byte: i64 = data[position]
         index = ((crc >> 7) & 0x1FE) ^ (byte << 1)
         crc = (i64(read_i16_le(_TABLE, index)) ^ (crc << 8)) & 0xFFFF

@@ -10,7 +10,7 @@ from trivet_node.cluster.endpoint import client_endpoint
 from trivet_node.cluster.nodes import ClusterNode
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import ASKING, MAY_REPLICATE, WRITE
-from trivet_node.values.progress import with_progress
+from trivet_node.values.progress import PROGRESS
 from trivet_wire import errors
 from trivet_wire.slots import key_slot
 
@@ -87,10 +87,20 @@ def _slot_error(state: ClusterState, client: Client, slot: i64, names: list[byte
 
     With very many names, the node serves the bus meanwhile. So read the slot's owner only afterwards.
     """
-    is_mixed = len(names) > 1 and any(key_slot(name) != slot for name in with_progress(names))
+    is_mixed = _has_other_slot(names, slot)
     if state.table.owners[slot] is None:
         return _unowned_slot_error(state, client, slot)
     return errors.CROSS_SLOT if is_mixed else None
+
+
+def _has_other_slot(names: list[bytes], slot: i64) -> bool:
+    """Return whether a name after the first one is not in `slot`."""
+    count: i64 = len(names)
+    for index in range(1, count):
+        PROGRESS.step()
+        if key_slot(names[index]) != slot:
+            return True
+    return False
 
 
 def _is_importing(state: ClusterState, slot: i64) -> bool:

@@ -62,6 +62,16 @@ def test_keys_of_two_slots_do_not_go_together(owner: TestClusterNode) -> None:
     assert owner.run("MGET a b") == message
     assert owner.run("MSET b 1 a 2") == message
     assert owner.run("DEL a c") == message
+    assert owner.run("MGET a {a}1 foo {a}2") == owner.run("EXISTS" + " a" * 2000 + " foo") == message
+
+
+@pytest.mark.interpreted
+def test_keys_of_one_served_slot_need_no_admission(owner: TestClusterNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("trivet_node.engine.refusal", lambda *arguments: b"ERR admission was asked")
+    assert owner.run("MSET a 1 {a}b 2") == owner.run("RENAME {a}b {a}c") == b"OK"
+    assert owner.run("MGET a {a}c") == [b"1", b"2"]
+    assert owner.run("EVAL return(1) 2 a {a}c") == owner.run("EVAL return(1) 0") == 1
+    assert owner.run("MGET a foo") == owner.run("MGET b {b}c") == "ERR admission was asked"
 
 
 def test_transactions_are_checked_command_by_command(owner: TestClusterNode) -> None:
