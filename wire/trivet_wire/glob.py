@@ -49,6 +49,16 @@ def glob_match(pattern: bytes, text: bytes) -> bool:
     return True
 
 
+def literal_prefix(pattern: bytes) -> bytes:
+    """Return the part of `pattern` before its first special character. Each matching text begins with it."""
+    length: i64 = len(pattern)
+    for at in range(length):
+        byte: i64 = pattern[at]
+        if byte in (_STAR, _QUESTION, _OPEN, _BACKSLASH):
+            return pattern[:at]
+    return pattern
+
+
 def _matches_one(pattern: bytes, at: i64, byte: i64) -> bool:
     """Return whether the pattern's element at `at`, which is not `*`, matches one byte."""
     head: i64 = pattern[at]

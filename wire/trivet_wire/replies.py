@@ -8,8 +8,8 @@ chosen with HELLO. Each method writes the same form as Redis 7.0 in that version
 from collections.abc import Callable, Sequence
 from typing import Final, final
 
-from librt.strings import BytesWriter, read_i64_le, write_i16_le, write_i64_le
-from mypy_extensions import i64
+from librt.strings import BytesWriter, read_i16_le, read_i32_le, read_i64_le, write_i16_le, write_i32_le, write_i64_le
+from mypy_extensions import i32, i64
 
 from trivet_wire import decimals
 from trivet_wire.build import IS_COMPILED
@@ -21,9 +21,11 @@ _CRLF: Final = b"\r\n"
 _OK: Final = b"+OK\r\n"
 # CRLF as a little-endian number.
 _CRLF_WORD: Final = 0x0A0D
+_DOLLAR: Final = 36
 _COMMA: Final = 44
 _MINUS: Final = 45
 _POINT: Final = 46
+_ZERO: Final = 48
 _STAR: Final = 42
 _PERCENT: Final = 37
 _TILDE: Final = 126
@@ -31,6 +33,10 @@ _GREATER: Final = 62
 
 # Values of this size and above are not copied.
 _LARGE_BYTES: Final = 64 * 1024
+# Compiled code copies a part of up to this size word by word. For a longer one, a slice is faster.
+_COPIED_MAX_BYTES: Final = 64
+# decimals.digit_count() can count the digits of numbers below this.
+_COUNTED_END: Final = 1_000_000_000_000_000_000
 # An array reports its progress after each this many strings.
 LONG_ARRAY_LENGTH: Final = 4096
 
@@ -202,8 +208,26 @@ class ReplyBuffer:
     def short_bulk_part(self, text: bytes, start: i64, stop: i64) -> None:
         """Append text[start:stop], which has less than 1024 bytes, as a bulk string."""
         writer = self._writer
-        writer.write(_BULK_LINES[stop - start])
-        write_part(writer, text, start, stop)
+        if IS_COMPILED and stop - start <= _COPIED_MAX_BYTES:
+            _write_short_line(writer, stop - start)
+            write_part(writer, text, start, stop)
+        else:
+            writer.write(_BULK_LINES[stop - start])
+            writer.write(text[start:stop])
+        write_i16_le(writer, _CRLF_WORD)
+
+    def bulk_integer(self, value: i64) -> None:
+        """Append the decimal text of an integer as a bulk string."""
+        if not IS_COMPILED or not -_COUNTED_END < value < _COUNTED_END:
+            self.bulk(b"%d" % value)
+            return
+        writer = self._writer
+        natural = -value if value < 0 else value
+        digits = decimals.digit_count(natural)
+        _write_short_line(writer, digits + i64(value < 0))
+        if value < 0:
+            writer.append(_MINUS)
+        decimals.write_digits(writer, natural, digits)
         write_i16_le(writer, _CRLF_WORD)
 
     def bulk_text(self, value: str) -> None:
@@ -354,6 +378,17 @@ def _join_small(parts: list[bytes]) -> list[bytes]:
     return pieces
 
 
+def _write_short_line(writer: BytesWriter, length: i64) -> None:
+    """Write the line before a bulk string of fewer than 100 bytes. Its last four bytes are written as one number."""
+    first: i64 = _DOLLAR
+    if length >= 10:
+        writer.append(_DOLLAR)
+        tens = length // 10
+        first = _ZERO + tens
+        length -= 10 * tens
+    write_i32_le(writer, i32(first | (_ZERO + length) << 8 | _CRLF_WORD << 16))
+
+
 def write_part(writer: BytesWriter, text: bytes, start: i64, stop: i64) -> None:
     """Append text[start:stop], which is short. Compiled, this needs no object for the slice."""
     if not IS_COMPILED:
@@ -362,9 +397,14 @@ def write_part(writer: BytesWriter, text: bytes, start: i64, stop: i64) -> None:
     while start + 8 <= stop:
         write_i64_le(writer, read_i64_le(text, start))
         start += 8
-    while 0 <= start < stop:
+    if start + 4 <= stop:
+        write_i32_le(writer, read_i32_le(text, start))
+        start += 4
+    if start + 2 <= stop:
+        write_i16_le(writer, read_i16_le(text, start))
+        start += 2
+    if start < stop:
         writer.append(text[start])
-        start += 1
 
 
 def format_double(value: float) -> bytes:

@@ -8,9 +8,9 @@ When a client disconnects or stops tracking, its entries stay until their keys c
 (Redis: "Client-side caching in Redis", tracking.c.)
 """
 
-from random import Random
 from typing import Final, final
 
+from librt.random import Random
 from mypy_extensions import i64
 
 from trivet_node.clients.client import Client

@@ -20,6 +20,7 @@ from trivet_node.values.allocation import allocated_bytes, bytes_object_size
 from trivet_node.values.packed import put_together, taken_apart
 from trivet_node.values.sizes import memory_bytes
 from trivet_node.values.value import NOT_PACKED
+from trivet_wire.replies import ReplyBuffer
 
 _KEY_MAX_BYTES: Final = 127
 _IS_NO_TEXT: Final = 128
@@ -91,9 +92,19 @@ def has_key(entry: object, key: bytes) -> bool:
     return entry.key == key
 
 
-def may_begin_with(entry: object, prefix: bytes) -> bool:
-    """Return False if the key surely does not begin with `prefix`. This copies nothing."""
-    return (entry if isinstance(entry, bytes) else key_of(entry)).startswith(prefix)
+def key_begins_with(entry: object, prefix: bytes) -> bool:
+    """Do the same as key_of(entry).startswith(prefix), without a copy."""
+    if isinstance(entry, bytes):
+        return entry.startswith(prefix) and entry[-1] & _KEY_MAX_BYTES >= len(prefix)
+    return key_of(entry).startswith(prefix)
+
+
+def write_key(entry: object, reply: ReplyBuffer) -> None:
+    """Append the key to a reply as a bulk string."""
+    if isinstance(entry, bytes):
+        reply.short_bulk_part(entry, 0, entry[-1] & _KEY_MAX_BYTES)
+    else:
+        reply.bulk(key_of(entry))
 
 
 def key_of(entry: object) -> bytes:

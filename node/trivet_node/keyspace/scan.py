@@ -6,111 +6,155 @@ change. A cursor is also valid on a replica and after a restart.
 In a cluster the codes of a slot are neighbors. If a pattern can match keys of only one slot, a search reads no others.
 """
 
-import re
-from typing import Final
+from typing import Final, final
 
-from mypy_extensions import i64
+from librt.vecs import append, vec
+from mypy_extensions import i64, mypyc_attr
 
-from trivet_node.keyspace.entries import key_of, may_begin_with
+from trivet_node.keyspace.entries import key_begins_with, key_of, value_of, write_key
 from trivet_node.keyspace.key_table import CODE_END, SLOT_SHIFT, KeyTable
 from trivet_node.keyspace.segments import Segment
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.progress import PROGRESS
-from trivet_wire.glob import glob_match
-from trivet_wire.slots import key_slot
+from trivet_node.values.types import type_name
+from trivet_wire.glob import glob_match, literal_prefix
+from trivet_wire.replies import ReplyBuffer
+from trivet_wire.slots import has_hash_tag, key_slot
 
 # The cursor for code 0. Lower cursors come from releases with another order. Such a scan begins again, and so misses
 # no key.
 FIRST_CURSOR: Final = 1 << 42
 _SPARE_KEYS: Final = 4
 _WIDENING: Final = 4
-# A character with a special meaning in a pattern, and a key up to the end of its hash tag.
-_SPECIAL: Final = re.compile(rb"[*?[\\]")
-_TAGGED: Final = re.compile(rb"[^{]*\{[^}]+\}")
 
 
-def scan_keys(table: KeyTable, cursor: int, count: int, found: list[bytes], pattern: bytes = b"*") -> int:
-    """Append about `count` keys from `cursor` on to `found`. Return the next cursor, 0 after the last key.
+@final
+@mypyc_attr(acyclic=True)
+class KeySearch:
+    """Collects the keys that match a pattern, and have a type if one is given. It does not change the table.
 
-    Keys in slots where `pattern` cannot match are left out. The caller must compare the others with it.
+    A key that matches the pattern and has expired before `now_ms` goes to `expired`, whatever its type.
     """
-    start, end = _codes_of_pattern(table, pattern)
-    code: i64 = min(max(int(start), cursor - FIRST_CURSOR), CODE_END)
-    count += len(found)
-    while code < end:
-        PROGRESS.report()
-        segment = table.segment_at(code)
-        wanted = count - len(found)
-        if wanted <= 0 and segment.size != 0:
-            return FIRST_CURSOR + code
-        code = _scan_segment(segment, code, min(end, segment.end), wanted, found)
-    return 0
+
+    def __init__(self, table: KeyTable, pattern: bytes, now_ms: i64, wanted_type: bytes | None = None) -> None:
+        self._table: KeyTable = table
+        self._pattern: bytes = pattern
+        self._now_ms: i64 = now_ms
+        self._type: bytes | None = wanted_type
+        prefix = literal_prefix(pattern)
+        self._prefix: bytes = prefix
+        # Whether all keys with the prefix match, as for `user:*`.
+        self._is_prefix_enough: bool = len(pattern) == len(prefix) + 1 and pattern.endswith(b"*")
+        # The first code that a matching key can have, and the code behind the last.
+        self._start: i64 = 0
+        self._end: i64 = CODE_END
+        if table.by_slot and (len(prefix) == len(pattern) or has_hash_tag(prefix)):
+            self._start = key_slot(prefix) << SLOT_SHIFT
+            self._end = self._start + (1 << SLOT_SHIFT)
+        # Entries (entries.py), so that no key needs an object of its own.
+        self.found: list[object] = []
+        self.expired: list[bytes] = []
+        # The number of keys that only their type has kept out of `found`.
+        self.of_other_types: i64 = 0
+
+    def read_all(self) -> None:
+        code = self._start
+        while code < self._end:
+            PROGRESS.report()
+            segment = self._table.segment_at(code)
+            if code == segment.start and segment.end <= self._end:
+                for row in range(segment.size):
+                    self._read_row(segment, row)
+            else:
+                for row in segment.find_rows(code, self._end):
+                    self._read_row(segment, row)
+            code = segment.end
+
+    def read_some(self, cursor: int, count: int) -> int:
+        """Read about `count` keys from `cursor` on, whether they match or not. Return the next cursor, 0 at the end."""
+        code: i64 = min(max(int(self._start), cursor - FIRST_CURSOR), CODE_END)
+        left: i64 = min(count, int(self._table.size) + 1)
+        while code < self._end:
+            segment = self._table.segment_at(code)
+            end = min(self._end, segment.end)
+            if segment.size != 0:
+                if left <= 0:
+                    return FIRST_CURSOR + code
+                rows, end = _lowest_rows(segment, code, end, left)
+                for row in rows:
+                    self._read_row(segment, row)
+                left -= len(rows)
+            PROGRESS.step_items(segment.size)
+            code = end
+        return 0
+
+    def write_found(self, reply: ReplyBuffer) -> None:
+        """Append the keys that were found to a reply, as an array."""
+        reply.array(len(self.found))
+        for entry in self.found:
+            PROGRESS.step()
+            write_key(entry, reply)
+
+    def _read_row(self, segment: Segment, row: i64) -> None:
+        entry = segment.entries[row]
+        if len(self._prefix) != 0 and not key_begins_with(entry, self._prefix):
+            return
+        if not self._is_prefix_enough and not glob_match(self._pattern, key_of(entry)):
+            return
+        expires_at_ms = segment.expires_at_ms(row)
+        if expires_at_ms != NO_EXPIRY and expires_at_ms < self._now_ms:
+            self.expired.append(key_of(entry))
+        elif self._type is None or type_name(value_of(entry)) == self._type:
+            self.found.append(entry)
+        else:
+            self.of_other_types += 1
 
 
-def _scan_segment(segment: Segment, start: i64, end: i64, count: int, found: list[bytes]) -> i64:
-    """Append the first `count` keys from `start` to before `end`, and all with their codes. Return the next code."""
-    size = segment.size
-    if size == 0:
-        return end
-    wanted: i64 = min(count, int(size))
+def _lowest_rows(segment: Segment, start: i64, end: i64, count: i64) -> tuple[vec[i64], i64]:
+    """Return the rows of the lowest `count` codes from `start` to before `end`, and the code behind them.
+
+    Keys with the same code stay together, because a cursor cannot stand between them. The segment must not be empty.
+    """
+    count = min(count, segment.size)
     # If the codes are spread evenly, this range has a few more keys than wanted. Hash tags can leave it empty.
-    width = ((segment.end - segment.start) // size + 1) * (wanted + (wanted >> 2) + _SPARE_KEYS)
+    width = ((segment.end - segment.start) // segment.size + 1) * (count + (count >> 2) + _SPARE_KEYS)
     while True:
         stop = min(start + width, end)
-        codes, rows = _lowest_rows(segment, start, stop, wanted)
-        if len(rows) >= wanted or stop == end:
+        rows = segment.find_rows(start, stop)
+        if len(rows) >= count or stop == end:
             break
         width *= _WIDENING
-    if len(rows) > wanted:
-        stop = sorted(codes)[wanted - 1] + 1
-    found.extend([key_of(segment.entries[row]) for row in rows if segment.code(row) < stop])
-    return stop
+    if len(rows) <= count:
+        return rows, stop
+    codes = vec[i64](capacity=len(rows))
+    for row in rows:
+        codes = append(codes, segment.code(row))
+    stop = _select(codes, count - 1) + 1
+    lowest = vec[i64](capacity=count)
+    for row in rows:
+        if segment.code(row) < stop:
+            lowest = append(lowest, row)
+    return lowest, stop
 
 
-def _lowest_rows(segment: Segment, start: i64, end: i64, count: i64) -> tuple[list[int], list[int]]:
-    """Return codes and rows from `start` to before `end`: all, or at least those of the lowest `count` + 1 codes."""
-    codes: list[int] = []
-    rows: list[int] = []
-    for row in range(segment.size):
-        if segment.is_between(row, start, end):
-            codes.append(segment.code(row))
-            rows.append(row)
-            if len(codes) > 3 * count + _SPARE_KEYS:
-                codes = sorted(codes)[: count + 1]
-                end = codes[count] + 1
-    return codes, rows
-
-
-def matching_keys(table: KeyTable, pattern: bytes, now_ms: i64) -> tuple[list[bytes], list[bytes]]:
-    """Return all keys that match `pattern`: those that are alive at `now_ms`, and those that have expired."""
-    alive: list[bytes] = []
-    expired: list[bytes] = []
-    prefix = _literal_prefix(pattern)
-    matches_all = pattern == b"*"
-    code, end = _codes_of_pattern(table, pattern)
-    while code < end:
-        PROGRESS.report()
-        segment = table.segment_at(code)
-        for row in range(segment.size):
-            if segment.is_between(row, code, end) and may_begin_with(segment.entries[row], prefix):
-                key = key_of(segment.entries[row])
-                if matches_all or glob_match(pattern, key):
-                    expires_at_ms = segment.expires_at_ms(row)
-                    (alive if expires_at_ms == NO_EXPIRY or expires_at_ms >= now_ms else expired).append(key)
-        code = segment.end
-    return alive, expired
-
-
-def _codes_of_pattern(table: KeyTable, pattern: bytes) -> tuple[i64, i64]:
-    """Return the first code that a key which matches `pattern` can have, and the code behind the last."""
-    if table.by_slot and pattern != b"*":
-        prefix = _literal_prefix(pattern)
-        if prefix == pattern or _TAGGED.match(prefix) is not None:
-            slot = key_slot(prefix)
-            return slot << SLOT_SHIFT, (slot + 1) << SLOT_SHIFT
-    return 0, CODE_END
-
-
-def _literal_prefix(pattern: bytes) -> bytes:
-    special = _SPECIAL.search(pattern)
-    return pattern if special is None else pattern[: special.start()]
+def _select(codes: vec[i64], rank: i64) -> i64:
+    """Return sorted(codes)[rank], in linear time on average. The codes change their order. (Hoare's quickselect.)"""
+    low: i64 = 0
+    high: i64 = len(codes) - 1
+    while low < high:
+        pivot = codes[rank]
+        left, right = low, high
+        while left <= right:
+            while codes[left] < pivot:
+                left += 1
+            while codes[right] > pivot:
+                right -= 1
+            if left <= right:
+                codes[left], codes[right] = codes[right], codes[left]
+                left += 1
+                right -= 1
+        if right < rank:
+            low = left
+        if rank < left:
+            high = right
+    return codes[rank]

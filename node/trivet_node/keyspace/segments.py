@@ -51,6 +51,8 @@ _ERA_MS: Final = 1_000_000_000
 _SEGMENT_BYTES: Final = 544
 _COLLISION_BYTES: Final = 128
 _SPARE_ROWS: Final = 4
+# Enough for a SCAN with the default count.
+_EXPECTED_ROWS: Final = 32
 # Expiry times get a column if more than one in so many rows has one. With half as many, they are listed again.
 _ROWS_PER_LISTED: Final = 32
 _LISTED_BYTES: Final = 4 + 8
@@ -199,9 +201,21 @@ class Segment:
         self._rebuild_cells(self.size)
 
     def rows_between(self, start: i64, end: i64) -> list[int]:
-        """Return the rows with codes from `start` to before `end`."""
-        codes = self.codes
-        return [int(row) for row in range(self.size) if start <= codes[row] >> COUNTER_BITS < end]
+        """Return find_rows() as a list."""
+        return [int(row) for row in self.find_rows(start, end)]
+
+    def find_rows(self, start: i64, end: i64) -> vec[i64]:
+        """Return the rows with codes from `start` to before `end`. Each call of SCAN runs this loop."""
+        lowest, highest = start << COUNTER_BITS, (end << COUNTER_BITS) - 1
+        size = self.size
+        rows = vec[i64](capacity=_EXPECTED_ROWS)
+        row: i64 = 0
+        for code in self.codes:
+            # The processor could not predict the first of two comparisons. The column ends with spare rows.
+            if (code - lowest) | (highest - code) >= 0 and row < size:
+                rows = append(rows, row)
+            row += 1  # noqa: SIM113 (enumerate() would count with Python's integers)
+        return rows
 
     def set_expiry(self, row: i64, expires_at_ms: i64) -> None:
         """If `expiring` changes, `overhead_bytes` can change, too."""

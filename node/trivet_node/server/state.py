@@ -4,6 +4,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Final, final
 
+import librt.random
 from mypy_extensions import i64
 
 from trivet_node.changes import Changes
@@ -97,6 +98,7 @@ class Server:
         self.config: Config = config
         self.drivers: Drivers = drivers
         self.random: Random = random
+        self._draws: librt.random.Random | None = None
         self.run_id: str = run_id
         self.started_ms: int = now_ms
         self.keyspace: Keyspace = Keyspace(config.database_count(), config.cluster_enabled)
@@ -176,6 +178,12 @@ class Server:
     @property
     def log(self) -> Log:
         return self.drivers.log
+
+    def draws(self) -> librt.random.Random:
+        """Return the generator for random keys and members (values/draws.py). Its seed comes from `random`."""
+        if self._draws is None:
+            self._draws = librt.random.Random(self.random.getrandbits(60))
+        return self._draws
 
     def reach(self, step: str) -> None:
         """Report a named step of a protocol: see trivet_wire/host/steps.py."""

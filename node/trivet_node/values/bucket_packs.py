@@ -18,6 +18,7 @@ from mypy_extensions import i64
 from trivet_node.values.hashing import hash_of_part
 from trivet_node.values.listpack import has_at
 from trivet_wire.build import IS_COMPILED
+from trivet_wire.replies import ReplyBuffer
 
 ENTRY_MAX_BYTES: Final = 255
 # split() has one bit of an integer for each entry.
@@ -52,8 +53,12 @@ def value_at(pack: bytes, at: i64, start: i64) -> bytes:
     return pack[start + pack[at + 1] : start + pack[at + 2]]
 
 
-def key_at(pack: bytes, index: i64) -> bytes:
-    """Return the key of an entry that exists. The newest has the index 0."""
+def key_at(pack: bytes, at: i64, start: i64) -> bytes:
+    return pack[start : start + pack[at + 1]]
+
+
+def seek(pack: bytes, index: i64) -> tuple[i64, i64]:
+    """Return `at` and `start` of an entry that exists. The newest has the index 0."""
     at: i64 = 0
     start: i64 = len(pack)
     if not IS_COMPILED:
@@ -63,7 +68,7 @@ def key_at(pack: bytes, index: i64) -> bytes:
         length: i64 = pack[at + 2]
         start -= length
         at += HEAD_BYTES
-    return pack[start : start + pack[at - 2]]
+    return at - HEAD_BYTES, start
 
 
 def added(pack: bytes, hashed: i64, key: bytes, value: bytes) -> bytes:
@@ -98,6 +103,22 @@ def collect(pack: bytes, found: list[bytes], with_values: bool) -> None:
         found.append(pack[start : start + key_length])
         if with_values:
             found.append(pack[start + key_length : stop])
+        stop = start
+        at += HEAD_BYTES
+
+
+def write(pack: bytes, reply: ReplyBuffer, with_keys: bool, with_values: bool) -> None:
+    """Append the keys, the values or both to a reply as bulk strings, in the order of collect()."""
+    at: i64 = 0
+    stop: i64 = len(pack)
+    while 0 <= at < stop:
+        key_length: i64 = pack[at + 1]
+        length: i64 = pack[at + 2]
+        start = stop - length
+        if with_keys:
+            reply.short_bulk_part(pack, start, start + key_length)
+        if with_values:
+            reply.short_bulk_part(pack, start + key_length, stop)
         stop = start
         at += HEAD_BYTES
 

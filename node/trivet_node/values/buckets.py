@@ -26,9 +26,9 @@ In contrast to one large dict:
 (Litwin, "Linear hashing"; Redis: dict.c dictScan.)
 """
 
-from random import Random
 from typing import Final, cast, final
 
+from librt.random import Random
 from librt.vecs import append, pop, vec
 from mypy_extensions import i32, i64, mypyc_attr
 
@@ -38,6 +38,7 @@ from trivet_node.values.bucket_packs import ENTRIES_MAX, ENTRY_MAX_BYTES, HEAD_B
 from trivet_node.values.draws import draw_texts
 from trivet_node.values.hashing import hash_of_part, stable_hash
 from trivet_node.values.progress import PROGRESS, release, with_progress
+from trivet_wire.replies import ReplyBuffer
 
 # The weight of a table is the length of its packs, plus this much for each key.
 _KEY_WEIGHT: Final = 48
@@ -293,12 +294,28 @@ class Buckets:
             self._pop_spilled(index, key)
         else:
             return False
+        self._count_removal(index)
+        return True
+
+    def pop_random(self, random: Random) -> bytes:
+        """Remove a random key and return it. The table must not be empty."""
+        index, position = self._random_place(random)
+        if self._spill(index) is not None:
+            key = self._key_at(index, position)
+            self.pop(key)
+            return key
+        pack = self._pack(index)
+        at, start = bucket_packs.seek(pack, position)
+        self._store(index, bucket_packs.removed(pack, at, start))
+        self._count_removal(index)
+        return bucket_packs.key_at(pack, at, start)
+
+    def _count_removal(self, index: i64) -> None:
         self.size -= 1
         self._lengths[index] -= 1
         self._examine_bucket()
         if self._is_sparse():
             self._merge_buckets()
-        return True
 
     def collect(self, index: i64, found: list[bytes], with_values: bool) -> None:
         """Append the keys of a bucket to `found`, if wanted each followed by its value, which must be bytes."""
@@ -311,13 +328,64 @@ class Buckets:
             if with_values:
                 found.append(cast(bytes, value))
 
-    def scan(self, cursor: int, found: list[bytes]) -> int:
-        """Append the keys at `cursor` to `found`. Return the next cursor, 0 at the end."""
+    def write(self, reply: ReplyBuffer, with_keys: bool, with_values: bool) -> None:
+        """Append all keys, all values or both to a reply as bulk strings. The values must be bytes."""
+        for index in range(self.bucket_count()):
+            PROGRESS.step()
+            self._write_bucket(index, reply, with_keys, with_values)
+
+    def _write_bucket(self, index: i64, reply: ReplyBuffer, with_keys: bool, with_values: bool) -> None:
+        bucket_packs.write(self._pack(index), reply, with_keys, with_values)
+        spill = self._spill(index)
+        if spill is None:
+            return
+        for key, value in spill.items():
+            if with_keys:
+                reply.bulk(key)
+            if with_values:
+                reply.bulk(cast(bytes, value))
+
+    def scan(self, cursor: int, found: list[bytes], with_values: bool = False) -> int:
+        """Do collect() for the buckets at `cursor`. Return the next cursor, 0 at the end."""
         index: i64 = cursor & int(self._round - 1)
-        self.collect(index, found, False)
+        self.collect(index, found, with_values)
         if index + self._round < len(self._lengths):
-            self.collect(index + self._round, found, False)
-        # Add one to the cursor with reversed bits.
+            self.collect(index + self._round, found, with_values)
+        return self._cursor_after(index)
+
+    def write_scan(self, cursor: int, count: int, reply: ReplyBuffer, with_values: bool) -> None:
+        """Append the reply of a scan from `cursor` on, with at least `count` keys unless the scan ends.
+
+        Both the cursor and the length of the array come before the keys, so a first pass only counts.
+        """
+        first: i64 = cursor & int(self._round - 1)
+        wanted: i64 = min(count, int(self.size) + 1)
+        lengths = self._lengths
+        following = first
+        found: i64 = 0
+        while True:
+            PROGRESS.step()
+            found += i64(lengths[following])
+            if following + self._round < len(lengths):
+                found += i64(lengths[following + self._round])
+            following = self._cursor_after(following)
+            if following == 0 or found >= wanted:
+                break
+        reply.array(2)
+        reply.bulk_integer(following)
+        reply.array(2 * found if with_values else found)
+        index = first
+        while True:
+            PROGRESS.step()
+            self._write_bucket(index, reply, True, with_values)
+            if index + self._round < len(lengths):
+                self._write_bucket(index + self._round, reply, True, with_values)
+            index = self._cursor_after(index)
+            if index == following:
+                return
+
+    def _cursor_after(self, index: i64) -> i64:
+        """Add one to an index with reversed bits."""
         bit = self._round >> 1
         while index & bit != 0:
             index ^= bit
@@ -326,16 +394,20 @@ class Buckets:
 
     def random_key(self, random: Random) -> bytes:
         """Return a random key. The table must not be empty."""
+        index, position = self._random_place(random)
+        return self._key_at(index, position)
+
+    def _random_place(self, random: Random) -> tuple[i64, i64]:
+        """Return the bucket of a random key, and its position there."""
         PROGRESS.step()
         lengths = self._lengths
         largest = self._largest
         places = float(len(lengths) * largest)
-        draw = random.random
         while True:
-            place: i64 = int(draw() * places)
+            place: i64 = int(random.random() * places)
             index, position = place // largest, place % largest
             if position < i64(lengths[index]):
-                return self._key_at(index, position)
+                return index, position
 
     def random_keys(self, count: int, random: Random) -> list[bytes]:
         """Return `count` different random keys. There must be at least `count`."""
@@ -386,7 +458,9 @@ class Buckets:
                 if position == 0:
                     return key
                 position -= 1
-        return bucket_packs.key_at(self._pack(index), position)
+        pack = self._pack(index)
+        at, start = bucket_packs.seek(pack, position)
+        return bucket_packs.key_at(pack, at, start)
 
     def _index(self, hashed: i64) -> i64:
         """Return the index of the bucket for a hash."""

@@ -1,20 +1,36 @@
-"""Draws without repeats. Compiled, this is several times faster than Random.sample()."""
+"""Draws without repeats.
 
-from random import Random
+Collections draw from librt's generator, which compiled code calls directly. One call of Python's costs more than to
+find the member.
+"""
+
+from typing import Final
+
+from librt.random import Random
 
 from trivet_node.values.progress import PROGRESS, with_progress
 
+# Up to this many numbers are drawn again until they are new. That is faster than a dict.
+_FEW: Final = 8
+
 
 def draw_positions(random: Random, size: int, count: int) -> list[int]:
-    """Return `count` different numbers below `size`, in random order.
+    """Return `count` different numbers below `size`, in random order. `count` must not exceed `size`.
 
-    These are the first steps of a Fisher-Yates shuffle. `moved` has only the places whose number has changed.
+    For many numbers, these are the first steps of a Fisher-Yates shuffle. `moved` has only the places whose number has
+    changed.
     """
-    moved: dict[int, int] = {}
     drawn: list[int] = []
+    if count <= _FEW:
+        while len(drawn) < count:
+            number = int(random.randrange(size))
+            if not any(other == number for other in drawn):
+                drawn.append(number)
+        return drawn
+    moved: dict[int, int] = {}
     for done in range(count):
         PROGRESS.step()
-        place = done + int(random.random() * (size - done))
+        place = done + int(random.randrange(size - done))
         drawn.append(moved.get(place, place))
         moved[place] = moved.get(done, done)
     return drawn

@@ -16,9 +16,9 @@ For commands from the primary, no field is expired, because the primary decides.
 Expiration".)
 """
 
-from random import Random
 from typing import Final, final
 
+from librt.random import Random
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values.allocation import instance_bytes
@@ -110,7 +110,8 @@ class ExpiringHash(Value):
             return self.hash.sample_with_repeats(count, random)
         sampled = self._sample_individually(count, now_ms, random, None)
         if len(sampled) < count:
-            sampled += random.choices(self.hash.fields(self.expired_fields(now_ms)), k=count - len(sampled))
+            fields = self.hash.fields(self.expired_fields(now_ms))
+            sampled += [fields[random.randrange(len(fields))] for _ in with_progress(range(count - len(sampled)))]
         return sampled
 
     def random_fields(self, count: int, now_ms: int, random: Random) -> list[bytes]:

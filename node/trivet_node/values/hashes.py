@@ -4,9 +4,9 @@ A small hash is a listpack: field, value, field, value ... in the order of inser
 (Buckets) if it exceeds hash-max-listpack-entries or hash-max-listpack-value, and remains one. (Redis: t_hash.c.)
 """
 
-from random import Random
 from typing import Final, final
 
+from librt.random import Random
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack
@@ -17,6 +17,7 @@ from trivet_node.values.draws import draw_positions, draw_texts
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.value import NOT_PACKED, PACKED_HASH, TypeName, Value
+from trivet_wire.replies import ReplyBuffer
 
 # No listpack exceeds this size, even if the limits allow it.
 _LARGEST_PACK: Final = 1 << 30
@@ -153,11 +154,20 @@ class Hash(Value):
             return self.pairs(excluded)[1::2]
         return [] if self.is_empty() else _every_second(self.pack, listpack.after(self.pack, listpack.FIRST))
 
+    def write(self, reply: ReplyBuffer, with_fields: bool, with_values: bool) -> None:
+        """Append fields(), values() or pairs() to a reply as bulk strings."""
+        if self.buckets is not None:
+            self.buckets.write(reply, with_fields, with_values)
+        elif with_fields:
+            listpack.write_texts(self.pack, reply, listpack.FIRST, not with_values)
+        elif not self.is_empty():
+            listpack.write_texts(self.pack, reply, listpack.after(self.pack, listpack.FIRST), True)
+
     def random_field(self, random: Random) -> bytes:
         """Return a random field. The hash must not be empty."""
         if self.buckets is not None:
             return self.buckets.random_key(random)
-        return self._packed_field(int(random.random() * len(self)))
+        return self._packed_field(random.randrange(len(self)))
 
     def random_fields(self, count: int, random: Random) -> list[bytes]:
         """Return `count` different random fields, or all if there are fewer."""
@@ -175,7 +185,7 @@ class Hash(Value):
             return [self.random_field(random) for _ in range(count)]
         fields = self.fields()
         size = len(fields)
-        return [fields[int(random.random() * size)] for _ in range(count)]
+        return [fields[random.randrange(size)] for _ in range(count)]
 
     def values_of(self, fields: list[bytes]) -> list[bytes]:
         """Return the values of fields that exist."""

@@ -15,6 +15,7 @@ from librt.vecs import append, vec
 from mypy_extensions import i16, i32, i64
 
 from trivet_node.values.progress import PROGRESS
+from trivet_wire.replies import ReplyBuffer
 
 EMPTY: Final = b"\x02\x00\x00\x00\x00\x00\x00\x00"
 _HEADER_BYTES: Final = 8
@@ -57,15 +58,21 @@ def add(pack: bytes, value: i64) -> bytes:
 
 def remove(pack: bytes, value: i64) -> bytes:
     """Return the intset without `value`. If it is no member, return `pack` itself."""
-    width = _width(pack)
     index = _search(pack, value)
-    size = length(pack)
-    if index == size or _read(pack, width, index) != value:
-        return pack
-    position = _HEADER_BYTES + index * width
-    out = _new_writer(width, size - 1)
-    out.write(pack[_HEADER_BYTES:position])
-    out.write(pack[position + width :])
+    return pack if index == length(pack) or at(pack, index) != value else without(pack, [index])
+
+
+def without(pack: bytes, indexes: list[int]) -> bytes:
+    """Return the intset without the integers at `indexes`, which are in ascending order."""
+    width = _width(pack)
+    out = _new_writer(width, length(pack) - len(indexes))
+    start: i64 = _HEADER_BYTES
+    for index in indexes:
+        PROGRESS.step()
+        stop = _HEADER_BYTES + index * width
+        out.write(pack[start:stop])
+        start = stop + width
+    out.write(pack[start:])
     return out.getvalue()
 
 
@@ -109,9 +116,18 @@ def texts(pack: bytes) -> list[bytes]:
     found: list[bytes] = []
     index: i64 = 0
     while index < size:
-        found.append(b"%d" % _read(pack, width, index))
+        found.append(b"%d" % int(_read(pack, width, index)))
         index += 1
     return found
+
+
+def write_texts(pack: bytes, reply: ReplyBuffer) -> None:
+    """Append all integers to a reply as bulk strings, in ascending order."""
+    width = _width(pack)
+    for index in range(length(pack)):
+        if index & _STEP_MASK == _STEP_MASK:
+            PROGRESS.report()
+        reply.bulk_integer(_read(pack, width, index))
 
 
 def is_valid(pack: bytes) -> bool:

@@ -21,8 +21,10 @@ from typing import Final
 from librt.strings import BytesWriter, read_i16_le, read_i32_le, read_i64_le
 from mypy_extensions import i64, u8
 
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire.build import IS_COMPILED
+from trivet_wire.replies import ReplyBuffer
 
 EMPTY: Final = b"\x07\x00\x00\x00\x00\x00\xff"
 # The position of the first entry.
@@ -40,6 +42,8 @@ _BITS_32: Final = 0xFFFFFFFF
 _LONGEST_INTEGER: Final = 20
 # The decimal strings of integers below this are precomputed.
 _SMALL_TEXT_COUNT: Final = 1024
+# Progress is reported after this many bytes of a long listpack.
+_REPORTED_BYTES: Final = 16384
 _MINUS: Final = 45
 _ZERO: Final = 48
 _NINE: Final = 57
@@ -406,6 +410,29 @@ def texts(pack: bytes) -> list[bytes]:
         found.append(text(pack, at))
         at = after(pack, at)
     return found
+
+
+def write_texts(pack: bytes, reply: ReplyBuffer, at: i64 = FIRST, skips_second: bool = False) -> None:
+    """Append the entries from `at` on to a reply as bulk strings: all, or the first, the third and so on."""
+    stop = end(pack)
+    report_at = at + _REPORTED_BYTES
+    while 0 <= at < stop:
+        head: i64 = pack[at]
+        if head & 0xC0 == 0x80:
+            behind = at + head - _SHORT_STRING_OFFSET
+            reply.short_bulk_part(pack, at + 1, behind - 1)
+            at = behind
+        else:
+            if is_integer(pack, at):
+                reply.bulk_integer(_integer_at(pack, at, head))
+            else:
+                reply.bulk(text(pack, at))
+            at = after(pack, at)
+        if skips_second and at < stop:
+            at = after(pack, at)
+        if at >= report_at:
+            report_at = at + _REPORTED_BYTES
+            PROGRESS.report()
 
 
 def skip(pack: bytes, at: i64, entries: i64) -> i64:

@@ -5,22 +5,26 @@ another member, and remains one. A small "hashtable" is in fact a listpack, beca
 memory than Redis'. A larger one is a table (Buckets), and remains one. (Redis: t_set.c.)
 """
 
-from random import Random
 from typing import Final, final
 
+from librt.random import Random
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import intset, listpack
 from trivet_node.values.allocation import bytes_object_size, instance_bytes
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.digests import SET_TYPE, hash_of, mix_type
+from trivet_node.values.draws import draw_positions, draw_texts
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_node.values.value import NOT_PACKED, PACKED_INTSET, PACKED_SET, TypeName, Value
+from trivet_wire.replies import ReplyBuffer
 
 # The limits of the listpack. Clients cannot see this encoding.
 _PACKED_MEMBERS: Final = 64
 _PACKED_BYTES: Final = 2048
+# This many members of a listpack are found faster one by one than by decoding all.
+_SOUGHT_MEMBERS: Final = 10
 # After so many members, nearly every set is a table.
 _FEW_MEMBERS: Final = 1000
 # Redis' limit for intsets, even if the setting is larger.
@@ -147,14 +151,46 @@ class Set(Value):
             return self.buckets.keys()
         return intset.texts(self.pack) if self.is_intset else listpack.texts(self.pack)
 
+    def write_members(self, reply: ReplyBuffer) -> None:
+        """Append members() to a reply as bulk strings."""
+        if self.buckets is not None:
+            self.buckets.write(reply, True, False)
+        elif self.is_intset:
+            intset.write_texts(self.pack, reply)
+        else:
+            listpack.write_texts(self.pack, reply)
+
     def random_member(self, random: Random) -> bytes:
         """Return a random member. The set must not be empty."""
         if self.buckets is not None:
             return self.buckets.random_key(random)
-        chosen: i64 = int(random.random() * len(self))
+        return self._packed_member(random.randrange(len(self)))
+
+    def pop_random(self, random: Random) -> bytes:
+        """Remove a random member and return it. The set must not be empty."""
+        if self.buckets is not None:
+            return self.buckets.pop_random(random)
         if self.is_intset:
-            return b"%d" % intset.at(self.pack, chosen)
-        return listpack.text(self.pack, listpack.seek(self.pack, chosen))
+            return self.pop_some(1, random)[0]
+        pack = self.pack
+        at = listpack.seek(pack, random.randrange(len(self)))
+        self.pack = listpack.splice(pack, at, listpack.after(pack, at), b"", -1)
+        return listpack.text(pack, at)
+
+    def pop_some(self, count: int, random: Random) -> list[bytes]:
+        """Remove `count` random members and return them. The set must have that many."""
+        popped: list[bytes] = []
+        if not self.is_intset:
+            while len(popped) < count:
+                popped.append(self.pop_random(random))
+            return popped
+        indexes = draw_positions(random, len(self), count)
+        for index in indexes:
+            PROGRESS.step()
+            popped.append(self._packed_member(index))
+        indexes.sort()
+        self.pack = intset.without(self.pack, indexes)
+        return popped
 
     def random_members(self, count: int, random: Random) -> list[bytes]:
         """Return `count` different random members, or all if there are fewer."""
@@ -163,9 +199,14 @@ class Set(Value):
             return self.members()
         if self.buckets is not None:
             return self.buckets.random_keys(count, random)
+        if self.is_intset or count <= _SOUGHT_MEMBERS:
+            return [self._packed_member(index) for index in draw_positions(random, size, count)]
+        return draw_texts(random, self.members(), count)
+
+    def _packed_member(self, index: i64) -> bytes:
         if self.is_intset:
-            return [b"%d" % intset.at(self.pack, index) for index in random.sample(range(size), count)]
-        return random.sample(self.members(), count)
+            return b"%d" % int(intset.at(self.pack, index))
+        return listpack.text(self.pack, listpack.seek(self.pack, index))
 
     def leave_intset(self) -> None:
         """Change from an intset to the other encoding."""

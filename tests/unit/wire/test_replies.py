@@ -136,3 +136,22 @@ def test_whole_doubles_have_the_text_of_all_doubles(protocol: int) -> None:
         reply.double(value)
         text = b"%.17g" % value
         assert reply.take() == (b"$%d\r\n" % len(text) if protocol == RESP2 else b",") + text + b"\r\n"
+
+
+def test_a_part_of_any_length_is_written_as_its_slice() -> None:
+    text = bytes(range(256))
+    written, expected = ReplyBuffer(), ReplyBuffer()
+    for length in range(130):
+        for start in (0, 131 - length, len(text) - length):
+            written.short_bulk_part(text, start, start + length)
+            expected.bulk(text[start : start + length])
+    assert written.take() == expected.take()
+
+
+def test_an_integer_of_any_length_is_written_as_its_text() -> None:
+    numbers = [sign * (10**power - less) for sign in (1, -1) for power in range(19) for less in (0, 1)]
+    written, expected = ReplyBuffer(), ReplyBuffer()
+    for number in [*numbers, -113, 2**63 - 1, -(2**63)]:
+        written.bulk_integer(number)
+        expected.bulk(b"%d" % number)
+    assert written.take() == expected.take()

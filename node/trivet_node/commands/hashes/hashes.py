@@ -9,15 +9,15 @@ from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, Command
 from trivet_node.commands.arguments import INTEGER_MAX, INTEGER_MIN, integer
 from trivet_node.commands.hashes.lookup import as_expiring, find_hash, find_to_overwrite, read_all, read_fields
 from trivet_node.commands.key_changes import finish_change, finish_removal
-from trivet_node.commands.keys.scan import ScanOptions, parse_cursor, reply_scan, scan_buckets
+from trivet_node.commands.keys.scan import ScanOptions, begin_whole_scan, parse_cursor, reply_scan, scan_buckets
 from trivet_node.keyspace.field_expiry import prepare_read
 from trivet_node.server.connections.notifications import HASH, notify
 from trivet_node.server.state import Server
 from trivet_node.values import long_double
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
-from trivet_node.values.hashes import Hash
-from trivet_node.values.progress import PROGRESS, with_progress
+from trivet_node.values.hashes import NO_FIELDS, Hash
+from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire import errors
 from trivet_wire.replies import ReplyBuffer
@@ -191,6 +191,10 @@ def hlen(server: Server, client: Client, arguments: list[bytes]) -> None:
 def hgetall(server: Server, client: Client, arguments: list[bytes]) -> None:
     """HGETALL key."""
     hash_, hidden = read_all(client.database, arguments[1])
+    if hash_ is not None and not hidden:
+        client.reply.map(len(hash_))
+        hash_.write(client.reply, True, True)
+        return
     pairs: list[bytes] = [] if hash_ is None else hash_.pairs(hidden)
     client.reply.map(len(pairs) >> 1)
     for text in pairs:
@@ -200,14 +204,24 @@ def hgetall(server: Server, client: Client, arguments: list[bytes]) -> None:
 
 def hkeys(server: Server, client: Client, arguments: list[bytes]) -> None:
     """HKEYS key."""
-    hash_, hidden = read_all(client.database, arguments[1])
-    client.reply.bulk_array([] if hash_ is None else hash_.fields(hidden))
+    _reply_column(client, arguments[1], True)
 
 
 def hvals(server: Server, client: Client, arguments: list[bytes]) -> None:
     """HVALS key."""
-    hash_, hidden = read_all(client.database, arguments[1])
-    client.reply.bulk_array([] if hash_ is None else hash_.values(hidden))
+    _reply_column(client, arguments[1], False)
+
+
+def _reply_column(client: Client, key: bytes, wants_fields: bool) -> None:
+    """Reply with all fields of a hash, or else with all values."""
+    hash_, hidden = read_all(client.database, key)
+    if hash_ is None:
+        client.reply.array(0)
+    elif hidden:
+        client.reply.bulk_array(hash_.fields(hidden) if wants_fields else hash_.values(hidden))
+    else:
+        client.reply.array(len(hash_))
+        hash_.write(client.reply, wants_fields, not wants_fields)
 
 
 def hscan(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -219,33 +233,42 @@ def hscan(server: Server, client: Client, arguments: list[bytes]) -> None:
         return
     hash_ = value if isinstance(value, Hash) else as_expiring(value).hash
     options = ScanOptions(arguments, 3, names_only_word=b"NOVALUES")
-    scanned: list[bytes] = []
-    if hash_.buckets is not None:
-        cursor = scan_buckets(hash_.buckets, cursor, options, scanned)
-    elif hash_ is value and options.pattern == b"*" and not options.names_only:
-        reply_scan(client, 0, hash_.pairs())
-        return
+    with_values = not options.names_only
+    if isinstance(value, ExpiringHash) and value.expiry_times.has_due(server.keyspace.expired_before_ms()):
+        cursor, pairs = _scan_pairs(hash_, cursor, options)
+        fields = pairs[::2]
+        hidden = frozenset(value.expired_among(fields, server.keyspace.expired_before_ms()))
+        prepare_read(client.database, arguments[1], value, fields)
+        reply_scan(client, cursor, _matching(pairs, options, hidden))
+    elif not options.matches_all:
+        cursor, pairs = _scan_pairs(hash_, cursor, options)
+        reply_scan(client, cursor, _matching(pairs, options, NO_FIELDS))
+    elif hash_.buckets is not None:
+        hash_.buckets.write_scan(cursor, options.count, client.reply, with_values)
     else:
-        cursor = 0
-        scanned = hash_.fields()
-    if isinstance(value, ExpiringHash):
-        hidden = frozenset(value.expired_among(scanned, server.keyspace.expired_before_ms()))
-        prepare_read(client.database, arguments[1], value, scanned)
-        scanned = [field for field in scanned if field not in hidden]
-    reply_scan(client, cursor, _matching_pairs(hash_, scanned, options))
+        begin_whole_scan(client, 2 * len(hash_) if with_values else len(hash_))
+        hash_.write(client.reply, True, with_values)
 
 
-def _matching_pairs(hash_: Hash, fields: list[bytes], options: ScanOptions) -> list[bytes]:
-    """Return the fields that match, each followed by its value unless NOVALUES is given."""
-    matching = [field for field in with_progress(fields) if options.matches(field)]
-    if options.names_only:
-        return matching
+def _scan_pairs(hash_: Hash, cursor: int, options: ScanOptions) -> tuple[int, list[bytes]]:
+    """Return the next cursor, and field, value, field, value ... whether they match or not."""
+    if hash_.buckets is None:
+        return 0, hash_.pairs()
     pairs: list[bytes] = []
-    for field, value in zip(matching, hash_.values_of(matching), strict=True):
+    return scan_buckets(hash_.buckets, cursor, options, pairs, with_values=True), pairs
+
+
+def _matching(pairs: list[bytes], options: ScanOptions, hidden: frozenset[bytes]) -> list[bytes]:
+    """Return the fields that match and are not hidden, each followed by its value unless NOVALUES is given."""
+    found: list[bytes] = []
+    for index in range(0, len(pairs), 2):
         PROGRESS.step()
-        pairs.append(field)
-        pairs.append(value)
-    return pairs
+        field = pairs[index]
+        if options.matches(field) and not (hidden and field in hidden):
+            found.append(field)
+            if not options.names_only:
+                found.append(pairs[index + 1])
+    return found
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

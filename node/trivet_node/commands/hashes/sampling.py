@@ -22,7 +22,7 @@ def hrandfield(server: Server, client: Client, arguments: list[bytes]) -> None:
         return
     value = client.database.read(arguments[1])
     if isinstance(value, Hash):
-        client.reply.bulk(value.random_field(server.random))
+        client.reply.bulk(value.random_field(server.draws()))
         return
     fields = [] if value is None else _random_live_fields(server, client, arguments[1], as_expiring(value), -1)
     if fields:
@@ -45,7 +45,9 @@ def _reply_many(server: Server, client: Client, arguments: list[bytes]) -> None:
     if isinstance(value, Hash):
         hash_ = value
         fields = (
-            hash_.sample_with_repeats(-count, server.random) if count < 0 else hash_.random_fields(count, server.random)
+            hash_.sample_with_repeats(-count, server.draws())
+            if count < 0
+            else hash_.random_fields(count, server.draws())
         )
     else:
         hash_ = as_expiring(value).hash
@@ -63,8 +65,8 @@ def _random_live_fields(server: Server, client: Client, key: bytes, expiring: Ex
     if expiring.hash.is_empty() or expiring.all_expired(now_ms):
         return []
     if count < 0:
-        return expiring.sample_with_repeats(-count, now_ms, server.random)
-    return expiring.random_fields(count, now_ms, server.random)
+        return expiring.sample_with_repeats(-count, now_ms, server.draws())
+    return expiring.random_fields(count, now_ms, server.draws())
 
 
 def _reply_pairs(reply: ReplyBuffer, fields: list[bytes], values: list[bytes]) -> None:

@@ -11,19 +11,20 @@ import re
 from typing import Final, final
 
 from librt.random import Random
+from mypy_extensions import mypyc_attr
 
 from trivet_node.clients.client import Client
 from trivet_node.command import FINDS_KEYS, READONLY, Command, CommandError
 from trivet_node.commands.arguments import integer, option
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.keyspace.sampling import draw_live_key
-from trivet_node.keyspace.scan import matching_keys, scan_keys
+from trivet_node.keyspace.scan import KeySearch
 from trivet_node.server.execution.execute import propagate_expired
 from trivet_node.server.state import Server
 from trivet_node.values.buckets import Buckets
-from trivet_node.values.progress import PROGRESS, release, with_progress
+from trivet_node.values.progress import PROGRESS, release
 from trivet_node.values.strings import parse_integer
-from trivet_node.values.types import type_name, type_named
+from trivet_node.values.types import type_named
 from trivet_wire import errors
 from trivet_wire.glob import glob_match
 
@@ -37,17 +38,19 @@ _CURSOR_MAX: Final = 2**64 - 1
 def keys(server: Server, client: Client, arguments: list[bytes]) -> None:
     """KEYS pattern."""
     database = client.database
-    found, expired = matching_keys(database.table, arguments[1], server.keyspace.now_ms)
+    search = KeySearch(database.table, arguments[1], server.keyspace.now_ms)
+    search.read_all()
     if server.keyspace.deletes_before_showing():
-        for key in expired:
+        for key in search.expired:
             PROGRESS.report()
             database.expire(key)
         _end_search(server)
-    client.reply.bulk_array(found)
-    release(found)
+    search.write_found(client.reply)
+    release(search.found)
 
 
 @final
+@mypyc_attr(acyclic=True)
 class ScanOptions:
     """The options of the SCAN family. TYPE is only valid in SCAN. `names_only_word` is NOVALUES or NOSCORES."""
 
@@ -79,10 +82,11 @@ class ScanOptions:
             else:
                 raise CommandError(errors.SYNTAX)
             position += 2
+        self.matches_all: bool = self.pattern == b"*"
 
     def matches(self, text: bytes) -> bool:
         """Return whether a key or an element matches the pattern."""
-        return self.pattern == b"*" or glob_match(self.pattern, text)
+        return self.matches_all or glob_match(self.pattern, text)
 
 
 def parse_cursor(text: bytes) -> int:
@@ -100,32 +104,55 @@ def parse_cursor(text: bytes) -> int:
     return _CURSOR_MAX + 1 - number if found.group(1) == b"-" and number != 0 else number
 
 
-def scan_buckets(buckets: Buckets, cursor: int, options: ScanOptions, found: list[bytes]) -> int:
+def scan_buckets(
+    buckets: Buckets, cursor: int, options: ScanOptions, found: list[bytes], with_values: bool = False
+) -> int:
     """Append about COUNT elements to `found`, whether they match or not. Return the next cursor."""
-    cursor = buckets.scan(cursor, found)
-    while cursor != 0 and len(found) < options.count:
+    wanted = 2 * options.count if with_values else options.count
+    cursor = buckets.scan(cursor, found, with_values)
+    while cursor != 0 and len(found) < wanted:
         PROGRESS.step()
-        cursor = buckets.scan(cursor, found)
+        cursor = buckets.scan(cursor, found, with_values)
     return cursor
 
 
 def reply_scan(client: Client, cursor: int, found: list[bytes]) -> None:
     """Append the reply of the SCAN family: the next cursor, and the elements found."""
     client.reply.array(2)
-    client.reply.bulk(b"%d" % cursor)
+    client.reply.bulk_integer(cursor)
     client.reply.bulk_array(found)
 
 
+def begin_whole_scan(client: Client, count: int) -> None:
+    """Begin the reply for a packed collection. The caller appends its `count` elements."""
+    client.reply.array(2)
+    client.reply.bulk(b"0")
+    client.reply.array(count)
+
+
 def scan(server: Server, client: Client, arguments: list[bytes]) -> None:
-    """SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]."""
+    """SCAN cursor [MATCH pattern] [COUNT count] [TYPE type].
+
+    As in Redis, TYPE counts a hit or a miss for each key that matches the pattern.
+    """
     cursor = parse_cursor(arguments[1])
     options = ScanOptions(arguments, 2, allows_type=True)
     database = client.database
-    seen: list[bytes] = []
-    cursor = scan_keys(database.table, cursor, options.count, seen, options.pattern)
-    found = [key for key in with_progress(seen) if _matches_key(database, key, options)]
+    search = KeySearch(database.table, options.pattern, server.keyspace.expired_before_ms(), options.type)
+    cursor = search.read_some(cursor, options.count)
+    # On a primary, the look-up deletes an expired key.
+    for key in search.expired:
+        PROGRESS.step()
+        if options.type is None:
+            database.find_without_touch(key)
+        else:
+            database.read_without_touch(key)
+    if options.type is not None:
+        server.keyspace.hits += len(search.found) + search.of_other_types
     _end_search(server)
-    reply_scan(client, cursor, found)
+    client.reply.array(2)
+    client.reply.bulk_integer(cursor)
+    search.write_found(client.reply)
 
 
 def _end_search(server: Server) -> None:
@@ -137,18 +164,9 @@ def _end_search(server: Server) -> None:
         propagate_expired(server)
 
 
-def _matches_key(database: Database, key: bytes, options: ScanOptions) -> bool:
-    if not options.matches(key):
-        return False
-    if options.type is None:
-        return database.find_without_touch(key) is not None
-    value = database.read_without_touch(key)
-    return value is not None and type_name(value) == options.type
-
-
 def randomkey(server: Server, client: Client, arguments: list[bytes]) -> None:
     """RANDOMKEY."""
-    key = _random_key(client.database, Random(server.random.getrandbits(60)))
+    key = _random_key(client.database, server.draws())
     _end_search(server)
     if key is None:
         client.reply.null()

@@ -30,8 +30,7 @@ def spop(server: Server, client: Client, arguments: list[bytes]) -> None:
     if members is None:
         client.reply.null()
         return
-    member = members.random_member(server.random)
-    members.remove(member)
+    member = members.pop_random(server.draws())
     client.reply.bulk(member)
     notify(server, SET, b"spop", key, client.database)
     finish_removal(server, client.database, key, members.is_empty(), 1)
@@ -70,16 +69,12 @@ def _pop_all(client: Client, key: bytes, members: Set) -> list[bytes]:
 def _pop_part(server: Server, client: Client, key: bytes, members: Set, count: int) -> list[bytes]:
     """Remove and return `count` random members, fewer than the set has."""
     staying = len(members) - count
-    popped: list[bytes]
     if staying * _STAYING_RATIO > count:
-        popped = members.random_members(count, server.random)
-        for member in popped:
-            PROGRESS.step()
-            members.remove(member)
+        popped = members.pop_some(count, server.draws())
         client.database.modified(key, count)
         return popped
     # As in Redis, the new set may be an intset although the old one was not.
-    rest = from_members(members.random_members(staying, server.random), server.encoding_limits.set_max_intset_entries)
+    rest = from_members(members.random_members(staying, server.draws()), server.encoding_limits.set_max_intset_entries)
     popped = [member for member in with_progress(members.members()) if not rest.has(member)]
     client.database.replace(key, rest)
     client.database.keyspace.dirty += count - 1
@@ -96,16 +91,16 @@ def srandmember(server: Server, client: Client, arguments: list[bytes]) -> None:
         if members is None:
             client.reply.null()
         else:
-            client.reply.bulk(members.random_member(server.random))
+            client.reply.bulk(members.random_member(server.draws()))
     elif members is None:
         client.reply.array(0)
     elif count < 0:
         client.reply.array(-count)
         for _ in range(-count):
             PROGRESS.step()
-            client.reply.bulk(members.random_member(server.random))
+            client.reply.bulk(members.random_member(server.draws()))
     else:
-        client.reply.bulk_array(members.random_members(count, server.random))
+        client.reply.bulk_array(members.random_members(count, server.draws()))
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

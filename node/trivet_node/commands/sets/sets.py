@@ -7,7 +7,7 @@ from mypy_extensions import i64
 from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.key_changes import finish_change, finish_removal
-from trivet_node.commands.keys.scan import ScanOptions, parse_cursor, reply_scan, scan_buckets
+from trivet_node.commands.keys.scan import ScanOptions, begin_whole_scan, parse_cursor, reply_scan, scan_buckets
 from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import SET, notify
 from trivet_node.server.state import Server
@@ -128,7 +128,9 @@ def smismember(server: Server, client: Client, arguments: list[bytes]) -> None:
 def smembers(server: Server, client: Client, arguments: list[bytes]) -> None:
     """SMEMBERS key."""
     members = read_set(client.database, arguments[1])
-    reply_members(client, [] if members is None else members.members())
+    client.reply.set(0 if members is None else len(members))
+    if members is not None:
+        members.write_members(client.reply)
 
 
 def sscan(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -139,13 +141,15 @@ def sscan(server: Server, client: Client, arguments: list[bytes]) -> None:
         reply_scan(client, 0, [])
         return
     options = ScanOptions(arguments, 3)
-    scanned: list[bytes] = []
-    if members.buckets is not None:
-        cursor = scan_buckets(members.buckets, cursor, options, scanned)
+    if not options.matches_all:
+        scanned = members.members() if members.buckets is None else []
+        cursor = 0 if members.buckets is None else scan_buckets(members.buckets, cursor, options, scanned)
+        reply_scan(client, cursor, [member for member in with_progress(scanned) if options.matches(member)])
+    elif members.buckets is not None:
+        members.buckets.write_scan(cursor, options.count, client.reply, False)
     else:
-        cursor = 0
-        scanned = members.members()
-    reply_scan(client, cursor, [member for member in with_progress(scanned) if options.matches(member)])
+        begin_whole_scan(client, len(members))
+        members.write_members(client.reply)
 
 
 COMMANDS: Final[tuple[Command, ...]] = (

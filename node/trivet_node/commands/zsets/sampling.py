@@ -1,7 +1,8 @@
 """ZRANDMEMBER. (Redis: group "sorted-set"; t_zset.c.)"""
 
-from random import Random
 from typing import Final
+
+from librt.random import Random
 
 from trivet_node.clients.client import Client
 from trivet_node.command import READONLY, Command, CommandError, KeySpec
@@ -26,7 +27,7 @@ def zrandmember(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.null()
         return
     members: list[bytes] = []
-    _collect_ranks(zset, [server.random.randrange(len(zset))], members, [])
+    _collect_ranks(zset, [server.draws().randrange(len(zset))], members, [])
     client.reply.bulk(members[0])
 
 
@@ -41,7 +42,7 @@ def _reply_some(server: Server, client: Client, arguments: list[bytes]) -> None:
     members: list[bytes] = []
     scores: list[float] = []
     if zset is not None:
-        _collect_ranks(zset, _random_ranks(server.random, len(zset), count), members, scores)
+        _collect_ranks(zset, _random_ranks(server.draws(), len(zset), count), members, scores)
     if with_scores:
         reply_pairs(client.reply, members, scores)
     else:

@@ -129,7 +129,7 @@ def enforce_table_limit(server: Server, added: i64 = 0) -> None:
     left: i64 = _REMOVED_MAX + added
     while largest != 0 and table.key_count() > largest and left > 0:
         # No client has changed the key, so NOLOOP does not apply.
-        _invalidate_copies(server, table.random_key(server.random), None)
+        _invalidate_copies(server, table.random_key(server.draws()), None)
         left -= 1
 
 

@@ -236,3 +236,9 @@ def test_keys_that_a_search_finds_expired_are_deleted_one_by_one(request_: str, 
     node.first.run_all(f"MULTI\r\n{request_}\r\nEXEC" if is_in_transaction else request_)
     names = [command[0] for command in node.take_stream()[1:]]
     assert names == ([b"MULTI", b"DEL", b"DEL", b"EXEC"] if is_in_transaction else [b"DEL", b"DEL"])
+
+
+def test_a_pattern_does_not_match_the_value_behind_a_key() -> None:
+    node = TestNode()
+    node.run("MSET a bc abd 1")
+    assert node.run("KEYS ab*") == node.run("SCAN 0 MATCH ab*")[1] == [b"abd"]

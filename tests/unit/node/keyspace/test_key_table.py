@@ -12,12 +12,13 @@ from librt.strings import BytesWriter
 from tests.support.amount import scaled
 from trivet_node.cluster.slots import slot_flags
 from trivet_node.keyspace.databases import end_snapshot, new_staging_keyspace, start_snapshot
-from trivet_node.keyspace.entries import new_entry, value_of
+from trivet_node.keyspace.entries import key_of, new_entry, value_of
 from trivet_node.keyspace.expiry import expire_cycle
+from trivet_node.keyspace.key_table import KeyTable
 from trivet_node.keyspace.keyspace import Database, Keyspace
 from trivet_node.keyspace.prefetch import Prefetcher
 from trivet_node.keyspace.sampling import Sampler
-from trivet_node.keyspace.scan import FIRST_CURSOR, scan_keys
+from trivet_node.keyspace.scan import FIRST_CURSOR, KeySearch
 from trivet_node.keyspace.segments import NO_ROW, SEGMENT_KEYS, Segment
 from trivet_node.keyspace.slot_migration import adopt_slots, drop_slots, keys_in_slot
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -64,6 +65,13 @@ def test_no_segment_gets_large() -> None:
     for number in range(0, MANY, 2):
         assert database.delete(b"{tag}%d" % number)
     assert database.size == MANY // 2
+
+
+def scan_keys(table: KeyTable, cursor: int, count: int, found: list[bytes]) -> int:
+    search = KeySearch(table, b"*", 0)
+    cursor = search.read_some(cursor, count)
+    found += map(key_of, search.found)
+    return cursor
 
 
 def scan_all(database: Database, count: int, between: Callable[[], None]) -> list[list[bytes]]:
@@ -180,6 +188,15 @@ def test_a_scan_continues_on_a_node_with_other_segments() -> None:
             break
     assert len(found) == len(set(found))
     assert set(found) >= {b"key:%d" % number for number in range(2000)}
+
+
+@pytest.mark.parametrize("count", [1, 10, 700])
+def test_each_call_of_scan_returns_the_lowest_codes_that_are_left(count: int) -> None:
+    _, database = keyspace_with(b"key:%d", 500)
+    fill(database, b"{tag}%d", range(SEGMENT_KEYS))
+    codes = sorted(database.table.code_of(key) for key, _ in database.table.items())
+    replies = [sorted(map(database.table.code_of, keys)) for keys in scan_all(database, count, lambda: None) if keys]
+    assert replies == [codes[start : start + count] for start in range(0, len(codes), count)]
 
 
 def test_a_cursor_of_an_earlier_release_misses_no_key() -> None:

@@ -4,12 +4,15 @@ import functools
 import random
 
 import pytest
+from librt.random import Random
 
 from tests.support.amount import scaled
+from tests.support.draws import count_draws
 from trivet_node.keyspace.lazyfree import LazyFree
 from trivet_node.keyspace.memory import MemoryUse
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.hashing import hash_of_part, stable_hash
+from trivet_wire.replies import ReplyBuffer
 
 
 def table(count: int) -> Buckets:
@@ -63,7 +66,9 @@ def test_a_table_and_its_copies_behave_like_dicts(seed: int, kind: str) -> None:
             model[key] = value
         else:
             assert buckets.pop(key) == (model.pop(key, None) is not None)
-        assert not model or buckets.random_key(rng) in model
+        assert not model or buckets.random_key(Random(step)) in model
+        if model and step % 50 == 0:
+            del model[buckets.pop_random(Random(step))]
         if step % 500 == 0:
             check(buckets, model)
             check(copy, copied)
@@ -166,18 +171,10 @@ def test_buckets_stay_small_and_disappear_again() -> None:
     assert buckets.bucket_count() == 1
 
 
-class CountingRandom(random.Random):
-    calls = 0
-
-    def random(self) -> float:
-        self.calls += 1
-        return super().random()
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(4)))
 def test_every_key_can_be_drawn_in_a_few_attempts_while_the_table_changes(seed: int) -> None:
-    rng = CountingRandom(seed)
+    rng = random.Random(seed)
     buckets = table(8000)
     # Remove most keys, and add some again.
     for number in range(30_000):
@@ -188,11 +185,11 @@ def test_every_key_can_be_drawn_in_a_few_attempts_while_the_table_changes(seed: 
             buckets.put(key, b"")
     missing = set(buckets.keys())
     draws = 20 * len(missing)
-    rng.calls = 0
+    source = Random(seed)
     for _ in range(draws):
-        missing.discard(buckets.random_key(rng))
+        missing.discard(buckets.random_key(source))
     assert not missing
-    assert rng.calls < 4 * draws
+    assert count_draws(source, seed) < 4 * draws
 
 
 @pytest.mark.sweep(3)
@@ -256,6 +253,23 @@ def test_a_scan_returns_every_key_that_stays(seed: int) -> None:
     assert steady <= set(found)
 
 
+@pytest.mark.parametrize("count", [1, 40, 2**63 - 1])
+def test_a_written_scan_has_the_keys_and_cursors_of_a_collected_one(count: int) -> None:
+    buckets = table(300)
+    for number in range(0, 300, 7):
+        buckets.put(b"key:%d" % number, bytes(300))
+    cursor = 2**64 - 2**32
+    while cursor != 0:
+        written, expected, pairs = ReplyBuffer(), ReplyBuffer(), list[bytes]()
+        buckets.write_scan(cursor, count, written, True)
+        while (cursor := buckets.scan(cursor, pairs, True)) != 0 and len(pairs) < 2 * count:
+            pass
+        expected.array(2)
+        expected.bulk(b"%d" % cursor)
+        expected.bulk_array(pairs)
+        assert written.take() == expected.take()
+
+
 def test_a_scan_of_a_resting_table_returns_each_key_once() -> None:
     buckets = table(1234)
     found: list[bytes] = []
@@ -295,7 +309,7 @@ def test_draws_are_fair() -> None:
     buckets = table(200)
     for number in range(0, 200, 7):
         buckets.put(b"key:%d" % number, bytes(300))
-    rng = random.Random(7)
+    rng = Random(7)
     counts: dict[bytes, int] = {}
     for _ in range(100_000):
         key = buckets.random_key(rng)

@@ -4,21 +4,13 @@ import random
 from collections import Counter
 
 import pytest
+from librt.random import Random
 
+from tests.support.draws import count_draws
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NEVER_MS, NO_EXPIRY, ExpiryTimes
 from trivet_node.values.hashes import Hash, from_pairs
-
-
-class CountingRandom(random.Random):
-    """A random source that counts its calls."""
-
-    calls = 0
-
-    def random(self) -> float:
-        self.calls += 1
-        return super().random()
 
 
 def check(expiry_times: ExpiryTimes, model: dict[bytes, int], now_ms: int) -> None:
@@ -118,7 +110,7 @@ def test_every_field_that_is_not_expired_is_drawn_as_often_as_another(fields: in
     for number, name in enumerate(names):
         hashed.expiry_times.put(name, 1 if number < past else 100)
     visible = names[past:]
-    rng = random.Random(1)
+    rng = Random(1)
     rounds = 60
     draws = Counter(hashed.sample_with_repeats(rounds * len(visible), 50, rng))
     single = Counter(hashed.sample_with_repeats(1, 50, rng)[0] for _ in range(rounds * len(visible)))
@@ -144,11 +136,11 @@ def test_a_few_random_fields_are_found_without_a_full_scan() -> None:
     names = [b"f%d" % number for number in range(5000)]
     hashed = ExpiringHash(from_pairs([word for name in names for word in (name, b"v")], EncodingLimits()))
     hashed.expiry_times.put(names[0], 1)
-    looked_up = CountingRandom(1)
+    looked_up = Random(1)
     assert len(hashed.sample_with_repeats(10, 50, looked_up)) == len(hashed.random_fields(10, 50, looked_up)) == 10
     # The largest bucket decides how often a random place is empty. A draw takes a few attempts, not one for each of
     # 5000 fields.
-    assert 20 <= looked_up.calls < 1000
+    assert 20 <= count_draws(looked_up, 1) < 1000
 
 
 def test_a_field_is_expired_when_the_clock_is() -> None:

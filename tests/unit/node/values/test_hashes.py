@@ -4,10 +4,12 @@ import random
 from collections import Counter
 
 import pytest
+from librt.random import Random
 
 from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.hashes import Hash, from_listpack, from_pairs
+from trivet_wire.replies import ReplyBuffer, encode_command
 
 LIMITS = EncodingLimits()
 
@@ -47,6 +49,23 @@ def test_behaves_like_a_dict(seed: int) -> None:
     assert Hash().values() == []
 
 
+@pytest.mark.parametrize("entries", [0, 1000])
+def test_writes_fields_and_values_of_every_encoding(entries: int) -> None:
+    texts = [b"x" * length for length in (0, 1, 63, 64, 300, 5000, 70_000)]
+    texts += [b"%d" % (sign << bits) for sign in (1, -1) for bits in (0, 7, 12, 15, 23, 31, 62, 63)]
+    pairs = [text for pair in zip(texts, reversed(texts), strict=True) for text in pair]
+    for hashed in (from_pairs(pairs, limits(entries, 100_000)), Hash()):
+        for with_fields, with_values, expected in (
+            (True, True, hashed.pairs()),
+            (True, False, hashed.fields()),
+            (False, True, hashed.values()),
+        ):
+            reply = ReplyBuffer()
+            reply.array(len(expected))
+            hashed.write(reply, with_fields, with_values)
+            assert reply.take() == encode_command(expected)
+
+
 def test_a_listpack_keeps_fields_in_the_order_of_their_arrival() -> None:
     hashed = from_pairs([b"b", b"1", b"a", b"2", b"b", b"3"], LIMITS)
     assert hashed.pairs() == [b"b", b"3", b"a", b"2"]
@@ -76,7 +95,7 @@ def test_becomes_a_table_beyond_the_limits_and_stays_one() -> None:
 @pytest.mark.parametrize("count", [5, 2000])
 def test_every_field_is_drawn_as_often_as_another(count: int) -> None:
     hashed = filled(count)
-    rng = random.Random(1)
+    rng = Random(1)
     draws = Counter(hashed.random_field(rng) for _ in range(count * 40))
     assert set(draws) == set(hashed.fields())
     # Chi-squared with count - 1 degrees of freedom: its mean plus five standard deviations.

@@ -4,10 +4,12 @@ import random
 from collections import Counter
 
 import pytest
+from librt.random import Random
 
 from tests.support.amount import scaled
 from trivet_node.values import intset
 from trivet_node.values.sets import Set, from_intset, from_members
+from trivet_wire.replies import ReplyBuffer, encode_command
 
 LIMIT = 512
 
@@ -66,7 +68,7 @@ def test_small_sets_are_packed_with_any_members() -> None:
 @pytest.mark.parametrize(("count", "form"), [(7, b"%d"), (7, b"m%d"), (2000, b"%d")])
 def test_every_member_is_drawn_as_often_as_another(count: int, form: bytes) -> None:
     made = filled(count, form)
-    rng = random.Random(1)
+    rng = Random(1)
     draws = Counter(made.random_member(rng) for _ in range(count * 40))
     assert set(draws) == set(made.members())
     # Chi-squared with count - 1 degrees of freedom: its mean plus five standard deviations.
@@ -75,6 +77,32 @@ def test_every_member_is_drawn_as_often_as_another(count: int, form: bytes) -> N
         drawn = made.random_members(wanted, rng)
         assert len(drawn) == len(set(drawn)) == min(wanted, count)
         assert set(drawn) <= set(made.members())
+
+
+ENCODINGS = [(7, b"%d"), (7, b"-%d0000000000"), (7, b"m%d"), (7, b"%0100d"), (99, b"m%d"), (30, b"%0300d")]
+
+
+@pytest.mark.parametrize(("count", "form"), ENCODINGS)
+def test_writes_its_members_and_pops_each_once(count: int, form: bytes) -> None:
+    made, reply, rng = filled(count, form), ReplyBuffer(), Random(1)
+    members = made.members()
+    reply.array(count)
+    made.write_members(reply)
+    assert reply.take() == encode_command(members)
+    popped = made.pop_some(4, rng)
+    assert made.members() == [member for member in members if member not in popped] or made.buckets is not None
+    assert sorted(popped + [made.pop_random(rng) for _ in range(count - 4)]) == sorted(members)
+    assert made.is_empty()
+    assert made.memory_bytes() == made.recount_bytes()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("count", "form"), ENCODINGS)
+def test_every_member_is_popped_as_often_as_another(count: int, form: bytes) -> None:
+    made, rng = filled(count, form), Random(1)
+    draws = Counter(made.copy().pop_random(rng) for _ in range(count * 40))
+    assert set(draws) == set(made.members())
+    assert sum((seen - 40) ** 2 / 40 for seen in draws.values()) < count + 5 * (2 * count) ** 0.5
 
 
 def test_a_copy_is_its_own() -> None:
