@@ -13,7 +13,7 @@ All functions are pure: a change returns a new pack. An entry is known by two po
 from typing import Final
 
 from librt.strings import BytesWriter
-from mypy_extensions import i64
+from mypy_extensions import i64, u8
 
 from trivet_node.values.hashing import hash_of_part
 from trivet_node.values.listpack import has_at
@@ -75,6 +75,13 @@ def added(pack: bytes, hashed: i64, key: bytes, value: bytes) -> bytes:
     """Return the pack with a new entry of at most ENTRY_MAX_BYTES."""
     tag = _BYTES[hashed >> _TAG_SHIFT]
     return b"%b%b%b%b%b%b" % (tag, _BYTES[len(key)], _BYTES[len(key) + len(value)], pack, key, value)
+
+
+def write_head(out: BytesWriter, hashed: i64, key_length: i64, value_length: i64) -> None:
+    """Append the head of an entry, for a caller that writes a whole pack."""
+    out.append(u8(hashed >> _TAG_SHIFT))
+    out.append(u8(key_length))
+    out.append(u8(key_length + value_length))
 
 
 def replaced(pack: bytes, at: i64, start: i64, value: bytes) -> bytes:

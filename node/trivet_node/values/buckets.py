@@ -245,6 +245,23 @@ class Buckets:
         self.size = len(keys) - len(others)
         return others
 
+    def make_buckets(self, keys: i64, packed_bytes: i64) -> None:
+        """Give an empty table the buckets for that many keys, with packs of that total length."""
+        self._reset_buckets((_KEY_WEIGHT * keys + packed_bytes) // _SPLIT_WEIGHT + 1)
+
+    def index_of(self, hashed: i64) -> i64:
+        """Return the index of the bucket for a stable_hash()."""
+        return self._index(hashed)
+
+    def fill_bucket(self, index: i64, pack: bytes, packed_keys: i64, spill: dict[bytes, object]) -> None:
+        """Store both parts of a bucket that make_buckets() has made. Call trim() when all are stored."""
+        self._store(index, pack)
+        if spill:
+            self._set_spill(index, spill)
+            self._bytes += _spill_bytes(spill)
+        self._set_length(index, packed_keys + len(spill))
+        self.size += packed_keys + len(spill)
+
     def reserve(self, more: i64) -> None:
         """Make room for `more` keys like the present ones, if those are few. That is faster than splitting buckets.
 
