@@ -17,6 +17,7 @@ from trivet_node.persistence.value_format import ELEMENTS_PER_COMMAND, ValueForm
 from trivet_node.values import listpack, zset_packs
 from trivet_node.values.doubles import parse_double
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.progress import release
 from trivet_node.values.zsets import SortedSet, from_items, from_listpack
 from trivet_wire.replies import format_double
 
@@ -24,8 +25,6 @@ ZSET: Final = 3
 ZSET_2: Final = 5
 ZSET_ZIPLIST: Final = 12
 ZSET_LISTPACK: Final = 17
-# Number of members written between two checks of is_full().
-_STEP: Final = 512
 _TEXT_NAN: Final = 253
 _TEXT_INFINITY: Final = 254
 _TEXT_MINUS_INFINITY: Final = 255
@@ -48,17 +47,16 @@ class SortedSetFormat(ValueFormat[SortedSet]):
         if part == 0:
             sink.length(order.size)
         left = order.size - part
+        binary = BytesWriter()
         while left > 0:
-            start = max(left - _STEP, 0)
-            members: list[bytes] = []
-            scores: list[float] = []
-            order.collect(start, left, members, scores)
-            index: i64 = len(members)
-            while index > 0:
-                index -= 1
-                sink.string(members[index])
-                sink.raw(_binary(scores[index]))
-            left = start
+            block, position = order.block_at(left - 1)
+            left -= position + 1
+            while position >= 0:
+                sink.string(block.member(position))
+                binary.truncate(0)
+                write_f64_le(binary, block.scores[position])
+                sink.raw(binary.getvalue())
+                position -= 1
             if sink.is_full():
                 return order.size - left
         return DONE
@@ -91,6 +89,7 @@ def _read_zset(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> Sort
     scores = created.scores
     if not (zset_packs.is_valid(created.pack) if scores is None else scores.size == len(items)):
         raise source.error("a sorted set has a member twice")
+    release(items)
     return created
 
 
@@ -134,9 +133,3 @@ def _text_score(source: RdbSource) -> float:
     if number is None:
         raise source.error("a score is not a number")
     return number
-
-
-def _binary(score: float) -> bytes:
-    out = BytesWriter()
-    write_f64_le(out, score)
-    return out.getvalue()

@@ -13,7 +13,8 @@
     lists.py long_lists.py list_nodes.py
     hashes.py expiring_hash.py expiry_times.py
     sets.py intset.py
-    zsets.py zset_packs.py ranked.py lex_range.py partial_sort.py geohash.py geo_area.py
+    zsets.py zset_packs.py ranked.py ranked_blocks.py score_table.py zset_algebra.py lex_range.py
+    partial_sort.py geohash.py geo_area.py
     streams.py stream_*.py id_map.py
     json/                                   JSON documents and their paths
 

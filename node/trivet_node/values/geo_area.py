@@ -15,7 +15,7 @@ from trivet_node.values import geohash
 from trivet_node.values.geohash import EARTH_RADIUS_M, LATITUDE_MAX, LONGITUDE_MAX, RADIANS, STEP_MAX, Bounds
 from trivet_node.values.partial_sort import PartialSort
 from trivet_node.values.progress import PROGRESS, sort_in_runs, with_progress
-from trivet_node.values.ranked import Block
+from trivet_node.values.ranked_blocks import Block
 from trivet_node.values.zsets import SortedSet
 
 OUTSIDE: Final = -1.0
@@ -193,7 +193,7 @@ def search(members: SortedSet, area: Area, limit: int) -> list[Found]:
         stop = members.rank_of_score(high, False) if whole is None else whole.position(high, b"")
         while start < stop:
             block, position = members.block_at(start) if whole is None else (whole, start)
-            end = min(position + stop - start, len(block.members))
+            end = min(position + stop - start, len(block.scores))
             _append_members(block, position, end, area, found)
             PROGRESS.step_items(end - position)
             if limit != 0 and len(found) >= limit:
@@ -230,7 +230,7 @@ def _append_members(block: Block, position: i64, end: i64, area: Area, found: li
             longitude, latitude = geohash.middle(column, row)
             distance_m = area.distance_m(longitude, latitude)
             if distance_m != OUTSIDE:
-                found.append(Found(block.members[position], score, longitude, latitude, distance_m))
+                found.append(Found(block.member(position), score, longitude, latitude, distance_m))
         position += 1
 
 

@@ -1,8 +1,8 @@
 """Ranked pairs of score and member, for large sorted sets.
 
-The pairs are in blocks of at most BLOCK_MAX. A binary search over the first scores of the blocks finds the block, and
-a second search finds the pair in it. Members are compared only if scores are equal. Scores are packed doubles, because
-most of the time goes to cache misses.
+The pairs are in blocks of at most BLOCK_MAX (ranked_blocks.py). A binary search over the first scores of the blocks
+finds the block, and a second search finds the pair in it. Members are compared only if scores are equal. Scores are
+packed doubles, because most of the time goes to cache misses.
 
 A Fenwick tree contains the number of pairs in the blocks. It gives the number of pairs before a block, and the block of
 a rank, in logarithmic time. When a block was split or deleted, the next request for a rank builds the tree again, from
@@ -15,138 +15,21 @@ b"")` is the number of pairs with a lower score, and `rank(score, member + b"\\0
 
 from typing import Final, final
 
-from librt.vecs import append, extend, pop, vec
+from librt.vecs import append, extend, vec
 from mypy_extensions import i64, mypyc_attr
 
-from trivet_node.values.allocation import bytes_object_size
 from trivet_node.values.progress import PROGRESS
+from trivet_node.values.ranked_blocks import PACKED_MAX_BYTES, Block, block_of
+from trivet_wire.build import IS_COMPILED
+from trivet_wire.replies import RESP2, ReplyBuffer
 
 BLOCK_MAX: Final = 128
-# The table of scores has its own packed copy of a member up to this length. It shares and counts a longer one.
-COPIED_MAX_BYTES: Final = 64
-# A block with fewer pairs is merged with its neighbor if both fit into one.
-_BLOCK_MIN: Final = 16
+# A block with fewer pairs is merged with its neighbor if they have at most _FILL_SIZE together. With a higher limit,
+# the next insertion could split them again.
+_BLOCK_MIN: Final = 48
 _FILL_SIZE: Final = 96
-# A search in a block first looks at scores that are this far apart: one in each line of the processor's cache.
-_STRIDE: Final = 8
-# The memory of the structure without blocks, and of a block without pairs.
+# The memory of the structure without blocks.
 _RANKED_BYTES: Final = 320
-_BLOCK_BYTES: Final = 200
-# A score and a reference, with the spare room that their sequences have on average.
-_PAIR_BYTES: Final = 20
-
-
-@final
-@mypyc_attr(acyclic=True)
-class Block:
-    """Neighboring pairs in order, as two parallel sequences. Only the structure with the same `owner` may change it."""
-
-    def __init__(self, scores: vec[float], members: list[bytes], owner: object = None) -> None:
-        self.scores: vec[float] = scores
-        self.members: list[bytes] = members
-        self.owner: object = owner
-
-    def position(self, score: float, member: bytes) -> i64:
-        """Return the number of pairs in the block before this one."""
-        scores = self.scores
-        length: i64 = len(scores)
-        lower: i64 = 0
-        upper: i64 = _STRIDE
-        # The processor loads these scores in parallel. A binary search would wait for one cache miss after the other.
-        at: i64 = _STRIDE - 1
-        while at < length:
-            other = scores[at]
-            lower += _STRIDE * i64(other < score)
-            upper += _STRIDE * i64(other <= score)
-            at += _STRIDE
-        upper = min(upper - 1, length)
-        while lower < upper:
-            middle = (lower + upper) >> 1
-            other = scores[middle]
-            if other < score or (other == score and self.members[middle] < member):
-                lower = middle + 1
-            else:
-                upper = middle
-        return lower
-
-    def load(self) -> i64:
-        """Make the processor load the block, which must not be empty. The result means nothing."""
-        scores = self.scores
-        last: i64 = len(scores) - 1
-        return len(self.members) + i64(scores[last >> 2] < scores[last >> 1]) + i64(scores[last - (last >> 2)] < 0.0)
-
-    def insert(self, position: i64, score: float, member: bytes) -> None:
-        """Insert a pair at its position."""
-        self.scores = _with_inserted(self.scores, position, score)
-        self.members.insert(position, member)
-
-    def pop(self, position: i64) -> bytes:
-        """Remove one pair. Return its member."""
-        self.scores, _ = pop(self.scores, position)
-        return self.members.pop(position)
-
-    def remove(self, start: i64, stop: i64) -> list[bytes]:
-        """Remove the pairs from `start` to before `stop`. Return their members."""
-        members = self.members
-        removed = members[start:stop]
-        del members[start:stop]
-        self.scores = _with_removed(self.scores, start, stop)
-        return removed
-
-    def split(self, position: i64) -> "Block":
-        """Remove the pairs from `position` on and return them as a new block."""
-        upper = Block(self.scores[position:], self.members[position:], self.owner)
-        self.scores = self.scores[:position]
-        # A list that is shortened would keep its room.
-        self.members = self.members[:position]
-        return upper
-
-    def merge(self, other: "Block") -> None:
-        """Append the pairs of the next block."""
-        scores = self.scores
-        for score in other.scores:
-            scores = append(scores, score)
-        self.scores = scores
-        self.members.extend(other.members)
-
-    def copy(self, owner: object) -> "Block":
-        return Block(self.scores[:], self.members.copy(), owner)
-
-
-def _member_bytes(member: bytes) -> i64:
-    return bytes_object_size(member) if len(member) <= COPIED_MAX_BYTES else 0
-
-
-def _members_bytes(members: list[bytes]) -> i64:
-    total: i64 = 0
-    for member in members:
-        total += _member_bytes(member)
-    return total
-
-
-def _with_inserted(numbers: vec[float], position: i64, number: float) -> vec[float]:
-    """Return `numbers` with one more. The caller must not use the old object again."""
-    numbers = append(numbers, number)
-    index: i64 = len(numbers) - 1
-    while index > position:
-        numbers[index] = numbers[index - 1]
-        index -= 1
-    numbers[position] = number
-    return numbers
-
-
-def _with_removed(numbers: vec[float], start: i64, stop: i64) -> vec[float]:
-    """Return `numbers` without those from `start` to before `stop`. The caller must not use the old object again."""
-    length: i64 = len(numbers)
-    left = stop - start
-    index = stop
-    while index < length:
-        numbers[index - left] = numbers[index]
-        index += 1
-    while left > 0:
-        numbers, _ = pop(numbers)
-        left -= 1
-    return numbers
 
 
 @final
@@ -156,10 +39,10 @@ class Ranked:
 
     def __init__(self) -> None:
         self.size: i64 = 0
-        self._member_bytes: i64 = 0
         self._owner: object = object()
         # There is at least one block. Only a single block can be empty. The first score of the first block is not used.
-        self.blocks: list[Block] = [Block(vec[float](), [], self._owner)]
+        self.blocks: list[Block] = [Block(0, self._owner)]
+        self._block_bytes: i64 = self.blocks[0].size_bytes
         self._first_scores: vec[float] = vec[float]([0.0])
         self._lengths: vec[i64] = vec[i64]([0])
         self._sums: vec[i64] = vec[i64]()
@@ -168,19 +51,18 @@ class Ranked:
         self._loaded: i64 = 0
 
     def memory_bytes(self) -> i64:
-        """Return the memory in constant time, without the members that the table of scores counts."""
-        return _RANKED_BYTES + _BLOCK_BYTES * len(self.blocks) + _PAIR_BYTES * self.size + self._member_bytes
+        """Return the memory in constant time, without the long members, which the table of scores counts."""
+        return _RANKED_BYTES + self._block_bytes
 
     def recount_bytes(self) -> i64:
         """Return what memory_bytes() must be, by visiting every block."""
         total: i64 = _RANKED_BYTES
         for block in self.blocks:
-            total += _BLOCK_BYTES + _PAIR_BYTES * len(block.members) + _members_bytes(block.members)
+            total += block.count_bytes()
         return total
 
     def insert(self, score: float, member: bytes) -> None:
         """Insert a new pair."""
-        self._member_bytes += _member_bytes(member)
         self._insert_into(self._find_block(score, member), score, member)
 
     def move(self, member: bytes, old_score: float, score: float) -> None:
@@ -189,73 +71,73 @@ class Ranked:
         count: i64 = len(blocks)
         source = self._find_block(old_score, member)
         target = self._find_block(score, member)
+        if source == target:
+            block = self._own_block(source)
+            block.move(member, old_score, score)
+            self._first_scores[source] = block.scores[0]
+            return
+        block = blocks[source]
         # Wait for the memory of both blocks at the same time.
-        self._loaded = blocks[source].load() + blocks[target].load()
-        # The table of scores may share the stored object.
-        member = self._remove_from(source, old_score, member)
+        self._loaded = block.load() + blocks[target].load()
+        position = block.position(old_score, member, True)
+        if len(member) > PACKED_MAX_BYTES:
+            # Keep the object that the table of scores shares.
+            member = block.member(position)
+        self._remove_at(source, position)
         self._insert_into(target if len(blocks) == count else self._find_block(score, member), score, member)
 
     def _insert_into(self, index: i64, score: float, member: bytes) -> None:
         block = self._own_block(index)
-        position = block.position(score, member)
-        block.insert(position, score, member)
-        self.size += 1
-        if position == 0:
+        size_bytes = block.size_bytes
+        if block.insert(score, member) == 0:
             self._first_scores[index] = score
+        self._block_bytes += block.size_bytes - size_bytes
+        self.size += 1
         self._add(index, 1)
-        if len(block.members) > BLOCK_MAX:
+        if len(block.scores) > BLOCK_MAX:
             self._split_block(index)
 
     def extend(self, pairs: list[tuple[bytes, float]]) -> None:
         """Add members with their scores, in order, to an empty structure."""
         length: i64 = len(pairs)
+        if length != 0:
+            self._delete_blocks(0, 1)
         start: i64 = 0
         while start < length:
-            PROGRESS.step()
-            part = pairs[start : start + _FILL_SIZE]
-            if start == 0:
-                self.blocks.clear()
-                self._first_scores = vec[float]()
-                self._lengths = vec[i64]()
-            scores = vec[float]([score for _, score in part])
-            self.blocks.append(Block(scores, [member for member, _ in part], self._owner))
-            self._member_bytes += _members_bytes(self.blocks[-1].members)
-            self._first_scores = append(self._first_scores, part[0][1])
-            self._lengths = append(self._lengths, len(part))
-            start += _FILL_SIZE
+            PROGRESS.step_items(_FILL_SIZE)
+            stop = min(start + _FILL_SIZE, length)
+            block = block_of(pairs, start, stop, self._owner)
+            self.blocks.append(block)
+            self._block_bytes += block.size_bytes
+            self._first_scores = append(self._first_scores, block.scores[0])
+            self._lengths = append(self._lengths, stop - start)
+            start = stop
         self.size = length
-        self._sums_are_valid = False
 
     def remove(self, score: float, member: bytes) -> None:
         """Remove an existing pair."""
-        self._member_bytes -= _member_bytes(member)
-        self._remove_from(self._find_block(score, member), score, member)
+        index = self._find_block(score, member)
+        self._remove_at(index, self.blocks[index].position(score, member, True))
 
     def pop_end(self, from_highest: bool) -> tuple[bytes, float]:
         """Remove the first or the last pair, which must exist. Return its member and score."""
         index: i64 = len(self.blocks) - 1 if from_highest else 0
-        scores = self.blocks[index].scores
-        position: i64 = len(scores) - 1 if from_highest else 0
-        score = scores[position]
-        member = self._remove_at(index, position)
-        self._member_bytes -= _member_bytes(member)
-        return member, score
+        block = self.blocks[index]
+        position: i64 = len(block.scores) - 1 if from_highest else 0
+        pair = block.member(position), block.scores[position]
+        self._remove_at(index, position)
+        return pair
 
-    def _remove_from(self, index: i64, score: float, member: bytes) -> bytes:
-        return self._remove_at(index, self.blocks[index].position(score, member))
-
-    def _remove_at(self, index: i64, position: i64) -> bytes:
-        """Remove a pair from its block. Return the stored member object."""
-        kept = self._own_block(index).pop(position)
+    def _remove_at(self, index: i64, position: i64) -> None:
+        self._own_block(index).remove(position, position + 1)
         self.size -= 1
         self._add(index, -1)
         self._repair_block(index)
-        return kept
 
-    def rank(self, score: float, member: bytes) -> i64:
-        """Return the number of pairs before this one, which need not exist."""
+    def rank(self, score: float, member: bytes, exists: bool = False) -> i64:
+        """Return the number of pairs before this one. That is faster if the caller knows that the pair `exists`."""
         index = self._find_block(score, member)
-        return self._count_before(index) + self.blocks[index].position(score, member)
+        return self._count_before(index) + self.blocks[index].position(score, member, exists)
 
     def lowest_score(self) -> float:
         """Return the lowest score. The structure must not be empty."""
@@ -268,18 +150,32 @@ class Ranked:
         index, position = self._locate(start)
         left = stop - start
         while left > 0:
-            PROGRESS.step()
             block = self.blocks[index]
-            end = min(position + left, len(block.members))
-            members.extend(block.members[position:end])
+            end = min(position + left, len(block.scores))
+            block.collect(position, end, members, scores)
+            PROGRESS.step_items(end - position)
             left -= end - position
-            if scores is not None:
-                packed = block.scores
-                while position < end:
-                    scores.append(packed[position])
-                    position += 1
             index += 1
             position = 0
+
+    def reply(self, reply: ReplyBuffer, start: i64, stop: i64, from_highest: bool, with_scores: bool) -> None:
+        """Append an array of the members with ranks from `start` to before `stop`, without an object for each.
+
+        With scores, the array is flat in RESP2, and consists of pairs in RESP3.
+        """
+        if not IS_COMPILED and not with_scores:
+            members: list[bytes] = []
+            self.collect(start, stop, members, None)
+            reply.bulk_array(members[::-1] if from_highest else members)
+            return
+        left = max(stop - start, 0)
+        reply.array(left * 2 if with_scores and reply.protocol == RESP2 else left)
+        while left > 0:
+            block, position = self.block_at(start + left - 1 if from_highest else stop - left)
+            count = min(left, position + 1 if from_highest else len(block.scores) - position)
+            block.reply(reply, position, count, -1 if from_highest else 1, with_scores)
+            PROGRESS.step_items(count)
+            left -= count
 
     def block_at(self, rank: i64) -> tuple[Block, i64]:
         """Return the block of a rank, which must exist, and the pair's position in it."""
@@ -292,33 +188,30 @@ class Ranked:
         if start >= stop:
             return removed
         first, position = self._locate(start)
-        if stop - start == 1:
-            removed.append(self._remove_at(first, position))
-            self._member_bytes -= _members_bytes(removed)
-            return removed
         index = first
         left = stop - start
         while left > 0:
-            PROGRESS.step()
-            block = self._own_block(index)
-            end = min(position + left, len(block.members))
-            part = block.remove(position, end)
-            self._member_bytes -= _members_bytes(part)
-            removed.extend(part)
+            block = self.blocks[index]
+            length: i64 = len(block.scores)
+            end = min(position + left, length)
+            block.collect(position, end, removed, None)
+            # A block that loses all its pairs is deleted below.
+            if end - position < length:
+                self._own_block(index).remove(position, end)
             self._add(index, position - end)
+            PROGRESS.step_items(end - position)
             left -= end - position
             index += 1
             position = 0
         self.size -= stop - start
-        self._drop_empty(first, index)
-        self._repair_block(min(first, len(self.blocks) - 1))
+        self._repair_range(first, index)
         return removed
 
     def copy(self) -> "Ranked":
         """Return a copy. Each block is copied when one of the two structures changes it."""
         other = Ranked()
         other.size = self.size
-        other._member_bytes = self._member_bytes
+        other._block_bytes = self._block_bytes
         other.blocks = self.blocks[:]
         other._first_scores = self._first_scores[:]
         other._lengths = self._lengths[:]
@@ -341,7 +234,7 @@ class Ranked:
         while lower < upper:
             middle = (lower + upper) >> 1
             first = first_scores[middle]
-            if first < score or (first == score and self.blocks[middle].members[0] <= member):
+            if first < score or (first == score and self.blocks[middle].compare(0, member) <= 0):
                 lower = middle + 1
             else:
                 upper = middle
@@ -350,48 +243,62 @@ class Ranked:
     def _split_block(self, index: i64) -> None:
         """Split a block. If pairs are added in order, the first part remains nearly full."""
         position: i64 = _FILL_SIZE if index == len(self.blocks) - 1 else BLOCK_MAX >> 1
-        upper = self.blocks[index].split(position)
+        block = self.blocks[index]
+        upper = block.part(position, len(block.scores), self._owner)
+        self._replace_block(index, block.part(0, position, self._owner))
         self.blocks.insert(index + 1, upper)
-        self._first_scores = _with_inserted(self._first_scores, index + 1, upper.scores[0])
-        self._lengths = extend(append(self._lengths[:index], position), self._lengths[index:])
-        self._lengths[index + 1] = len(upper.members)
+        self._block_bytes += upper.size_bytes
+        scores, lengths, at = self._first_scores, self._lengths, index + 1
+        self._first_scores = extend(append(scores[:at], upper.scores[0]), scores[at:])
+        self._lengths = extend(append(lengths[:at], len(upper.scores)), lengths[at:])
         self._sums_are_valid = False
 
+    def _replace_block(self, index: i64, block: Block) -> None:
+        """Put a block in the place of another. If their lengths differ, the caller must make the sums invalid."""
+        self._block_bytes += block.size_bytes - self.blocks[index].size_bytes
+        self.blocks[index] = block
+        self._lengths[index] = len(block.scores)
+        if len(block.scores) != 0:
+            self._first_scores[index] = block.scores[0]
+
     def _repair_block(self, index: i64) -> None:
-        """After a removal, update the first score of a block, and merge the block if it is small."""
+        """After a removal, merge a small block, rebuild a wasteful one, and update the first score."""
         block = self.blocks[index]
-        length: i64 = len(block.members)
+        length: i64 = len(block.scores)
         if length != 0:
             self._first_scores[index] = block.scores[0]
-        if length >= _BLOCK_MIN or len(self.blocks) == 1:
-            return
-        left = index - 1 if index > 0 else 0
-        lower = self.blocks[left]
-        upper = self.blocks[left + 1]
-        if len(lower.members) + len(upper.members) <= BLOCK_MAX:
-            lower = self._own_block(left)
-            lower.merge(upper)
-            self._first_scores[left] = lower.scores[0]
-            self._lengths[left] = len(lower.members)
-            self._delete_blocks(left + 1, left + 2)
+        if length < _BLOCK_MIN and len(self.blocks) > 1:
+            left: i64 = index - 1 if index > 0 else 0
+            if length == 0 or self._lengths[left] + self._lengths[left + 1] <= _FILL_SIZE:
+                self._replace_block(left, self.blocks[left].joined(self.blocks[left + 1], self._owner))
+                self._delete_blocks(left + 1, left + 2)
+                return
+        if block.is_wasteful():
+            self._replace_block(index, block.part(0, length, self._owner))
 
-    def _drop_empty(self, first: i64, last: i64) -> None:
-        """Delete the empty blocks from `first` to before `last`."""
-        if last - first == 1 and self.blocks[first].members:
+    def _repair_range(self, first: i64, stop: i64) -> None:
+        """After removals from the blocks from `first` to before `stop`, delete the empty ones, and repair the others.
+
+        Only the two blocks at the ends can have pairs left.
+        """
+        if self.size == 0:
+            self._replace_block(0, Block(0, self._owner))
+            self._delete_blocks(1, stop)
             return
-        if self.blocks[first].members:
-            first += 1
-        if self.blocks[last - 1].members:
-            last -= 1
-            self._first_scores[last] = self.blocks[last].scores[0]
-        if last - first == len(self.blocks):
-            first += 1
-        self._delete_blocks(first, last)
+        keeps_first = self._lengths[first] != 0
+        keeps_last = stop - first > 1 and self._lengths[stop - 1] != 0
+        self._delete_blocks(first + i64(keeps_first), stop - i64(keeps_last))
+        if keeps_last:
+            self._repair_block(first + i64(keeps_first))
+        if keeps_first:
+            self._repair_block(first)
 
     def _delete_blocks(self, first: i64, last: i64) -> None:
         if first < last:
+            for index in range(first, last):
+                self._block_bytes -= self.blocks[index].size_bytes
             del self.blocks[first:last]
-            self._first_scores = _with_removed(self._first_scores, first, last)
+            self._first_scores = extend(self._first_scores[:first], self._first_scores[last:])
             self._lengths = extend(self._lengths[:first], self._lengths[last:])
             self._sums_are_valid = False
 

@@ -6,6 +6,7 @@ All functions are pure. Positions are those of members in the listpack. Ranks co
 
 from typing import Final
 
+from librt.strings import BytesWriter
 from mypy_extensions import i64
 
 from trivet_node.values import listpack
@@ -65,14 +66,36 @@ def collect(pack: bytes, start: i64, stop: i64, members: list[bytes], scores: li
         left -= 1
 
 
-def build(pairs: list[tuple[float, bytes]]) -> bytes:
-    """Return a listpack of ordered pairs."""
-    entries: list[bytes] = []
-    for score, member in pairs:
-        entries.append(listpack.encoded(member))
-        entries.append(score_entry(score))
+def items(pack: bytes) -> list[tuple[bytes, float]]:
+    """Return all members with their scores."""
+    found: list[tuple[bytes, float]] = []
     at: i64 = listpack.FIRST
-    return listpack.splice(listpack.EMPTY, at, at, b"".join(entries), len(entries))
+    while pack[at] != _END:
+        score_position = listpack.after(pack, at)
+        found.append((listpack.text(pack, at), score_at(pack, score_position)))
+        at = listpack.after(pack, score_position)
+    return found
+
+
+def score_positions(pack: bytes) -> dict[bytes, int]:
+    """Return the position of each member's score."""
+    found: dict[bytes, int] = {}
+    at: i64 = listpack.FIRST
+    while pack[at] != _END:
+        score_position = listpack.after(pack, at)
+        found[listpack.text(pack, at)] = score_position
+        at = listpack.after(pack, score_position)
+    return found
+
+
+def build(ordered: list[tuple[bytes, float]]) -> bytes:
+    """Return a listpack of members with their scores, which are in order."""
+    entries = BytesWriter()
+    for member, score in ordered:
+        listpack.write_entry(entries, member)
+        entries.write(score_entry(score))
+    at: i64 = listpack.FIRST
+    return listpack.splice(listpack.EMPTY, at, at, entries.getvalue(), 2 * len(ordered))
 
 
 def is_valid(pack: bytes) -> bool:

@@ -9,8 +9,6 @@ import math
 from operator import itemgetter
 from typing import Final, cast, final
 
-from librt.strings import BytesWriter, read_f64_le, write_f64_le
-from librt.vecs import vec
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import listpack, zset_packs
@@ -21,7 +19,9 @@ from trivet_node.values.doubles import score_at
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.lex_range import LexRange
 from trivet_node.values.progress import PROGRESS, release, sort_in_runs, with_progress
-from trivet_node.values.ranked import COPIED_MAX_BYTES, Block, Ranked
+from trivet_node.values.ranked import Ranked
+from trivet_node.values.ranked_blocks import Block, block_of
+from trivet_node.values.score_table import as_score, as_stored, table_of
 from trivet_node.values.value import NOT_PACKED, PACKED_SORTED_SET, TypeName, Value
 from trivet_wire.replies import format_double
 
@@ -91,6 +91,10 @@ class SortedSet(Value):
             found ^= hash_of_digest(mix_pair(member, format_double(score)))
         return found
 
+    def has(self, member: bytes) -> bool:
+        scores = self.scores
+        return zset_packs.find(self.pack, member) >= 0 if scores is None else scores.has(member)
+
     def score(self, member: bytes) -> float | None:
         """Return the score of a member, or None."""
         scores = self.scores
@@ -98,7 +102,7 @@ class SortedSet(Value):
             at = zset_packs.find(self.pack, member)
             return None if at < 0 else score_at(self.pack, listpack.after(self.pack, at))
         stored = scores.get(member)
-        return None if stored is None else _score_of(stored)
+        return None if stored is None else as_score(stored)
 
     def add(self, member: bytes, score: float, limits: EncodingLimits) -> i64:
         """Set the score of a new or existing member. Return ADDED, UPDATED or UNCHANGED."""
@@ -116,11 +120,11 @@ class SortedSet(Value):
         # 0 and -0 are equal, but their bytes differ. The old one must stay.
         if score == 0.0 and self.score(member) == 0.0:
             return UNCHANGED
-        stored = scores.exchange(member, _stored(member, score))
+        stored = scores.exchange(member, as_stored(member, score))
         if stored is None:
             order.insert(score, member)
             return ADDED
-        known = _score_of(stored)
+        known = as_score(stored)
         if known == score:
             return UNCHANGED
         order.move(member, known, score)
@@ -149,7 +153,7 @@ class SortedSet(Value):
         if stored is None:
             return False
         scores.pop(member)
-        order.remove(_score_of(stored), member)
+        order.remove(as_score(stored), member)
         return True
 
     def pop_end(self, from_highest: bool) -> tuple[bytes, float]:
@@ -184,7 +188,7 @@ class SortedSet(Value):
             at = zset_packs.find(self.pack, member)
             return -1 if at < 0 else zset_packs.rank(self.pack, at)
         stored = scores.get(member)
-        return -1 if stored is None else order.rank(_score_of(stored), member)
+        return -1 if stored is None else order.rank(as_score(stored), member, True)
 
     def rank_of_score(self, score: float, included: bool) -> i64:
         """Return the number of members with a lower score or, if `included`, with a lower or equal one."""
@@ -226,13 +230,13 @@ class SortedSet(Value):
         order = self.order
         if order is not None:
             return order.block_at(rank)
-        members: list[bytes] = []
-        scores: list[float] = []
-        zset_packs.collect(self.pack, 0, len(self), members, scores)
-        return Block(vec[float](scores), members), rank
+        items = zset_packs.items(self.pack)
+        return block_of(items, 0, len(items), None), rank
 
     def items(self) -> list[tuple[bytes, float]]:
         """Return all members with their scores, in order."""
+        if self.order is None:
+            return zset_packs.items(self.pack)
         members: list[bytes] = []
         scores: list[float] = []
         self.collect(0, len(self), members, scores)
@@ -254,29 +258,10 @@ class SortedSet(Value):
 
     def _store_large(self, items: list[tuple[bytes, float]], ordered: list[tuple[bytes, float]]) -> None:
         """Replace the contents by a large set. `ordered` has the same items, but is slower to read from memory."""
-        members = [member for member, _ in with_progress(items)]
-        values = [_stored(member, score) for member, score in with_progress(items)]
-        scores = Buckets()
-        scores.fill(members, values)
-        release(members)
-        release(values)
         order = Ranked()
         order.extend(ordered)
-        self.scores = scores
+        self.scores = table_of(items)
         self.order = order
-
-
-def _stored(member: bytes, score: float) -> object:
-    """Return a score as a value of the table. The table packs bytes with a copy of the member, but never a float."""
-    if len(member) > COPIED_MAX_BYTES:
-        return score
-    out = BytesWriter()
-    write_f64_le(out, score)
-    return out.getvalue()
-
-
-def _score_of(stored: object) -> float:
-    return read_f64_le(stored, 0) if isinstance(stored, bytes) else cast(float, stored)
 
 
 def fits(members: i64, longest: i64, limits: EncodingLimits) -> bool:
@@ -286,7 +271,12 @@ def fits(members: i64, longest: i64, limits: EncodingLimits) -> bool:
 
 def all_fit(items: list[tuple[bytes, float]], limits: EncodingLimits) -> bool:
     """Return whether a set of these members and scores can be a listpack."""
-    return fits(len(items), 0, limits) and fits(0, max([len(member) for member, _ in items], default=0), limits)
+    if not fits(len(items), 0, limits):
+        return False
+    longest: i64 = 0
+    for member, _score in items:
+        longest = max(longest, i64(len(member)))
+    return fits(0, longest, limits)
 
 
 def from_listpack(pack: bytes) -> SortedSet:
@@ -296,10 +286,10 @@ def from_listpack(pack: bytes) -> SortedSet:
 
 def from_items(items: list[tuple[bytes, float]], limits: EncodingLimits) -> SortedSet:
     """Return a set for distinct members with scores, in any order."""
-    PROGRESS.report()
+    PROGRESS.step_items(len(items))
     ordered = in_order(items)
     if all_fit(items, limits):
-        return SortedSet(zset_packs.build([(score, member) for member, score in ordered]))
+        return SortedSet(zset_packs.build(ordered))
     large = SortedSet(b"")
     large._store_large(items, ordered)
     release(ordered)
@@ -308,16 +298,29 @@ def from_items(items: list[tuple[bytes, float]], limits: EncodingLimits) -> Sort
 
 def in_order(items: list[tuple[bytes, float]]) -> list[tuple[bytes, float]]:
     """Return members with scores, sorted by score and then by member. Python compares tuples much more slowly."""
+    if _is_in_order(items):
+        return items[:]
     ordered = sort_in_runs(items, _SCORE)
     start = stop = 0
     previous = 0.0
-    for _, score in with_progress(ordered):
+    for _member, score in ordered:
+        PROGRESS.step()
         if score != previous:
             _sort_ties(ordered, start, stop)
             start, previous = stop, score
         stop += 1
     _sort_ties(ordered, start, stop)
     return ordered
+
+
+def _is_in_order(items: list[tuple[bytes, float]]) -> bool:
+    previous_member, previous = b"", -math.inf
+    for member, score in items:
+        PROGRESS.step()
+        if score < previous or (score == previous and member < previous_member):
+            return False
+        previous_member, previous = member, score
+    return True
 
 
 def _sort_ties(items: list[tuple[bytes, float]], start: int, stop: int) -> None:

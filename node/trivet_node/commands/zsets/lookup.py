@@ -10,7 +10,6 @@ from trivet_node.keyspace.keyspace import Database
 from trivet_node.server.connections.notifications import ZSET
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
-from trivet_node.values.ranked import Ranked
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors
 from trivet_wire.replies import RESP2, ReplyBuffer
@@ -49,26 +48,6 @@ def reply_pairs(reply: ReplyBuffer, members: list[bytes], scores: list[float]) -
         reply.bulk(members[index])
         reply.double(scores[index])
         index += 1
-
-
-def reply_ranked(reply: ReplyBuffer, order: Ranked, start: i64, stop: i64, from_highest: bool) -> None:
-    """Append the pairs with ranks from `start` to before `stop` as reply_pairs() does, straight from their blocks."""
-    left = stop - start
-    is_flat = reply.protocol == RESP2
-    reply.array(left * 2 if is_flat else left)
-    step = 1 - 2 * i64(from_highest)
-    while left > 0:
-        PROGRESS.step()
-        block, position = order.block_at(start + left - 1 if from_highest else stop - left)
-        members = block.members
-        scores = block.scores
-        while left > 0 and 0 <= position < len(scores):
-            if not is_flat:
-                reply.array(2)
-            reply.bulk(members[position])
-            reply.double(scores[position])
-            position += step
-            left -= 1
 
 
 def store_zset(server: Server, database: Database, key: bytes, zset: SortedSet, event: bytes) -> None:

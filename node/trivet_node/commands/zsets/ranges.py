@@ -11,7 +11,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, FAST, READONLY, WRITE, Command, KeySpec
 from trivet_node.commands.arguments import integer
 from trivet_node.commands.key_changes import finish_removal
-from trivet_node.commands.zsets.lookup import find_zset, read_zset, reply_pairs, reply_ranked, store_zset
+from trivet_node.commands.zsets.lookup import find_zset, read_zset, reply_pairs, store_zset
 from trivet_node.commands.zsets.range_arguments import (
     AUTO,
     BY_LEX,
@@ -74,10 +74,11 @@ def _select(client: Client, arguments: list[bytes], source: int, kind: i64, dire
 def _reply_range(client: Client, arguments: list[bytes], kind: i64, direction: i64) -> None:
     selection = _select(client, arguments, 1, kind, direction)
     zset = selection.zset
-    if not selection.options.with_scores:
+    options = selection.options
+    if zset is not None and zset.order is not None:
+        zset.order.reply(client.reply, selection.start, selection.stop, options.from_highest, options.with_scores)
+    elif not options.with_scores:
         client.reply.bulk_array(selection.members(None))
-    elif zset is not None and zset.order is not None:
-        reply_ranked(client.reply, zset.order, selection.start, selection.stop, selection.options.from_highest)
     else:
         scores: list[float] = []
         reply_pairs(client.reply, selection.members(scores), scores)
@@ -107,6 +108,9 @@ def _reply_ranks(client: Client, arguments: list[bytes], from_highest: bool) -> 
     zset = read_zset(client.database, arguments[1])
     if zset is not None:
         start, stop = existing_ranks(first, last, len(zset), from_highest)
+        if zset.order is not None:
+            zset.order.reply(client.reply, start, stop, from_highest, False)
+            return
         zset.collect(start, stop, members, None)
         if from_highest:
             members.reverse()

@@ -5,8 +5,11 @@ import random
 import pytest
 
 from trivet_node.values import listpack, zset_packs
+from trivet_node.values.bucket_packs import ENTRIES_MAX
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.hashing import stable_hash
 from trivet_node.values.lex_range import LexRange
+from trivet_node.values.score_table import as_score, table_of
 from trivet_node.values.zsets import ADDED, UNCHANGED, UPDATED, SortedSet, from_items, from_listpack
 
 
@@ -125,3 +128,25 @@ def test_a_new_set_orders_equal_scores_by_member() -> None:
     scores = [*[0.0, -0.0] * 600, *[-1.0] * 5, 2.0, 3.0, 3.0]
     items = [(b"%d" % (number * 7919 % 10_000), score) for number, score in enumerate(scores)]
     assert repr(from_items(items, limits_of(2)).items()) == repr(sorted(items, key=lambda item: item[::-1]))
+
+
+@pytest.mark.parametrize("count", [1, 700])
+def test_a_table_filled_at_once_is_like_any_other(count: int) -> None:
+    model = {b"%d" % number * (1, 1, 25)[number % 3]: number / 8 for number in range(count)} | {b"": -0.0}
+    items = list(model.items())
+    table = table_of(items + items[::7])
+    assert table.size == sum(table.bucket_lengths()) == len(model)
+    assert table.memory_bytes() == table.recount_bytes()
+    assert {member: as_score(table.get(member)) for member in table.keys()} == model  # noqa: SIM118 (no dict)
+    assert all(table.pop(member) for member in model)
+    assert table.size == 0
+    assert table.memory_bytes() == table.recount_bytes()
+
+
+def test_members_of_one_bucket_may_exceed_its_pack() -> None:
+    members = [member for member in map(b"%d".__mod__, range(1500)) if stable_hash(member) & 15 == 0]
+    assert len(members) > ENTRIES_MAX
+    table = table_of([(member, float(member)) for member in members])
+    assert max(table.bucket_lengths()) == table.size == len(members)
+    assert [as_score(table.get(member)) for member in members] == [float(member) for member in members]
+    assert table.memory_bytes() == table.recount_bytes()
