@@ -26,6 +26,8 @@ PACKED_MAX_BYTES: Final = 64
 # The lowest bits of a place are the length, and the others the start.
 _LENGTH_BITS: Final = 8
 _LENGTH_MASK: Final = 255
+# The highest start that a place can hold. Only the block for a whole listpack can have a longer text.
+_START_MAX: Final = 0x7FFFFF
 # A vec would double its capacity. Those of a block grow by this many pairs.
 _CAPACITY_STEP: Final = 16
 # A block is wasteful if it has lost an eighth of its length and this many pairs.
@@ -292,7 +294,7 @@ def block_of(items: list[tuple[bytes, float]], start: i64, stop: i64, owner: obj
     text = BytesWriter()
     for index in range(start, stop):
         member, score = items[index]
-        if len(member) > PACKED_MAX_BYTES:
+        if len(member) > PACKED_MAX_BYTES or len(text) > _START_MAX:
             place = block._add_long(member)
         else:
             place = _place(len(text), len(member))
