@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, final
 
 from trivet_node.search import parts, ranking
 from trivet_node.search.index import Index
@@ -12,6 +12,7 @@ from trivet_node.search.ranking import Hit, Page
 from trivet_node.search.scans import Leaders, find_leaders
 from trivet_node.search.turns import Work, mapped_in_turns, sorted_in_turns
 from trivet_node.search.views import View
+from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_wire.replies import ReplyBuffer
 
 if TYPE_CHECKING:
@@ -32,7 +33,10 @@ def part(request: "SearchRequest", index: Index, view: View) -> Work[Page]:
     # Which of the nearest are in the reply is then known only when all of them have their scores and values.
     sorts_later = query.nearest is not None and end > 0 and not request.is_by_distance()
     window = slice(None) if sorts_later else slice(start, end)
-    leaders = Leaders(index, query, view, count=count, rank=rank, complete=_hit_maker(request), window=window)
+    maker = _HitMaker(request)
+    leaders = Leaders(
+        index, query, view, count=count, rank=rank, complete=maker.make, discard=maker.discard, window=window
+    )
     if request.is_normalized and query.nearest is None:
         best = Leaders(index, query, view, count=1, rank=partial(ranking.ranks, None), complete=Matches.scores)
         yield from find_leaders(leaders, best)
@@ -45,18 +49,22 @@ def part(request: "SearchRequest", index: Index, view: View) -> Work[Page]:
     return Page(total, hits, max(scores, default=0.0))
 
 
-def _hit_maker(request: "SearchRequest") -> Callable[[Matches], list[Hit]]:
-    """The limit on loaded fields holds for all calls of the result together."""
-    loaded_bytes = 0
+@final
+class _HitMaker:
+    """Lets the limit on loaded fields hold for all current hits together."""
 
-    def hits_of(matches: Matches) -> list[Hit]:
-        nonlocal loaded_bytes
-        matches.search.loaded_bytes = loaded_bytes
-        hits = request.hits_of(matches)
-        loaded_bytes = matches.search.loaded_bytes
+    def __init__(self, request: "SearchRequest") -> None:
+        self._request = request
+        self._loaded_bytes = 0
+
+    def make(self, matches: Matches) -> list[Hit]:
+        matches.search.loaded_bytes = self._loaded_bytes
+        hits = self._request.hits_of(matches)
+        self._loaded_bytes = matches.search.loaded_bytes
         return hits
 
-    return hits_of
+    def discard(self, hit: Hit) -> None:
+        self._loaded_bytes -= sum(REFERENCE_BYTES + len(item or b"") for item in hit.fields)
 
 
 def encode(page: Page) -> Work[bytes]:

@@ -106,6 +106,8 @@ class Scan(ABC):
         self._products: list[Products] = []
         for_length = _WORDS_IN_A_BLOCK * len(index) // max(1, index.total_length)
         self._block_size = max(_BLOCK_MIN, min(_BLOCK_MAX, for_length), _DOCUMENTS_FOR_A_NODE * sum(map(_width, nodes)))
+        # If set, run() visits only these keys. The view must hide all others.
+        self.only_keys: list[bytes] | None = None
         self._changed: dict[int, bytes] = {}
         # The documents that have changed since the scan began. follow() has dealt with them.
         self._followed = BitMap()
@@ -135,9 +137,10 @@ class Scan(ABC):
             while products.advance():
                 search.check_time()
                 yield
+        wanted = self._index.documents if self.only_keys is None else self._index.documents_of(self.only_keys)
         # Documents with higher numbers are new, so follow() finds them.
         for start in range(0, len(self._index.key_of), size):
-            documents = (BitMap(range(start, start + size)) & self._index.documents) - self._followed
+            documents = (BitMap(range(start, start + size)) & wanted) - self._followed
             if documents:
                 self._add_block(start // size, documents)
                 yield
@@ -186,7 +189,8 @@ class Scan(ABC):
 class Leaders(Scan, Generic[T]):
     """The first `count` matches, and an item for each of those in `window`, such as its fields.
 
-    `rank` and `complete` return a result for each of some matches, in their order. With KNN, `count` must not exceed k.
+    `rank` and `complete` return a result for each of some matches, in their order. `discard` gets each item whose
+    document changes. With KNN, `count` must not exceed k.
 
     Every match has a rank, because any leader can be deleted. The ranks wait in a heap, so only the first are sorted.
     With KNN, the matches are measured as they are needed, the nearest first.
@@ -201,12 +205,14 @@ class Leaders(Scan, Generic[T]):
         count: int,
         rank: Callable[[Matches], list[Rank]],
         complete: Callable[[Matches], list[T]],
+        discard: Callable[[T], None] | None = None,
         window: slice = slice(None),
     ) -> None:
         super().__init__(index, query, view)
         self._count = count
         self._rank = rank
         self._complete = complete
+        self._discard = discard
         self._window = slice(*window.indices(count))
         self._ranks: dict[int, Rank] = {}
         # Each current rank is in one of these two. The heap also has ranks that are out of date.
@@ -219,6 +225,8 @@ class Leaders(Scan, Generic[T]):
         # The documents that the current pass must still complete.
         self._lacking: list[int] = []
         self._passes = 0
+        # Each change gives the heap more work. A piece must do that too, or steady writes could keep it from ending.
+        self._new_changes = 0
         self._is_settled = False
 
     def total(self) -> int:
@@ -238,8 +246,11 @@ class Leaders(Scan, Generic[T]):
 
     def forget(self, document: int, key: bytes) -> None:
         self._is_settled = False
+        self._new_changes += 1
         self._unmeasured.discard(document)
-        self._items.pop(document, None)
+        item = self._items.pop(document, None)
+        if item is not None and self._discard is not None:
+            self._discard(item)
         rank = self._ranks.pop(document, None)
         if rank is not None:
             at = bisect_left(self._first, rank)
@@ -264,7 +275,8 @@ class Leaders(Scan, Generic[T]):
         heap, first = self._heap, self._first
         if self._count == 0:
             return True
-        for _ in range(_TAKEN_AT_ONCE):
+        size, self._new_changes = _TAKEN_AT_ONCE + 2 * self._new_changes, 0
+        for _ in range(size):
             last = first[self._count - 1] if len(first) >= self._count else None
             is_wanted = bool(heap) and (last is None or heap[0] < last)
             if is_wanted and (not self._unmeasured or heap[0][0] <= self._bound):

@@ -71,6 +71,15 @@ def test_a_read_that_fails_loses_no_rows(library):
     assert ([int(row[1]) for row in batch[1:]], cursor) == (list(range(1906, 1912)), 0)
 
 
+def test_a_cursor_is_not_idle_while_its_read_waits(library):
+    node = library.primaries[0]
+    _, cursor = library.call(node, AGGREGATE.format("books") + " MAXIDLE 500")
+    library.call(library.primaries[1], "CLIENT PAUSE 1200")
+    assert library.call(node, f"FT.CURSOR READ books {cursor}")[1] == cursor
+    library.world.run(600)
+    assert library.error(node, f"FT.CURSOR READ books {cursor}") == f"Cursor not found, id: {cursor}"
+
+
 def test_two_connections_never_get_the_same_rows(library):
     node = library.primaries[0]
     _, cursor = library.call(node, AGGREGATE.format("books"))

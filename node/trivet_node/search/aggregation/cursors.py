@@ -137,6 +137,8 @@ class _Cursor:
     read_at_ms: int
     # Whether this node has had the index. In a cluster, a node also runs queries on an index that it has yet to learn.
     has_had_index: bool
+    # A read can wait for shards or for the index. If it has failed, this stays set until a later read succeeds.
+    is_being_read: bool = False
 
 
 @final
@@ -167,7 +169,8 @@ class Cursors:
         self._now_ms = now_ms
         for cursor_id, cursor in list(self._cursors.items()):
             has_index = self._has_index(cursor.index)
-            if now_ms - cursor.read_at_ms > cursor.idle_ms or (cursor.has_had_index and not has_index):
+            idle_ms = MAX_IDLE_MS if cursor.is_being_read else cursor.idle_ms
+            if now_ms - cursor.read_at_ms > idle_ms or (cursor.has_had_index and not has_index):
                 self._remove(cursor_id)
             cursor.has_had_index = has_index
             # The clock may have been set back.
@@ -193,6 +196,7 @@ class Cursors:
     def begin_read(self, cursor_id: int, owner: object, count: int) -> Batch:
         """Return the next batch, still without rows. A count of 0 repeats the last one."""
         cursor = self._find(cursor_id, owner)
+        cursor.is_being_read = True
         return Batch(cursor.unread, count or cursor.count)
 
     def end_read(self, cursor_id: int, owner: object, batch: Batch) -> int:
@@ -202,7 +206,7 @@ class Cursors:
         if len(unread.items) != batch.before:
             # Another connection has got these rows meanwhile. Redis also hides a cursor while it is being read.
             raise not_found(cursor_id)
-        cursor.count = batch.count
+        cursor.count, cursor.is_being_read = batch.count, False
         self.used_bytes -= unread.size_bytes
         unread.keep(batch.after)
         self.used_bytes += unread.size_bytes

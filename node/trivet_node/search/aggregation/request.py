@@ -155,13 +155,16 @@ class AggregateRequest(Request[Table, Table]):
         rows: list[Row] = []
         if nearest is not None:
             rank = partial(ranks_by_distance, nearest.name)
-            leaders = Leaders(index, self._query, view, count=nearest.count, rank=rank, complete=make)
+            leaders = Leaders(
+                index, self._query, view, count=nearest.count, rank=rank, complete=make, discard=budget.give_back
+            )
             yield from find_leaders(leaders)
             rows = yield from sorted_in_turns(leaders.items(), itemgetter(0))
             return Table(rows, len(rows))
-        current = CurrentRows(index, self._query, view, make)
+        current = CurrentRows(index, self._query, view, make, budget)
+        current.only_keys = self._keys
         if arrange is not None and keeps_few:
-            rows = yield from following([current], current.first(arrange, budget, _NO_DRAWS))
+            rows = yield from following([current], current.first(arrange, _NO_DRAWS))
             self._late.load(rows, view, budget)
         else:
             yield from following([current], current.run())

@@ -36,6 +36,10 @@ _BYTES_IN_A_UNIT: Final = 256
 _REDUCED_AT_ONCE: Final = 1024
 
 
+def row_bytes(row: Row) -> int:
+    return ROW_BYTES + sum(len(name) + value_bytes(value) for name, value in row[1].items())
+
+
 @final
 class Budget:
     """Limits the time and the memory of one half of a request. Memory that a step frees is not given back."""
@@ -43,18 +47,22 @@ class Budget:
     def __init__(self, check_time: Callable[[], None], memory_bytes: int = MAX_MEMORY_BYTES) -> None:
         self._check_time = check_time
         self._limit_bytes = memory_bytes
-        self._spent_bytes = 0
+        self.spent_bytes = 0
         self._work = 0
         self._has_ended_piece = False
 
     def spend(self, work: int, size_bytes: int = 0) -> None:
         """Raises CommandError if the time or the memory is used up."""
-        self._spent_bytes += size_bytes
-        if self._spent_bytes > self._limit_bytes:
+        self.spent_bytes += size_bytes
+        if self.spent_bytes > self._limit_bytes:
             raise CommandError(b"ERR The rows of the aggregation exceed the limit of %d bytes" % self._limit_bytes)
         self._work += work + size_bytes // _BYTES_IN_A_UNIT
         if self._work >= _WORK_BETWEEN_CHECKS:
             self.check_time()
+
+    def give_back(self, row: Row) -> None:
+        """Take back the memory of a row whose document has changed. Otherwise steady writes would use up the limit."""
+        self.spent_bytes -= row_bytes(row)
 
     def check_time(self) -> None:
         self._work = 0

@@ -118,7 +118,13 @@ class HybridRequest(Request[Candidates, Table]):
 
         by_text, by_vector = (
             Leaders(
-                index, query, view, count=count, rank=partial(_ranks, values, order), complete=partial(complete, values)
+                index,
+                query,
+                view,
+                count=count,
+                rank=partial(_ranks, values, order),
+                complete=partial(complete, values),
+                discard=lambda item: budget.give_back(item[0]),
             )
             for query, count, values, order in (
                 (self._text_query, self._window, Matches.scores, _by_falling_value),

@@ -146,6 +146,40 @@ def test_writes_do_not_tell_equal_documents_apart():
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    "line",
+    [
+        "FT.AGGREGATE index * LOAD 1 body GROUPBY 0 REDUCE COUNT_DISTINCT 1 @body",
+        "FT.AGGREGATE index * LOAD 1 body FILTER !exists(@body)",
+        "FT.AGGREGATE index *=>[KNN\t400\t@v\t$v] LOAD 1 body DIALECT 2",
+        "FT.SEARCH index * LIMIT 0 400",
+        "FT.HYBRID index SEARCH * VSIM @v $v COMBINE RRF 2 WINDOW 400 LOAD 1 @body",
+    ],
+    ids=["aggregate", "filter", "nearest", "search", "hybrid"],
+)
+def test_documents_that_keep_changing_count_once_against_the_limit_of_memory(line):
+    index = Index(parse_create(b"FT.CREATE index SCHEMA v VECTOR FLAT 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2".split()))
+    # All documents share one value, so only the count of their memory is large: 380 MB.
+    value = value_of(index.definition, {b"v": b"a", b"body": b"x" * 1_000_000})
+    values = {b"%03d" % at: value for at in range(380)}
+    for key in values:
+        index.put(key, value)
+    request = parse_request(index.definition, f"{line} PARAMS 2 v a".encode().split(b" "))
+    random = Random(1)
+    for piece, _ in enumerate(request.part_in_turns(index, View(values.get))):
+        assert piece < 1000, "the writes keep the query from ending"
+        for key in random.sample(sorted(values), 20):
+            index.put(key, value)
+
+
+def test_the_read_of_a_cursor_visits_only_the_blocks_of_its_keys():
+    index, view = texts(400, lambda at: b"tea")
+    request = parse_request(index.definition, b"FT.AGGREGATE index * WITHCURSOR".split())
+    request.limit_to([b"0001", b"0300"])
+    assert len(list(request.part_in_turns(index, view))) == 2
+
+
+@pytest.mark.long
 def test_a_pattern_is_expanded_across_blocks_of_words_and_has_its_limit():
     index, view = texts(1500, lambda at: b"w%d" % at)
     assert parse_replies(finished(search_in_turns(index, view, b"w1*|%w900% LIMIT 0 0"))) == [
