@@ -78,6 +78,17 @@ def test_a_slow_reader_receives_everything(server: TlsServer) -> None:
         client.connection_pool.release(connection)
 
 
+def test_a_reply_of_many_small_elements_may_exceed_the_buffers_of_the_socket(server: TlsServer) -> None:
+    """Such a reply is first sent in one piece, and then repeated in shorter ones."""
+    with server.client() as client:
+        client.set("key", b"x" * 1000)
+        connection = client.connection_pool.get_connection()
+        connection.send_command("MGET", *["key"] * 10_000)
+        wait_until(lambda: b"cmd=mget" in server.process.call("CLIENT", "LIST"), 10, "the reply waits")
+        assert connection.read_response() == [b"x" * 1000] * 10_000
+        client.connection_pool.release(connection)
+
+
 def test_clients_need_a_certificate_unless_told_otherwise(server: TlsServer) -> None:
     authority = str(server.certificates.authority)
     with redis.Redis(HOST, server.tls_port, ssl=True, ssl_ca_certs=authority, retry=None) as client:

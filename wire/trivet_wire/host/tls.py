@@ -20,6 +20,8 @@ _VERSIONS: Final = {
 }
 _CLIENT_CERTIFICATES: Final = {"no": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "yes": ssl.CERT_REQUIRED}
 _WAITS: Final = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
+# The most data in one TLS record.
+_RECORD_BYTES: Final = 16 * 1024
 
 # Returns the context for a new link to another server, or None for a link without TLS. A renewal changes the result.
 LinkContext = Callable[[], ssl.SSLContext | None]
@@ -159,12 +161,16 @@ class TlsSocket(ssl.SSLSocket):
         return data + super().recv(rest) if rest else data
 
     def send(self, data: Any, flags: int = 0) -> int:
-        """Send data. After a BlockingIOError, or a part, the next call must begin with the same unsent data."""
+        """Send data. After a BlockingIOError, or a part, the next call must begin with the same unsent data.
+
+        It need not repeat more than 16 KB of them. OpenSSL fails if a write that had to wait is repeated with less
+        data, so each write is one record.
+        """
         sent = 0
         with memoryview(data) as view:
             while sent < len(view):
                 try:
-                    sent += super().send(view[sent:], flags)
+                    sent += super().send(view[sent : sent + _RECORD_BYTES], flags)
                 except _WAITS as error:
                     if sent == 0:
                         raise BlockingIOError from error
