@@ -6,15 +6,16 @@ turn.
 
 from collections.abc import Callable
 from functools import partial
+from operator import itemgetter
 from random import Random
 from typing import Any
 
-from trivet_node.search.aggregation.cursors import Batch, unpack
+from trivet_node.search.aggregation.cursors import Batch, Unread, pack, unpack
 from trivet_node.search.aggregation.request import AggregateRequest
 from trivet_node.search.aggregation.steps import Table
 from trivet_node.search.index import Index
 from trivet_node.search.requests import Request
-from trivet_node.search.turns import Work, release_in_turns
+from trivet_node.search.turns import Work, mapped_in_turns, release_in_turns
 from trivet_node.search.views import View
 from trivet_wire.replies import ReplyBuffer
 
@@ -40,7 +41,7 @@ def answer_alone(request: Request[Any, Any], index: Index, view: View, random: R
 
 
 def first_batch_alone(request: AggregateRequest, result: Table, index: Index, view: View, protocol: int) -> Work[Batch]:
-    batch = yield from request.first_batch(result, is_alone=True)
+    batch = yield from _first_batch(request, result, is_alone=True)
     return (
         yield from batch.complete(partial(request.rows_of, index, view) if request.defers_rows else unpack, protocol)
     )
@@ -54,7 +55,7 @@ def answer_from(
     result = yield from request.merge_in_turns(parts, check_time, random)
     answer: object
     if isinstance(request, AggregateRequest) and request.cursor is not None:
-        answer = batch = yield from request.first_batch(result, is_alone=False)
+        answer = batch = yield from _first_batch(request, result, is_alone=False)
         if not (request.defers_rows and result.rows):
             yield from batch.complete(unpack, protocol)
     else:
@@ -72,6 +73,14 @@ def continue_batch(
     batch.add(keys, request.rows_from((yield from _decoded(request, encoded)), keys, check_time))
     if not batch.next_items():
         yield from batch.encode(protocol)
+
+
+def _first_batch(request: AggregateRequest, result: Table, is_alone: bool) -> Work[Batch]:
+    """Return a batch, still without rows, of what the cursor keeps. `is_alone`: the result is of this node only."""
+    assert request.cursor is not None
+    items = yield from mapped_in_turns(result.rows, itemgetter(0) if request.defers_rows else pack)
+    unread = Unread(items, result.total, request, is_alone) if request.defers_rows else Unread(items, result.total)
+    return Batch(unread, request.cursor.count)
 
 
 def _decoded(request: Request[Any, Any], encoded: list[bytes]) -> Work[list[Any]]:

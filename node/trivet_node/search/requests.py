@@ -12,7 +12,7 @@ form of the steps after run_part(). FT.SEARCH has both, because its short reques
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, final
 
 from mypy_extensions import mypyc_attr
 
@@ -21,11 +21,22 @@ from trivet_node.search.views import View
 from trivet_wire.replies import ReplyBuffer
 
 if TYPE_CHECKING:
-    from trivet_node.search.aggregation.cursors import CursorOptions
     from trivet_node.search.index import Index
 
 PartT = TypeVar("PartT")
 ResultT = TypeVar("ResultT")
+
+MAX_IDLE_MS: Final = 300_000
+_DEFAULT_COUNT: Final = 1000
+
+
+@final
+class CursorOptions:
+    """COUNT and MAXIDLE of WITHCURSOR."""
+
+    def __init__(self) -> None:
+        self.count: int = _DEFAULT_COUNT
+        self.idle_ms: int = MAX_IDLE_MS
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)

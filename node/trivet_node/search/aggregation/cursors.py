@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from trivet_node.search.aggregation.replies import write_in_turns
 from trivet_node.search.aggregation.steps import MAX_MEMORY_BYTES, Row, Table
+from trivet_node.search.requests import MAX_IDLE_MS, CursorOptions
 from trivet_node.search.turns import Work, release_in_turns
 from trivet_node.values.allocation import REFERENCE_BYTES
 from trivet_node.values.progress import with_progress
@@ -29,9 +30,7 @@ if TYPE_CHECKING:
 # Makes the rows of some keys, in their order.
 MakeRows: TypeAlias = Callable[[list[bytes]], list[Row]]
 
-MAX_IDLE_MS: Final = 300_000
 MAX_CURSORS_OF_AN_INDEX: Final = 128
-_DEFAULT_COUNT: Final = 1000
 # Lua and JavaScript keep an ID in a double.
 _ID_BITS: Final = 53
 _STRING_BYTES: Final = 40
@@ -39,12 +38,6 @@ _STRING_BYTES: Final = 40
 _TRIED_AFTER_MISS: Final = 256
 # A read of more rows takes turns.
 READ_AT_ONCE: Final = 2000
-
-
-@dataclass
-class CursorOptions:
-    count: int = _DEFAULT_COUNT
-    idle_ms: int = MAX_IDLE_MS
 
 
 def pack(row: Row) -> bytes:

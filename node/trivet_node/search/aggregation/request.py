@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any, Final, final
 from trivet_node.search import parts
 from trivet_node.search.aggregation.columns import Columns
 from trivet_node.search.aggregation.current_rows import CurrentRows
-from trivet_node.search.aggregation.cursors import Batch, Unread, pack
 from trivet_node.search.aggregation.loading import Loader
 from trivet_node.search.aggregation.replies import write_in_turns
 from trivet_node.search.aggregation.steps import ROW_BYTES, Arrange, Budget, Filter, Group, Row, Step, Table
@@ -177,13 +176,6 @@ class AggregateRequest(Request[Table, Table]):
                 yield from arrange.work(table, budget, _NO_DRAWS)
         yield from release_in_turns(unsorted)
         return table
-
-    def first_batch(self, result: Table, is_alone: bool) -> Work[Batch]:
-        """Return a batch, still without rows, of what the cursor keeps. `is_alone`: the result is of this node only."""
-        assert self.cursor is not None
-        items = yield from mapped_in_turns(result.rows, itemgetter(0) if self.defers_rows else pack)
-        unread = Unread(items, result.total, self, is_alone) if self.defers_rows else Unread(items, result.total)
-        return Batch(unread, self.cursor.count)
 
     def _rows(self, matches: Matches, budget: Budget) -> list[Row]:
         """Return a row for each match, in their order."""

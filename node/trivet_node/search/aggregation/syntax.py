@@ -4,12 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, final
 
-from trivet_node.search.aggregation.cursors import CursorOptions
 from trivet_node.search.aggregation.parser import parse_expression
 from trivet_node.search.aggregation.reducers import read_reducer, unknown_argument
 from trivet_node.search.aggregation.steps import Apply, Arrange, Filter, Group, Step
 from trivet_node.search.arguments import Arguments, bad_arguments, parse_integer, shown, unsupported
 from trivet_node.search.query.options import QueryOptions
+from trivet_node.search.requests import CursorOptions
 from trivet_wire.errors import CommandError
 
 MAX_ARGUMENTS: Final = 10_000

@@ -4,7 +4,8 @@ import pytest
 
 from tests.support.indexed_node import MANY, fill, settle
 from tests.support.node import TestNode
-from trivet_node.search.aggregation.cursors import MAX_CURSORS_OF_AN_INDEX, MAX_IDLE_MS
+from trivet_node.search.aggregation.cursors import MAX_CURSORS_OF_AN_INDEX
+from trivet_node.search.requests import MAX_IDLE_MS
 
 QUERY = "FT.AGGREGATE numbers * LOAD 1 n WITHCURSOR"
 
