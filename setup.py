@@ -61,7 +61,7 @@ GROUPS = {
         *(f"node/trivet_node/values/json/{name}.py" for name in ("text", "trees")),
         *(f"node/trivet_node/search/{name}.py" for name in ("arguments", "fields", "*finders", "index", "matching")),
         *(f"node/trivet_node/search/{name}.py" for name in ("proximity", "ranking", "requests", "scorers")),
-        *(f"node/trivet_node/search/{name}.py" for name in ("searching", "views", "words")),
+        *(f"node/trivet_node/search/{name}.py" for name in ("hits", "searching", "views", "words")),
         *(f"node/trivet_node/search/indexes/{name}.py" for name in ("base", "numbers", "places", "t*", "vectors")),
         *(f"node/trivet_node/search/query/{name}.py" for name in ("filters", "lexer", "options", "pa*", "t*")),
     ],

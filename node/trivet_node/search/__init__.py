@@ -25,6 +25,7 @@ a cluster merges its own single part. No result depends on the order in which ke
     ranking        the first rows of a result
     searching      FT.SEARCH
     statement      its options
+    hits           loads its hits, and writes them into the reply
     long_searches  its steps in turns
     info           FT.INFO
     tag_values     FT.TAGVALS
