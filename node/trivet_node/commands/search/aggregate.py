@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from trivet_node.clients.client import Client
 from trivet_node.command import FINDS_KEYS, LOADING, READONLY, STALE, Command, container
 from trivet_node.commands.documentation import help_
+from trivet_node.commands.search.queries import run_query, write_result
 from trivet_node.search.arguments import parse_integer, shown
 from trivet_node.search.catalog import INDEX
 from trivet_node.server.execution.blocking import may_block
@@ -32,13 +33,13 @@ def aggregate(server: Server, client: Client, arguments: list[bytes]) -> None:
 
     def finish(request: Any, result: Any) -> None:
         if request.cursor is None:
-            queries.write_result(client, request, result)
+            write_result(client, request, result)
         elif result.encoded:
             open_cursor(request, result)
         else:
             _ask_shards(server, client, result, 0, partial(open_cursor, request))
 
-    queries.run_query(server, client, [b"FT.AGGREGATE", *arguments[1:]], finish)
+    run_query(server, client, [b"FT.AGGREGATE", *arguments[1:]], finish)
 
 
 def cursor_read(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from trivet_node.clients.client import Client
 from trivet_node.command import FINDS_KEYS, READONLY, Command
-from trivet_node.server.search.queries import run_query, write_result
+from trivet_node.commands.search.queries import run_query, write_result
 from trivet_node.server.search.waiting import turns_of
 from trivet_node.server.state import Server
 from trivet_wire.units import US_PER_MS

@@ -12,7 +12,7 @@ index up to date before each query. So a query sees all earlier writes, and no e
     indexes.py      all indexes: takes the changed keys from the keyspace, and counts the memory
     live.py         one index: its build, and the expiry of its documents
     waiting.py      clients that wait until an index is complete, or for the next turn of their query
-    queries.py      runs a query, at once or in turns
+    queries.py      runs a query or its part on this node, at once or in turns
     cluster/        queries and changes for all shards
     rights.py       which keys a user may find
 

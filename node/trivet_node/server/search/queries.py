@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final, cast, final
 from trivet_node.clients.client import Client
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.search import upkeep, waiting
-from trivet_node.server.search.cluster.usage import needs_shards
 from trivet_node.server.search.rights import key_filter, rights_of
 from trivet_node.server.state import Server
 from trivet_node.values.progress import PROGRESS
@@ -57,20 +56,13 @@ class _TimeLimit:
             raise TooLong(waiting.TIMED_OUT)
 
 
-def run_query(
+def run_local_query(
     server: Server, client: Client, arguments: list[bytes], finish: "Callable[[Request[Any, Any], Any], None]"
 ) -> None:
-    """Run a query, and call `finish` with the request and its result. Raises CommandError.
+    """Run a query that needs no other shard, and call `finish` with the request and its result. Raises CommandError.
 
     If the index is incomplete, block the client instead. Its handler then runs again later. FT.INFO never waits.
-    If other shards have a part, also block the client. `finish` is then called later.
-    The result of a query that has taken turns is its encoded reply. That of a cursor is always its first batch.
     """
-    if needs_shards(server, client, False):
-        from trivet_node.server.search.cluster.commands import start_query  # noqa: PLC0415 (loaded at first use)
-
-        start_query(server, client, arguments, lambda request, parts: _merge(server, request, parts), finish)
-        return
     command = arguments[0].upper()
     live = upkeep.open_index(server, upkeep.resolve(server, command, arguments[1]))
     request = parse_query(server, live.definition, arguments, server.config.search_default_dialect)
@@ -112,14 +104,6 @@ def ready_index(
     """Return the index for a request, up to date. None: the client is blocked, and its handler runs again later."""
     serving = upkeep.serving_index(server, live, request.needed_fields)
     return serving if waiting.is_ready(server, client, serving, arguments, timeout_of(server, request)) else None
-
-
-def write_result(client: Client, request: "Request[Any, Any]", result: object) -> None:
-    """Append the reply for a result of run_query()."""
-    if isinstance(result, bytes):
-        client.reply.raw(result)
-    else:
-        request.write_reply(client.reply, result)
 
 
 def _run_alone(server: Server, client: Client, request: "Request[Any, Any]", live: "LiveIndex", view: "View") -> object:
@@ -169,7 +153,7 @@ def time_check(server: Server, request: "Request[Any, Any]") -> Callable[[], Non
     return _TimeLimit(server, timeout_of(server, request), False).check
 
 
-def _merge(server: Server, request: "Request[Any, Any]", parts: list[Any]) -> Any:
+def merge_parts(server: Server, request: "Request[Any, Any]", parts: list[Any]) -> Any:
     return guarded(server, partial(request.merge, parts, time_check(server, request), server.random))
 
 

@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from trivet_node.search.aggregation.cursors import Batch
     from trivet_node.search.requests import Request
 
-Merge = Callable[["Request[Any, Any]", list[Any]], Any]
 Finish = Callable[["Request[Any, Any]", Any], None]
 
 # For how long a command tries again at most, for example while a shard fails over.
@@ -46,8 +45,8 @@ _MERGED_AT_ONCE_BYTES: Final = 64 * 1024
 _PERCENT: Final = 100
 
 
-def start_query(server: Server, client: Client, arguments: list[bytes], merge: Merge, finish: Finish) -> None:
-    """Block the client. When all shards have answered, `merge` their parts, and call `finish` with the result."""
+def start_query(server: Server, client: Client, arguments: list[bytes], finish: Finish) -> None:
+    """Block the client. When all shards have answered, merge their parts, and call `finish` with the result."""
     state = _state_for_waiting(server, arguments)
     catalog, config = server.search.catalog, server.config
     entry = catalog.resolve(arguments[1])
@@ -81,7 +80,7 @@ def start_query(server: Server, client: Client, arguments: list[bytes], merge: M
                 return False
             finish(parsed, turns.result)
             return True
-        result = merge(parsed, [parsed.decode_part(data) for data in encoded])
+        result = queries.merge_parts(server, parsed, [parsed.decode_part(data) for data in encoded])
         if is_info:
             _add_progress(result, answers)
             result.cursors = server.search.cursor_count((definition or words)[1])
