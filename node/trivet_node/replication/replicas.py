@@ -100,6 +100,8 @@ class Absence:
         self.last_write: int = last_write
         # The time of the first write since then.
         self.written_ms: int | None = None
+        # At the latest write, too few witnesses had confirmed the first one.
+        self.is_unconfirmed: bool = False
         # The sentinels that would vouch for a replica, by ID, and how many of them can elect a leader.
         self.sentinels: dict[str, Client] = {}
         self.majority: int = 1

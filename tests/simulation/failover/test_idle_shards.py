@@ -212,3 +212,39 @@ def test_the_wait_for_witnesses_ends(simulate, ending):
     system.world.run(3000)
     assert write.value == b"OK"
     demand(system, primary, "SET", KEY, 2)
+
+
+def test_a_primary_without_a_majority_lets_no_client_wait_for_witnesses(simulate):
+    system, primary, _ = leave_alone(simulate, VOTING, "is killed", 9000)
+    for server in system.others(primary):
+        server.lose_power()
+    first = system.ask(primary, "SET", KEY, 1, limit_ms=30_000)
+    system.world.run(100)
+    second = system.ask(primary, "SET", KEY, 2, limit_ms=30_000)
+    system.world.run(5000)
+    assert first.is_done and second.is_done
+    assert str(first.value) == "connection closed by the peer"
+    assert str(second.value).startswith("CLUSTERDOWN")
+    # An operator empties the node to reset it.
+    flush = system.ask(primary, "FLUSHALL", limit_ms=30_000)
+    system.world.run(1000)
+    assert flush.is_done
+    demand(system, primary, "CLUSTER", "RESET", "HARD")
+    demand(system, primary, "FLUSHALL")
+
+
+def test_writes_wait_for_sentinels_again_when_the_majority_returns(simulate):
+    system, primary, _ = leave_alone(simulate, WATCHED, "is killed", 9000)
+    system.world.cut([primary], system.others(primary))
+    writes = [system.ask(primary, "SET", KEY, 1, limit_ms=30_000)]
+    system.world.run(5000)
+    system.world.network.heal()
+    system.world.cut([primary], system.sentinels)
+    system.expect(lambda: b"cluster_state:ok" in system.call(primary, "CLUSTER", "INFO"), "a majority")
+    writes.append(system.ask(primary, "SET", KEY, 2, limit_ms=30_000))
+    system.world.run(2000)
+    assert str(writes[0].value) == "connection closed by the peer"
+    assert not writes[1].is_done
+    system.world.network.heal()
+    system.expect(lambda: writes[1].is_done, "a reply")
+    assert writes[1].value == b"OK"

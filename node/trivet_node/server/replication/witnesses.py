@@ -15,6 +15,9 @@ and so would keep the primary's writes. So the first write in an `Absence` of al
 witnesses that have not confirmed it are too few for an election (rule E6). Further writes are paused until then.
 Sentinels register and confirm by REPLCONF, and voters confirm by answering a later PING.
 
+A primary that has lost most voters refuses writes anyway, and may never hear from them again. So it ends the wait: it
+closes the connections whose replies it has withheld, and the paused writes get CLUSTERDOWN. Its next write waits anew.
+
 With synchronous replication, the shard configuration names the nodes that have all writes, so no witness is needed.
 """
 
@@ -104,7 +107,10 @@ def note_writes(server: Server, absence: Absence) -> bool:
     absence.last_write = last_write
     if absence.written_ms is None and _counts_writes(server):
         absence.written_ms = server.stopwatch.clock.monotonic_ms()
-        if _may_elect(server, absence):
+        absence.is_unconfirmed = True
+    if absence.is_unconfirmed:
+        absence.is_unconfirmed = _counts_writes(server) and _may_elect(server, absence)
+        if absence.is_unconfirmed:
             pause.pause(server, BY_WITNESSES, WRITES, NO_END_MS)
     return are_awaited(server) and server.role.is_primary
 
@@ -130,7 +136,8 @@ def tick(server: Server) -> None:
     absence = _update_absence(server)
     if not are_awaited(server):
         return
-    if absence is None or not _may_elect(server, absence):
+    is_in_minority = server.cluster is not None and server.cluster.state.in_minority
+    if absence is None or is_in_minority or not _may_elect(server, absence):
         pause.unpause(server, BY_WITNESSES)
         return
     cluster.ping_voters(server)
