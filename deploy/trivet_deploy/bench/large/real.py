@@ -100,11 +100,12 @@ def measure_peer(count: int, program: str, idle_s: float) -> PeerLoad:
     """Watch `count` nodes of Redis or Valkey for `idle_s`, alone and with sentinels. Raises BenchError."""
     shape = Shape(count // 2, sentinels=SENTINELS)
     node_timeout_ms = next(line[1] for line in failover_settings(shape) if line[0] == "cluster-node-timeout")
+    cluster = LocalCluster(shape.primaries, 1, 0, int(str(node_timeout_ms)), server=program)
+    # The nodes of `trivet up` have no relay either. For 100 nodes, it would need 20,000 sockets.
+    cluster.uses_links = False
     try:
         with ExitStack() as stack:
-            cluster = stack.enter_context(
-                LocalCluster(shape.primaries, 1, 0, int(str(node_timeout_ms)), server=program)
-            )
+            stack.enter_context(cluster)
             nodes = [_peer_node(each.name, each.port) for each in cluster.nodes]
             [alone] = _idle_loads([nodes], idle_s)
             ports = [each.port for each in cluster.nodes if each.role == "primary"]
