@@ -26,8 +26,6 @@ PACKED_MAX_BYTES: Final = 64
 # The lowest bits of a place are the length, and the others the start.
 _LENGTH_BITS: Final = 8
 _LENGTH_MASK: Final = 255
-# The highest start that a place can hold. Only the block for a whole listpack can have a longer text.
-_START_MAX: Final = 0x7FFFFF
 # A vec would double its capacity. Those of a block grow by this many pairs.
 _CAPACITY_STEP: Final = 16
 # A block is wasteful if it has lost an eighth of its length and this many pairs.
@@ -294,7 +292,7 @@ def block_of(items: list[tuple[bytes, float]], start: i64, stop: i64, owner: obj
     text = BytesWriter()
     for index in range(start, stop):
         member, score = items[index]
-        if len(member) > PACKED_MAX_BYTES or len(text) > _START_MAX:
+        if len(member) > PACKED_MAX_BYTES:
             place = block._add_long(member)
         else:
             place = _place(len(text), len(member))
@@ -303,6 +301,19 @@ def block_of(items: list[tuple[bytes, float]], start: i64, stop: i64, owner: obj
         places = append(places, place)
     block.scores, block._places = scores, places
     return block._finished(text)
+
+
+def unpacked_block(members: list[bytes], scores: list[float]) -> Block:
+    """Return a block for one search, which is not worth packing. All its members stay objects, as long ones do."""
+    count: i64 = len(members)
+    block = Block(0, None)
+    block.scores = vec[float](scores)
+    places = vec[i32](capacity=count)
+    for index in range(count):
+        place: int = ~index
+        places = append(places, place)
+    block._places, block._long_members = places, members
+    return block
 
 
 def _place(start: i64, length: i64) -> int:

@@ -20,7 +20,7 @@ from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.lex_range import LexRange
 from trivet_node.values.progress import PROGRESS, release, sort_in_runs, with_progress
 from trivet_node.values.ranked import Ranked
-from trivet_node.values.ranked_blocks import Block, block_of
+from trivet_node.values.ranked_blocks import Block, unpacked_block
 from trivet_node.values.score_table import as_score, as_stored, table_of
 from trivet_node.values.value import NOT_PACKED, PACKED_SORTED_SET, TypeName, Value
 from trivet_wire.replies import format_double
@@ -230,8 +230,10 @@ class SortedSet(Value):
         order = self.order
         if order is not None:
             return order.block_at(rank)
-        items = zset_packs.items(self.pack)
-        return block_of(items, 0, len(items), None), rank
+        members: list[bytes] = []
+        scores: list[float] = []
+        zset_packs.collect(self.pack, 0, len(self), members, scores)
+        return unpacked_block(members, scores), rank
 
     def items(self) -> list[tuple[bytes, float]]:
         """Return all members with their scores, in order."""

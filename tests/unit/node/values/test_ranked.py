@@ -6,8 +6,9 @@ import tracemalloc
 
 import pytest
 
+from trivet_node.values import zset_packs, zsets
 from trivet_node.values.ranked import BLOCK_MAX, Ranked
-from trivet_node.values.ranked_blocks import PACKED_MAX_BYTES, block_of
+from trivet_node.values.ranked_blocks import PACKED_MAX_BYTES
 from trivet_wire.replies import RESP2, RESP3, ReplyBuffer
 
 Model = list[tuple[float, bytes]]
@@ -171,7 +172,7 @@ def test_a_copy_is_a_structure_of_its_own() -> None:
 def test_one_block_holds_a_listpack_of_more_than_eight_megabytes() -> None:
     """GEOSEARCH reads a whole listpack as one block, however high zset-max-listpack-entries is."""
     items = [(b"%064d" % number, float(number)) for number in range(2**17 + 2)]
-    block = block_of(items, 0, len(items), None)
+    block, _ = zsets.from_listpack(zset_packs.build(items)).block_at(0)
     members: list[bytes] = []
     block.collect(len(items) - 4, len(items), members, None)
     assert members == [member for member, _ in items[-4:]]
