@@ -78,7 +78,7 @@ _SYNC_ADVICE = (
 _PROXY_HINT = "for one address that outlasts failovers, as Celery and rq need it: trivet up --no-cluster --proxy --sync"
 # redis-py gives up on a reply after 5 s, and repeats the request. A failover behind the proxy must end well before.
 _DOWN_AFTER_WITH_PROXY_MS = 1000
-# An idle node of a large cluster needs about 1% of a 2 GHz processor. The rest is for sentinels, forming and failovers.
+# An idle node of a large cluster needs about 1% of a processor. The rest is for sentinels, forming and failovers.
 _NODES_PER_PROCESSOR = 45
 
 
