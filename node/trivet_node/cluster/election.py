@@ -19,7 +19,7 @@ from trivet_node.cluster.effects import RequestPromotion
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.messages import Message
 from trivet_node.cluster.nodes import FAIL, NEVER, NO_FAILOVER, ClusterNode, same_shard
-from trivet_node.cluster.options import IN_SYNC, NO_FILES
+from trivet_node.cluster.options import DEFAULT_VALIDITY_FACTOR, IN_SYNC, NO_FILES
 from trivet_node.cluster.state import SAVE, SAVE_DURABLY, Candidacy, ClusterState, Link
 from trivet_wire.host.steps import declare_step
 from trivet_wire.promotion import Copy, Wait, describe_copy, promotion_delay_ms
@@ -101,7 +101,12 @@ def judge_copy(state: ClusterState) -> Copy:
     copy = state.standing.copy
     if state.has_foreign_data() or copy is Copy.NONE:
         return Copy.NONE
-    if state.standing.has_last_write:
+    # An operator who lowers the factor prefers a wait to any risk of a loss. Witnesses can miss a write, for example
+    # if the primary restarts while it is cut off, so they must not override that limit.
+    is_limit_strict = 0 < state.options.replica_validity_factor < DEFAULT_VALIDITY_FACTOR
+    if is_limit_strict and state.primary_link_down_ms > _age_max_ms(state):
+        return Copy.STALE
+    if state.standing.has_last_write and not is_limit_strict:
         return Copy.CURRENT
     primary, woken_ms = state.primary_of(state.myself), state.standing.woken_ms
     if primary is not None and woken_ms != NEVER and primary.answered_ping_ms < woken_ms:

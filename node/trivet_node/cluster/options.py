@@ -9,6 +9,7 @@ ENDPOINT_UNKNOWN: Final = "unknown-endpoint"
 IN_SYNC: Final = "in-sync"
 # The name in the metadata of a node that loses its data when it stops.
 NO_FILES: Final = "no-files"
+DEFAULT_VALIDITY_FACTOR: Final = 10
 
 
 @final
@@ -38,7 +39,7 @@ class ClusterOptions:
         # Failed nodes are forgotten after this time; 0: never.
         self.forget_failed_after_ms: int = 0
         self.replica_no_failover: bool = False
-        self.replica_validity_factor: int = 10
+        self.replica_validity_factor: int = DEFAULT_VALIDITY_FACTOR
         self.replica_ping_period_ms: int = 10000
         # With tls-cluster, clients of this port are given the ports for TLS, and others those without; 0 without it.
         self.tls_port: int = 0

@@ -59,6 +59,21 @@ def test_a_long_absence_does_not_matter_either(simulate, shape, absence):
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.variants
+@pytest.mark.parametrize("absence", ABSENCES)
+def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(simulate, absence):
+    shape = attrs.evolve(VOTING, settings={"cluster-replica-validity-factor": 2})
+    system, primary, replica = leave_alone(simulate, shape, absence, 14_000)
+    primary.kill()
+    system.world.run(10)
+    system.heal(without=frozenset([primary]))
+    system.world.run(6000)
+    assert promoted_at(replica) == []
+    assert reported_wait(system, replica)[2] == "CLUSTER FAILOVER FORCE"
+    demand(system, replica, "CLUSTER", "FAILOVER", "FORCE")
+    expect_failover(system, primary, replica)
+
+
 @pytest.mark.sample(5)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("absence", ABSENCES)

@@ -4,11 +4,13 @@ import pytest
 
 from tests.support.cluster_node import OTHER_ID, TestClusterNode
 from trivet_node.cluster.effects import Tick
+from trivet_node.cluster.election import judge_copy
 from trivet_node.cluster.nodes import FAIL, NEVER, PRIMARY
 from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.config.settings import Config
 from trivet_node.server import cluster
 from trivet_node.server.replication import replica
+from trivet_wire.promotion import Copy
 
 
 def connected_replica() -> TestClusterNode:
@@ -32,6 +34,31 @@ def test_a_replica_that_has_heard_nothing_for_long_does_not_stand(
     node.other.flags |= FAIL
     cluster.handle_event(node.server, Tick(), node.state.now_ms + silent_ms)
     assert (node.state.candidacy.request_at_ms != NEVER) == stands
+
+
+@pytest.mark.parametrize("witness", ["voters", "primary"])
+@pytest.mark.parametrize(("factor", "is_current"), [(0, True), (1, False), (9, False), (10, True), (11, True)])
+def test_no_witness_overrides_a_lowered_factor(witness, factor, is_current):
+    node = connected_replica()
+    assert node.run(f"CONFIG SET cluster-replica-validity-factor {factor}") == b"OK"
+    replica.link_lost(node.server)
+    node.advance(60_000)
+    cluster.handle_event(node.server, Tick(), node.state.now_ms + 60_000)
+    assert judge_copy(node.state) is Copy.STALE
+    if witness == "voters":
+        node.state.standing.has_last_write = True
+    else:
+        node.other.answered_ping_ms, node.other.offset = node.state.now_ms, node.state.myself.offset
+    assert (judge_copy(node.state) is Copy.CURRENT) == is_current
+
+
+def test_heartbeats_of_a_busy_primary_count_with_a_lowered_factor():
+    node = connected_replica()
+    node.advance(20_000)
+    cluster.handle_event(node.server, Tick(), node.state.now_ms + 20_000)
+    assert judge_copy(node.state) is Copy.STALE
+    node.other.answered_ping_ms, node.other.offset = node.state.now_ms, node.state.myself.offset
+    assert judge_copy(node.state) is Copy.CURRENT
 
 
 def test_sentinels_see_a_killed_link_as_down_since_the_kill() -> None:
