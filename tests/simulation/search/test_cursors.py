@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.simulation.operating import pipeline
 from tests.simulation.search.library import BY_YEAR, YEARS
 from trivet_deploy.simulation.servers import NODE_PORT
 
@@ -69,6 +70,14 @@ def test_a_read_that_fails_loses_no_rows(library):
     library.fail_over(library.primaries[2])
     batch, cursor = library.call(node, f"FT.CURSOR READ books {cursor}")
     assert ([int(row[1]) for row in batch[1:]], cursor) == (list(range(1906, 1912)), 0)
+
+
+def test_a_read_in_a_transaction_is_refused_as_in_redis_and_loses_no_rows(library):
+    node = library.primaries[0]
+    first = library.call(node, AGGREGATE.format("books"))
+    *_, (refused,) = pipeline(library.system, node, ["MULTI"], ["FT.CURSOR", "READ", "books", first[1]], ["EXEC"])
+    assert "needs other shards" in str(refused)
+    assert sorted(int(row[1]) for batch in read_all(library, node, first) for row in batch) == sorted(YEARS.values())
 
 
 def test_a_cursor_is_not_idle_while_its_read_waits(library):
