@@ -390,8 +390,8 @@ def _write_short_line(writer: BytesWriter, length: i64) -> None:
 
 
 def write_part(writer: BytesWriter, text: bytes, start: i64, stop: i64) -> None:
-    """Append text[start:stop], which is short. Compiled, this needs no object for the slice."""
-    if not IS_COMPILED:
+    """Append text[start:stop]. Compiled, a short part needs no object for the slice."""
+    if not IS_COMPILED or stop - start > _COPIED_MAX_BYTES:
         writer.write(text[start:stop])
         return
     while start + 8 <= stop:

@@ -15,7 +15,7 @@ from librt.vecs import append, vec
 from mypy_extensions import i16, i32, i64
 
 from trivet_node.values.progress import PROGRESS
-from trivet_wire.replies import ReplyBuffer
+from trivet_wire.replies import ReplyBuffer, write_part
 
 EMPTY: Final = b"\x02\x00\x00\x00\x00\x00\x00\x00"
 _HEADER_BYTES: Final = 8
@@ -59,10 +59,10 @@ def add(pack: bytes, value: i64) -> bytes:
 def remove(pack: bytes, value: i64) -> bytes:
     """Return the intset without `value`. If it is no member, return `pack` itself."""
     index = _search(pack, value)
-    return pack if index == length(pack) or at(pack, index) != value else without(pack, [index])
+    return pack if index == length(pack) or at(pack, index) != value else without(pack, vec[i64]([index]))
 
 
-def without(pack: bytes, indexes: list[int]) -> bytes:
+def without(pack: bytes, indexes: vec[i64]) -> bytes:
     """Return the intset without the integers at `indexes`, which are in ascending order."""
     width = _width(pack)
     out = _new_writer(width, length(pack) - len(indexes))
@@ -70,9 +70,9 @@ def without(pack: bytes, indexes: list[int]) -> bytes:
     for index in indexes:
         PROGRESS.step()
         stop = _HEADER_BYTES + index * width
-        out.write(pack[start:stop])
+        write_part(out, pack, start, stop)
         start = stop + width
-    out.write(pack[start:])
+    write_part(out, pack, start, len(pack))
     return out.getvalue()
 
 

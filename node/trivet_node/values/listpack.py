@@ -19,12 +19,13 @@ any bytes; the other functions trust their input. (Redis: listpack.c.)
 from typing import Final
 
 from librt.strings import BytesWriter, read_i16_le, read_i32_le, read_i64_le
+from librt.vecs import vec
 from mypy_extensions import i64, u8
 
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_wire.build import IS_COMPILED
-from trivet_wire.replies import ReplyBuffer
+from trivet_wire.replies import ReplyBuffer, write_part
 
 EMPTY: Final = b"\x07\x00\x00\x00\x00\x00\xff"
 # The position of the first entry.
@@ -358,6 +359,21 @@ def _joined(header: bytes, pack: bytes, start: i64, new: bytes, stop: i64) -> by
         view = memoryview(pack)
         return b"".join((header, view[len(header) : start], new, view[stop:]))
     return b"%b%b%b%b" % (header, pack[len(header) : start], new, pack[stop:])
+
+
+def without(pack: bytes, indexes: vec[i64]) -> bytes:
+    """Return the listpack without the entries at `indexes`, which are in ascending order."""
+    kept = BytesWriter()
+    start: i64 = FIRST
+    start_index: i64 = 0
+    for index in indexes:
+        at = skip(pack, start, index - start_index)
+        write_part(kept, pack, start, at)
+        start, start_index = after(pack, at), index + 1
+    write_part(kept, pack, start, len(pack))
+    header = BytesWriter()
+    _write_header(header, FIRST + len(kept), min(count(pack) - len(indexes), _UNCOUNTED))
+    return header.getvalue() + kept.getvalue()
 
 
 def move(pack: bytes, start: i64, stop: i64, to: i64, new: bytes) -> bytes:

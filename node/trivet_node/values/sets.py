@@ -8,13 +8,14 @@ memory than Redis'. A larger one is a table (Buckets), and remains one. (Redis: 
 from typing import Final, final
 
 from librt.random import Random
+from librt.vecs import vec
 from mypy_extensions import i64, mypyc_attr
 
 from trivet_node.values import intset, listpack
 from trivet_node.values.allocation import bytes_object_size, instance_bytes
 from trivet_node.values.buckets import Buckets
 from trivet_node.values.digests import SET_TYPE, hash_of, mix_type
-from trivet_node.values.draws import draw_positions, draw_texts
+from trivet_node.values.draws import ascending, draw_positions, draw_texts
 from trivet_node.values.progress import PROGRESS
 from trivet_node.values.strings import parse_integer
 from trivet_node.values.value import NOT_PACKED, PACKED_INTSET, PACKED_SET, TypeName, Value
@@ -170,26 +171,28 @@ class Set(Value):
         """Remove a random member and return it. The set must not be empty."""
         if self.buckets is not None:
             return self.buckets.pop_random(random)
+        pack, index = self.pack, random.randrange(len(self))
         if self.is_intset:
-            return self.pop_some(1, random)[0]
-        pack = self.pack
-        at = listpack.seek(pack, random.randrange(len(self)))
+            member = self._packed_member(index)
+            self.pack = intset.without(pack, vec[i64]([index]))
+            return member
+        at = listpack.seek(pack, index)
         self.pack = listpack.splice(pack, at, listpack.after(pack, at), b"", -1)
         return listpack.text(pack, at)
 
     def pop_some(self, count: int, random: Random) -> list[bytes]:
         """Remove `count` random members and return them. The set must have that many."""
         popped: list[bytes] = []
-        if not self.is_intset:
+        if self.buckets is not None:
             while len(popped) < count:
-                popped.append(self.pop_random(random))
+                popped.append(self.buckets.pop_random(random))
             return popped
         indexes = draw_positions(random, len(self), count)
         for index in indexes:
             PROGRESS.step()
             popped.append(self._packed_member(index))
-        indexes.sort()
-        self.pack = intset.without(self.pack, indexes)
+        indexes = ascending(indexes)
+        self.pack = intset.without(self.pack, indexes) if self.is_intset else listpack.without(self.pack, indexes)
         return popped
 
     def random_members(self, count: int, random: Random) -> list[bytes]:

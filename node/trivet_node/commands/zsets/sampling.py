@@ -54,7 +54,7 @@ def _random_ranks(random: Random, size: int, count: int) -> list[int]:
     if count < 0:
         return [random.randrange(size) for _ in with_progress(range(-count))]
     if count < size:
-        return draw_positions(random, size, count)
+        return [int(rank) for rank in draw_positions(random, size, count)]
     return list(range(size - 1, -1, -1))
 
 

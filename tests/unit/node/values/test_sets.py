@@ -96,6 +96,17 @@ def test_writes_its_members_and_pops_each_once(count: int, form: bytes) -> None:
     assert made.memory_bytes() == made.recount_bytes()
 
 
+@pytest.mark.parametrize("form", [b"%d", b"7%d0000000000", b"m%d", b"%070d"])
+def test_any_number_of_pops_leaves_the_pack_of_the_other_members(form):
+    made, rng = filled(20, form), Random(1)
+    for count in range(20):
+        rest = made.copy()
+        popped = rest.pop_some(count, rng)
+        assert len(set(popped)) == count
+        assert rest.buckets is None
+        assert rest.pack == from_members([each for each in made.members() if each not in popped], LIMIT).pack
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(("count", "form"), ENCODINGS)
 def test_every_member_is_popped_as_often_as_another(count: int, form: bytes) -> None:
