@@ -54,7 +54,11 @@ def _random_ranks(random: Random, size: int, count: int) -> list[int]:
     if count < 0:
         return [random.randrange(size) for _ in with_progress(range(-count))]
     if count < size:
-        return [int(rank) for rank in draw_positions(random, size, count)]
+        ranks: list[int] = []
+        for rank in draw_positions(random, size, count):
+            PROGRESS.step()
+            ranks.append(rank)
+        return ranks
     return list(range(size - 1, -1, -1))
 
 
