@@ -101,8 +101,8 @@ def judge_copy(state: ClusterState) -> Copy:
     copy = state.standing.copy
     if state.has_foreign_data() or copy is Copy.NONE:
         return Copy.NONE
-    # An operator who lowers the factor prefers a wait to any risk of a loss. Witnesses can miss a write, for example
-    # if the primary restarts while it is cut off, so they must not override that limit.
+    # An operator who lowers the factor gets Redis' rule: only a recent link counts, and neither witnesses nor later
+    # heartbeats replace it. Witnesses can miss a write, for example if the primary restarts while it is cut off.
     is_limit_strict = 0 < state.options.replica_validity_factor < DEFAULT_VALIDITY_FACTOR
     if is_limit_strict and state.primary_link_down_ms > _age_max_ms(state):
         return Copy.STALE

@@ -6,6 +6,7 @@ from tests.support.cluster_node import OTHER_ID, TestClusterNode
 from trivet_node.cluster.effects import Tick
 from trivet_node.cluster.election import judge_copy
 from trivet_node.cluster.nodes import FAIL, NEVER, PRIMARY
+from trivet_node.cluster.options import DEFAULT_VALIDITY_FACTOR
 from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.config.settings import Config
 from trivet_node.server import cluster
@@ -50,6 +51,10 @@ def test_no_witness_overrides_a_lowered_factor(witness, factor, is_current):
     else:
         node.other.answered_ping_ms, node.other.offset = node.state.now_ms, node.state.myself.offset
     assert (judge_copy(node.state) is Copy.CURRENT) == is_current
+
+
+def test_the_default_factor_is_not_a_lowered_one():
+    assert Config().cluster_replica_validity_factor == DEFAULT_VALIDITY_FACTOR
 
 
 def test_heartbeats_of_a_busy_primary_count_with_a_lowered_factor():
