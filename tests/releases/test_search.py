@@ -3,7 +3,7 @@
 import pytest
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, upgrade
-from tests.releases.versions import install
+from tests.releases.versions import RELEASES, install
 from tests.support.cluster_processes import is_ok
 from tests.support.processes import HOST, wait_until
 
@@ -12,8 +12,9 @@ CURSOR = "FT.AGGREGATE books * SORTBY 1 @year APPLY @year*2 AS n WITHCURSOR COUN
 
 
 @pytest.mark.release
-def test_search_needs_all_primaries_to_be_upgraded(release, tmp_path):
-    with cluster_of(release, tmp_path, 2, 0) as (first, second):
+@pytest.mark.parametrize("name", RELEASES[: RELEASES.index("0.6")])
+def test_search_needs_all_primaries_to_be_upgraded(name, tmp_path):
+    with cluster_of(install(name), tmp_path, 2, 0) as (first, second):
         upgrade(first)
         wait_until(lambda: is_ok(first), TIMEOUT_S, "the upgraded node to serve")
         error = f"ERR Search needs all primaries, but the node at {HOST}:{second.port} runs an older release"
