@@ -18,6 +18,9 @@ DATA = {
     "small hashes": ("redis.call('HSET', 'key:' .. i, 'name', 'ann' .. i, 'age', i)", 9000),
     "large hashes": ("redis.call('HSET', 'key:' .. i % 30, 'field:' .. i, 'value:' .. i)", 33_000),
     "large sorted sets": ("redis.call('ZADD', 'key:' .. i % 30, i, 'member:' .. i)", 17_000),
+    "sorted sets of one long member": ("redis.call('ZADD', 'key:' .. i, i, string.rep('a', 70))", 2000),
+    "large sets": ("redis.call('SADD', 'key:' .. i % 30, 'member:' .. i)", 33_000),
+    "sorted sets of numbers": ("redis.call('ZADD', 'key:' .. i % 30, i, i)", 17_000),
 }
 
 

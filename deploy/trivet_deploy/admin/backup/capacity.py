@@ -25,6 +25,7 @@ from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.sizes import memory_bytes
 from trivet_node.values.value import Value
+from trivet_node.values.zsets import SortedSet
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
@@ -38,7 +39,11 @@ _CONNECTION_BYTES: Final = 128 * 1024
 _REDIS_ROUNDING: Final = 1.25
 _REDIS_KEY_BYTES: Final = 48
 _REDIS_EXPIRY_BYTES: Final = 56
-_REDIS_MEMBER_BYTES: Final = {b"hashtable": 48, b"skiplist": 16}
+_REDIS_TABLE_MEMBER_BYTES: Final = 48
+# All that Redis needs for a large sorted set and for each member, except the texts. Trivet's own size is no guide here,
+# because Trivet has a short text twice, and little else.
+_REDIS_SKIPLIST_BYTES: Final = 800
+_REDIS_SKIPLIST_MEMBER_BYTES: Final = 110
 # It stays after a flush, and has no field in INFO: above all a histogram of latencies for each command.
 _REDIS_UNLISTED_BYTES: Final = 512 * 1024
 # An index is built for this many documents of a shard. Each further document counts as their average.
@@ -144,15 +149,23 @@ class _Shard:
         size_bytes = int(entry_bytes(packed_entry(new_entry(key, value, self._writer), self._writer)))
         if self._is_trivet:
             return size_bytes + ROW_BYTES + _TABLE_BYTES + expires * EXPIRY_BYTES
-        size_bytes = int(size_bytes * _REDIS_ROUNDING)
-        if isinstance(value, Value):
-            size_bytes += len(value) * _REDIS_MEMBER_BYTES.get(value.encoding(), 0)
-        return size_bytes + _REDIS_KEY_BYTES + expires * _REDIS_EXPIRY_BYTES
+        return _redis_bytes(key, value, size_bytes) + _REDIS_KEY_BYTES + expires * _REDIS_EXPIRY_BYTES
 
     async def _overwritten_bytes(self, servers: Servers, records: list[Record]) -> int:
         """Return the memory that the primary now uses for these keys. A key counts as 0 if the server does not tell."""
         replies = await servers.call_for_keys(self.primary.address, records, "MEMORY", "USAGE")
         return sum(reply + _TABLE_BYTES for reply in replies if isinstance(reply, int))
+
+
+def _redis_bytes(key: bytes, value: object, trivet_bytes: int) -> int:
+    """Return the estimate for a key and its value in Redis, without their place in the database."""
+    if isinstance(value, SortedSet) and value.encoding() == b"skiplist":
+        members: list[bytes] = []
+        value.collect(0, len(value), members, None)
+        text_bytes = int((len(key) + sum(map(len, members))) * _REDIS_ROUNDING)
+        return _REDIS_SKIPLIST_BYTES + len(members) * _REDIS_SKIPLIST_MEMBER_BYTES + text_bytes
+    table_members = len(value) if isinstance(value, Value) and value.encoding() == b"hashtable" else 0
+    return int(trivet_bytes * _REDIS_ROUNDING) + table_members * _REDIS_TABLE_MEMBER_BYTES
 
 
 class _SampledIndex:
