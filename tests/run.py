@@ -3,6 +3,7 @@
     python3 tests/run.py                the quick tests, interpreted (`make test`)
     python3 tests/run.py --all          then lint, the site, long, compiled and container tests (`make test-all`)
     python3 tests/run.py --only PART    one part; `long` is what --all adds, `release` what `make test-release` adds
+    ... --stage NAME                    of the tests, only this stage; the option can be repeated
 
 It uses the Python of .venv, which has Trivet interpreted and editable. Another Python first creates .venv. While the
 long interpreted tests run, it compiles Trivet in the background, and installs the wheel in .venv-compiled, for the
@@ -72,6 +73,7 @@ class Run:
 
     def __init__(self, environment: dict[str, str], background_output: IO[str] | None = None) -> None:
         self.environment = environment
+        self.stages = set(Stage)
         self.results: list[Result] = []
         self.not_run: list[str] = []
         self._tiers_cpu_s: dict[str, float] = {}
@@ -131,6 +133,11 @@ class Run:
         """Return whether a step has run successfully."""
         return any(each.name.removesuffix(IN_BACKGROUND) == name and each.has_passed for each in self.results)
 
+    def expect(self, name: str) -> None:
+        """Fail the run if it has had no step of this name."""
+        if all(each.name != name for each in self.results):
+            self.results.append(Result(f"{name} (this part has not run it)", False, 0, 0))
+
     def missing(self, what: str) -> None:
         """Record a check that cannot run on this machine."""
         self.not_run.append(what)
@@ -149,6 +156,8 @@ class Run:
             # This is no failure, because a slow or busy machine exceeds any budget.
             if used_s > budget_s:
                 print("OVER BUDGET: unless this machine is slow or busy, look for expensive tests in build/times")
+        if self.stages != set(Stage):
+            print(f"not run: all stages except {', '.join(sorted(self.stages))}")
         for what in self.not_run:
             print(f"not run: {what}")
         timing.write_table(f"{part}-steps", [(row.elapsed_s, row.cpu_s, row.name) for row in rows])
@@ -166,12 +175,14 @@ def main() -> int:
     parser.add_argument(
         "--seconds", type=int, help="duration of the soak test or of fuzzing (default: 600 alone, else 30 and 16)"
     )
+    parser.add_argument("--stage", action="append", type=Stage, choices=list(Stage), help="omit the other stages")
     options = parser.parse_args()
     if sys.prefix == sys.base_prefix:
         continue_in_environment("test" if options.all or options.only else "quick")
     # Many container images set this. Each process that a test starts would then compile Trivet again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     run = Run(dict(os.environ))
+    run.stages = set(options.stage or Stage)
     if options.only == "lint":
         lint(run)
     elif options.only == "site":
@@ -194,6 +205,8 @@ def main() -> int:
         if options.all or options.only:
             with run.tier("long"):
                 long_tier(run, options.seconds, only_tests=options.only == "tests")
+    for stage in options.stage or ():
+        run.expect(f"tests: {stage}")
     return run.conclude(options.only or ("all" if options.all else "quick"))
 
 
@@ -238,7 +251,8 @@ def release_tier(run: Run) -> None:
         )
         tests(run, Stage.RELEASE_INTERPRETED, *IN_PARALLEL)
     compiled_tests(run, Stage.RELEASE_COMPILED, TRIVET_PART="1")
-    other_python_tests(run)
+    if Stage.OTHER_PYTHON in run.stages:
+        other_python_tests(run)
     tests(run, Stage.MACHINES)
     tests(run, Stage.HEAVY)
     tests(run, Stage.BENCHMARKS)
@@ -255,6 +269,8 @@ def release_tier(run: Run) -> None:
 
 def tests(run: Run, stage: Stage, *options: str, python: Path = BIN / "python", **variables: str) -> None:
     """Run the tests of a stage. TRIVET_PART shortens those with many repetitions: see tests/support/amount.py."""
+    if stage not in run.stages:
+        return
     command = (python, "-m", "pytest", "-q", *PLUGINS, "--durations=10", f"--stage={stage}", *options)
     run.step(f"tests: {stage}", *command, **{"TRIVET_PART": "4", **variables})
 

@@ -74,6 +74,16 @@ def test_the_tiers_run_each_stage_once(started):
         assert sorted(stage for stage, _ in started) == sorted(expected)
 
 
+@pytest.mark.parametrize(("second", "ran", "status"), [("heavy", ["machines", "heavy"], 0), ("quick", ["machines"], 1)])
+def test_chosen_stages_run_alone_and_must_be_in_the_tier(started, monkeypatch, tmp_path, *, second, ran, status):
+    monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
+    for name in ("find_redis", "continue_in_environment"):
+        monkeypatch.setattr(run, name, lambda _: None)
+    monkeypatch.setattr(sys, "argv", ["run.py", "--only=release", "--stage=machines", f"--stage={second}"])
+    assert run.main() == status
+    assert [stage for stage, _ in started] == ran
+
+
 def test_the_stage_of_the_heavy_work_has_no_parallel_workers(started):
     path = "operation/test_heavy_work.py"
     [stage] = tiers.stages_of(path, tiers.file_markers(path))
