@@ -33,6 +33,7 @@ CLUSTER = attrs.evolve(GROUP_OF_THREE, shards=1, sentinels=0)
 WATCHED_CLUSTER = attrs.evolve(GROUP_OF_THREE, shards=2, replicas=1, sentinels=1)
 PAIR = attrs.evolve(GROUP_OF_THREE, replicas=1, sentinels=0)
 WATCHED_PAIR = attrs.evolve(PAIR, sentinels=1)
+SYNCHRONOUS_PAIR = attrs.evolve(GROUP_OF_THREE, replicas=1, mode="sync")
 
 
 def primary_of(system):
@@ -198,3 +199,25 @@ def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, del
     system.wait_until_whole()
     assert {system.info(node)["master_failover_state"] for node in system.nodes} == {"no-failover"}
     assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"kept"}
+
+
+@pytest.mark.parametrize("shards", [0, 2])
+def test_a_distant_member_has_the_time_to_take_over(simulate, shards):
+    system = simulate(attrs.evolve(SYNCHRONOUS_PAIR, shards=shards))
+    system.world.network.delay(system.shards[0][1].address, 70)
+    with replaced_under_writes(system) as old:
+        request_failover(system, old)
+    assert logged_at(old, "aborted") == []
+
+
+def test_the_primary_serves_again_if_the_invited_member_dies(simulate):
+    system = simulate(SYNCHRONOUS_PAIR)
+    primary, replica = system.nodes
+    request_failover(system, primary)
+    system.expect(lambda: logged_at(primary, "is synced, failing over"), "the invitation")
+    replica.kill()
+    writer = Counter(system, primary)
+    system.world.run(3500)
+    assert logged_at(primary, "The sentinels have not recorded the target")
+    assert writer.acknowledged
+    assert not writer.has_ended

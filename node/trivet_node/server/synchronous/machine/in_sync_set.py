@@ -25,6 +25,9 @@ from trivet_wire.record.messages import Member, Record, version_of
 
 # A member whose connection has closed is removed after this time, or after down-after if that is shorter.
 _RECONNECT_MS: Final = 500
+# The same for the target of a handover, whose connection the primary itself has closed. The target needs many round
+# trips to connect again and to win its vote, and its removal would abort the handover. Sentinels wait for five seconds.
+_HANDOVER_MS: Final = 3000
 
 
 class State(Enum):
@@ -68,6 +71,8 @@ class Facts:
     # The proposals for a first version and for other voters, if the sentinels are ready for them.
     first: Record | None = None
     new_voters: Record | None = None
+    # The member_name() of the replica that this primary has invited to take over, if any.
+    successor: str = ""
 
 
 class InSyncSet:
@@ -277,4 +282,5 @@ def _keeps_up(peer: Peer, facts: Facts) -> bool:
 
 
 def _is_silent(peer: Peer, facts: Facts) -> bool:
-    return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and peer.silence_ms >= _RECONNECT_MS)
+    reconnect_ms = _HANDOVER_MS if member_name(peer.member) == facts.successor else _RECONNECT_MS
+    return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and peer.silence_ms >= reconnect_ms)

@@ -273,6 +273,7 @@ class SyncMachine:
             may_take_over=node.may_take_over,
             first=voting.first(in_sync.myself, self._random) if may_begin else None,
             new_voters=voting.wanted_voters(),
+            successor=node.successor,
         )
 
     def _first_obstacle(self, node: NodeFacts) -> str:
