@@ -11,7 +11,7 @@ permissions:
 jobs:
   test-release:
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v6
         with:
