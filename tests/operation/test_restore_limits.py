@@ -52,6 +52,20 @@ def test_the_estimate_is_near_the_real_need(tmp_path, start, room, data):
             assert f"Restored {keys:,} keys" in restore(server, option).output
 
 
+@pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
+def test_the_estimate_uses_the_encodings_of_the_target(tmp_path, start):
+    with start(tmp_path) as server:
+        server.call("EVAL", "for i = 1, 2000 do redis.call('ZADD', 'key:' .. i, i, 'member') end", 0)
+        server.call("SAVE")
+        server.call("CONFIG", "SET", "maxmemory", used_bytes(server) + 1_000_000)
+        assert restore(server, "--flush", "--dry-run").exit_code == 0
+        server.call("CONFIG", "SET", "zset-max-listpack-entries", 0)
+        assert "does not fit" in restore(server, "--flush").output
+        assert server.call("DBSIZE") == 2000
+        server.call("CONFIG", "SET", "maxmemory", "10mb")
+        assert "Restored 2,000 keys" in restore(server, "--flush").output
+
+
 def test_search_indexes_count(tmp_path):
     with start_trivet_node(tmp_path) as node, redis.Redis(HOST, node.port) as client:
         for number in range(100):

@@ -17,7 +17,7 @@ from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, quoted_key
 from trivet_node.keyspace.entries import entry_bytes, new_entry, packed_entry
 from trivet_node.keyspace.segments import EXPIRY_BYTES, ROW_BYTES
-from trivet_node.persistence.dump import dump_value
+from trivet_node.persistence.dump import dump_value, restore_value
 from trivet_node.persistence.rdb_reader import Record
 from trivet_node.search.catalog import INDEX
 from trivet_node.values.encoding_limits import EncodingLimits
@@ -41,20 +41,28 @@ _REDIS_KEY_BYTES: Final = 48
 _REDIS_EXPIRY_BYTES: Final = 56
 _REDIS_TABLE_MEMBER_BYTES: Final = 48
 # All that Redis needs for a large sorted set and for each member, except the texts. Trivet's own size is no guide here,
-# because Trivet has a short text twice, and little else.
+# because Trivet stores each short member twice, with little overhead.
 _REDIS_SKIPLIST_BYTES: Final = 800
 _REDIS_SKIPLIST_MEMBER_BYTES: Final = 110
 # It stays after a flush, and has no field in INFO: above all a histogram of latencies for each command.
 _REDIS_UNLISTED_BYTES: Final = 512 * 1024
 # An index is built for this many documents of a shard. Each further document counts as their average.
 _SAMPLED_DOCUMENTS: Final = 5000
+# These decide whether RESTORE keeps a collection in its compact form. The other form can need ten times the memory.
+_ENCODING_SETTINGS: Final = (
+    "hash-max-listpack-entries",
+    "hash-max-listpack-value",
+    "set-max-intset-entries",
+    "zset-max-listpack-entries",
+    "zset-max-listpack-value",
+)
 
 
 async def check_capacity(
     servers: Servers, layout: list[Primary], files: list[Contents], reporter: Reporter, existing: Existing
 ) -> None:
     """Raise BackupError if the files exceed `maxmemory` or `proto-max-bulk-len` of a primary. Raises OSError, too."""
-    shards = [_Shard(primary, await _bulk_max_bytes(servers, primary), files, existing) for primary in layout]
+    shards = [_Shard(primary, await _settings(servers, primary), files, existing) for primary in layout]
     largest_bytes = max((contents.largest_value_bytes for contents in files), default=0)
     if not any(shard.limit_bytes or shard.may_refuse(largest_bytes) for shard in shards):
         return
@@ -74,20 +82,32 @@ async def check_capacity(
             )
 
 
-async def _bulk_max_bytes(servers: Servers, primary: Primary) -> int:
-    """Return `proto-max-bulk-len`, or its default if the server does not tell it."""
-    [reply] = await servers.call_all(primary.address, [("CONFIG", "GET", "proto-max-bulk-len")])
-    return int(reply[1]) if isinstance(reply, list) and reply else 512 * 2**20
+async def _settings(servers: Servers, primary: Primary) -> dict[str, int]:
+    """Return the settings that the check needs, as far as the server tells them."""
+    names = ("proto-max-bulk-len", *_ENCODING_SETTINGS)
+    replies = await servers.call_all(primary.address, [("CONFIG", "GET", name) for name in names])
+    return {name: int(one[1]) for name, one in zip(names, replies, strict=True) if isinstance(one, list) and one}
+
+
+def _changed_encodings(settings: dict[str, int]) -> EncodingLimits | None:
+    """Return a server's limits; None if they are the defaults, with which the files are read."""
+    limits, is_changed = EncodingLimits(), False
+    for name in settings.keys() & _ENCODING_SETTINGS:
+        attribute = name.replace("-", "_")
+        is_changed |= getattr(limits, attribute) != settings[name]
+        setattr(limits, attribute, settings[name])
+    return limits if is_changed else None
 
 
 class _Shard:
     """The memory of one primary during the restore."""
 
-    def __init__(self, primary: Primary, bulk_max_bytes: int, files: list[Contents], existing: Existing) -> None:
+    def __init__(self, primary: Primary, settings: dict[str, int], files: list[Contents], existing: Existing) -> None:
         flushes = existing == "flush"
         self.primary = primary
         self.limit_bytes = self._field("maxmemory")
-        self._bulk_max_bytes = bulk_max_bytes
+        self._bulk_max_bytes = settings.get("proto-max-bulk-len", 512 * 2**20)
+        self._encodings = _changed_encodings(settings)
         self._is_trivet = "trivet_version" in primary.info
         self._overwrites = existing in ("refuse", "replace") and bool(primary.key_counts())
         self._skips_existing = existing == "missing"
@@ -146,6 +166,8 @@ class _Shard:
             )
 
     def _key_bytes(self, key: bytes, value: object, expires: bool) -> int:
+        if self._encodings is not None and isinstance(value, Value):
+            value = restore_value(dump_value(value, EncodingLimits(), False), self._encodings)
         size_bytes = int(entry_bytes(packed_entry(new_entry(key, value, self._writer), self._writer)))
         if self._is_trivet:
             return size_bytes + ROW_BYTES + _TABLE_BYTES + expires * EXPIRY_BYTES
