@@ -201,10 +201,11 @@ def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, del
     assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"kept"}
 
 
-@pytest.mark.parametrize("shards", [0, 2])
-def test_a_distant_member_has_the_time_to_take_over(simulate, shards):
-    system = simulate(attrs.evolve(SYNCHRONOUS_PAIR, shards=shards))
-    system.world.network.delay(system.shards[0][1].address, 70)
+@pytest.mark.parametrize(("shards", "down_after_ms", "delay_ms"), [(0, 1000, 40), (0, 2000, 70), (2, 2000, 70)])
+def test_a_distant_member_has_the_time_to_take_over(simulate, shards, down_after_ms, delay_ms):
+    lines = (f"sentinel down-after-milliseconds {GROUP} {down_after_ms}",)
+    system = simulate(attrs.evolve(SYNCHRONOUS_PAIR, shards=shards, sentinel_lines=lines))
+    system.world.network.delay(system.shards[0][1].address, delay_ms)
     with replaced_under_writes(system) as old:
         request_failover(system, old)
     assert logged_at(old, "aborted") == []
@@ -220,4 +221,20 @@ def test_the_primary_serves_again_if_the_invited_member_dies(simulate):
     system.world.run(3500)
     assert logged_at(primary, "The sentinels have not recorded the target")
     assert writer.acknowledged
+    assert not writer.has_ended
+
+
+def test_the_primary_serves_again_if_the_invited_member_reaches_no_sentinel(simulate):
+    system = simulate(Deployment())
+    primary, replica = system.nodes
+    system.world.cut([replica], system.sentinels)
+    demand(system, primary, "FAILOVER", "TIMEOUT", 1000)
+    system.expect(lambda: logged_at(primary, "is synced, failing over"), "the invitation")
+    writer = Counter(system, primary)
+    system.world.run(3500)
+    assert writer.acknowledged
+    system.heal()
+    system.wait_until_whole()
+    system.world.run(2000)
+    assert primary_of(system) is primary
     assert not writer.has_ended
