@@ -66,6 +66,18 @@ def test_the_estimate_uses_the_encodings_of_the_target(tmp_path, start):
         assert "Restored 2,000 keys" in restore(server, "--flush").output
 
 
+@pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
+def test_an_estimate_without_the_settings_of_the_target_says_so(tmp_path, start):
+    with start(tmp_path) as server:
+        server.call("ZADD", "key", 1, "member")
+        server.call("SAVE")
+        server.call("CONFIG", "SET", "maxmemory", "10mb")
+        assert "does not tell" not in restore(server, "--flush", "--dry-run").output
+        server.call("ACL", "SETUSER", "default", "-config")
+        assert "does not tell its settings" in restore(server, "--flush", "--dry-run").output
+        assert "Restored 1 key" in restore(server, "--flush").output
+
+
 def test_search_indexes_count(tmp_path):
     with start_trivet_node(tmp_path) as node, redis.Redis(HOST, node.port) as client:
         for number in range(100):

@@ -23,6 +23,8 @@ from trivet_node.search.catalog import INDEX
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
+from trivet_node.values.hashes import Hash
+from trivet_node.values.sets import Set
 from trivet_node.values.sizes import memory_bytes
 from trivet_node.values.value import Value
 from trivet_node.values.zsets import SortedSet
@@ -80,6 +82,11 @@ async def check_capacity(
                 f"but its maxmemory is {decimal(shard.limit_bytes)}. Nothing was changed. Raise maxmemory, or add "
                 "--ignore-limits if you know that this estimate is too high."
             )
+        if shard.limit_bytes and not shard.knows_encodings:
+            reporter.notify(
+                f"{shard.primary.address} does not tell its settings, so the backup's size is estimated with the "
+                "defaults. With a lower hash-max-listpack-entries or a similar limit, the backup may not fit."
+            )
 
 
 async def _settings(servers: Servers, primary: Primary) -> dict[str, int]:
@@ -106,6 +113,7 @@ class _Shard:
         flushes = existing == "flush"
         self.primary = primary
         self.limit_bytes = self._field("maxmemory")
+        self.knows_encodings = settings.keys() >= set(_ENCODING_SETTINGS)
         self._bulk_max_bytes = settings.get("proto-max-bulk-len", 512 * 2**20)
         self._encodings = _changed_encodings(settings)
         self._is_trivet = "trivet_version" in primary.info
@@ -166,7 +174,7 @@ class _Shard:
             )
 
     def _key_bytes(self, key: bytes, value: object, expires: bool) -> int:
-        if self._encodings is not None and isinstance(value, Value):
+        if self._encodings is not None and isinstance(value, Hash | ExpiringHash | Set | SortedSet):
             value = restore_value(dump_value(value, EncodingLimits(), False), self._encodings)
         size_bytes = int(entry_bytes(packed_entry(new_entry(key, value, self._writer), self._writer)))
         if self._is_trivet:
