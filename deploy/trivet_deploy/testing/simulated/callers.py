@@ -45,6 +45,7 @@ def is_tool(module: str) -> bool:
     return module.partition(".")[0] in _TOOLS or module == "__channelexec__" or is_debugger(module)
 
 
+@functools.cache
 def is_client(module: str) -> bool:
     return module.startswith("trivet_client.")
 

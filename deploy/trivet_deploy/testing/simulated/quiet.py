@@ -34,6 +34,14 @@ _NEVER_MS: Final = 2**62
 class SkippingScheduler(Scheduler):
     skipped_us = 0
 
+    def run(self, duration_us: float = math.inf) -> None:
+        """Most steps of a waiting application have no call, and so need no greenlet."""
+        next_us, until_us = self.next_us(), self.now_us + duration_us
+        if next_us is not None and next_us > until_us and self._failure is None and not self.is_running:
+            self.now_us = int(until_us)
+        else:
+            super().run(duration_us)
+
     def skip(self, duration_us: int) -> None:
         self.now_us += duration_us
         self.skipped_us += duration_us

@@ -23,14 +23,18 @@ _WAITERS_MAX: Final = 6
 
 def current_sender(process: Process | None, *, is_first_thread: bool) -> Sender:
     place, is_in_loop = "", False
-    for frame in callers.stack(sys._getframe(1)):
-        module = callers.module_of(frame)
+    frame: FrameType | None = sys._getframe(1)
+    # Each request comes here, mostly below a deep stack of pytest. So the loop calls only cached functions.
+    while frame is not None:
+        module = str(frame.f_globals.get("__name__", ""))
         if callers.is_client(module):
             # In Trivet's client, one caller writes the requests of all.
             return Sender(process=process)
         if is_in_loop := module in _LOOPS:
             break
-        place = place or _place([frame])
+        if not place and (file := _own_file(module, frame.f_code.co_filename)):
+            place = f"{file}:{frame.f_lineno}"
+        frame = frame.f_back
     if is_in_loop:
         return _task(process, place)
     thread = threading.current_thread()
