@@ -72,9 +72,9 @@ def test_an_estimate_without_the_settings_of_the_target_says_so(tmp_path, start)
         server.call("ZADD", "key", 1, "member")
         server.call("SAVE")
         server.call("CONFIG", "SET", "maxmemory", "10mb")
-        assert "does not tell" not in restore(server, "--flush", "--dry-run").output
+        assert "may not fit" not in restore(server, "--flush", "--dry-run").output
         server.call("ACL", "SETUSER", "default", "-config")
-        assert "does not tell its settings" in restore(server, "--flush", "--dry-run").output
+        assert "may not fit" in restore(server, "--flush", "--dry-run").output
         assert "Restored 1 key" in restore(server, "--flush").output
 
 

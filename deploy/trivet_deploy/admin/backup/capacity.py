@@ -84,8 +84,8 @@ async def check_capacity(
             )
         if shard.limit_bytes and not shard.knows_encodings:
             reporter.notify(
-                f"{shard.primary.address} does not tell its settings, so the backup's size is estimated with the "
-                "defaults. With a lower hash-max-listpack-entries or a similar limit, the backup may not fit."
+                f"{shard.primary.address} does not report its encoding limits, such as hash-max-listpack-entries. If "
+                "they are below the defaults, the backup may not fit. Allow CONFIG GET to get a better estimate."
             )
 
 
@@ -115,7 +115,7 @@ class _Shard:
         self.limit_bytes = self._field("maxmemory")
         self.knows_encodings = settings.keys() >= set(_ENCODING_SETTINGS)
         self._bulk_max_bytes = settings.get("proto-max-bulk-len", 512 * 2**20)
-        self._encodings = _changed_encodings(settings)
+        self._encodings = _changed_encodings(settings) if self.limit_bytes else None
         self._is_trivet = "trivet_version" in primary.info
         self._overwrites = existing in ("refuse", "replace") and bool(primary.key_counts())
         self._skips_existing = existing == "missing"
