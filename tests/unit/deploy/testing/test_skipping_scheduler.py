@@ -17,6 +17,16 @@ def test_only_a_step_with_a_call_needs_a_greenlet(monkeypatch):
     assert moments == [100]
 
 
+@pytest.mark.parametrize("kind", [plain.Scheduler, SkippingScheduler])
+def test_an_earlier_stop_ends_no_later_step(kind):
+    scheduler, moments = kind(), []
+    scheduler.call_later(100, lambda: moments.append(scheduler.now_us))
+    scheduler.stop()
+    scheduler.run(99)
+    scheduler.run(1)
+    assert moments == [100]
+
+
 def test_an_empty_step_raises_an_earlier_failure():
     scheduler = SkippingScheduler()
     scheduler.call_later(100, list)
