@@ -139,6 +139,9 @@ class ReplyBuffer:
             self._wanted = self._writer
             self._writer = BytesWriter()
 
+    def is_muted(self) -> bool:
+        return self._wanted is not None
+
     def unmute(self) -> None:
         if self._wanted is not None:
             self._writer = self._wanted

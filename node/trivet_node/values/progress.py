@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar, final
 
 from mypy_extensions import i64
 
-from trivet_wire.replies import LONG_ARRAY_LENGTH, ReplyBuffer, encode_command
+from trivet_wire.replies import ReplyBuffer, encode_command
 
 # The number of small parts that are reported together.
 _STEPS: Final = 64
@@ -100,8 +100,9 @@ def release(items: list[T]) -> None:
 
 def encode_with_progress(arguments: list[bytes]) -> bytes:
     """Do the same as encode_command(), and report progress."""
-    if len(arguments) <= LONG_ARRAY_LENGTH:
+    if len(arguments) <= _UNREPORTED_ITEMS:
         return encode_command(arguments)
+    PROGRESS.report()
     encoded = ReplyBuffer(report_progress)
     encoded.bulk_array(arguments)
     return encoded.take()

@@ -24,6 +24,7 @@ def counters(peer: Peer, client: int) -> dict[bytes, int]:
 
 def difference(ours: list[Reply], real: list[Reply]) -> str:
     """Return the first difference between two streams as text, or an empty string. Times may differ by TOLERANCE_MS."""
+    ours, real = _with_single_pops(ours), _with_single_pops(real)
     if any(_changes_group(command) for command in ours) and _adds_only_group_changes(ours, real):
         return ""
     for number, (one, other) in enumerate(itertools.zip_longest(ours, real)):
@@ -32,6 +33,31 @@ def difference(ours: list[Reply], real: list[Reply]) -> str:
             shown = context.split("\n")[max(0, number - 3) : number + 3]
             return "\n".join([f"command {number}: {_words(one)} instead of {_words(other)}", *shown])
     return ""
+
+
+def _with_single_pops(stream: list[Reply]) -> list[Reply]:
+    """Return a stream with an SREM for each popped member, and without transactions that have nothing else.
+
+    For one SPOP, Redis 7.0 sends such a transaction. Trivet sends one SREM with all members, as Redis 7.4 does.
+    """
+    result: list[Reply] = []
+    multi_at = 0
+    for command in stream:
+        name, items = command.words()[0], command.items()
+        if name == b"MULTI":
+            multi_at = len(result)
+        if _is_pop(command):
+            result += [Reply(command.kind, [*items[:2], member]) for member in items[2:]]
+        elif name == b"EXEC" and {_is_pop(each) for _, each in _with_databases(result[multi_at:])} == {True}:
+            del result[multi_at]
+        else:
+            result.append(command)
+    return result
+
+
+def _is_pop(command: Reply) -> bool:
+    words = command.words()
+    return words[0] == b"SREM" and words[1].startswith(RANDOM_PREFIX)
 
 
 def _changes_group(command: Reply) -> bool:

@@ -6,6 +6,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import READONLY, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in, option
 from trivet_node.commands.hashes.lookup import as_expiring
+from trivet_node.commands.repeats import batch_sizes, begin_sample
 from trivet_node.keyspace.field_expiry import prepare_read
 from trivet_node.server.state import Server
 from trivet_node.values.expiring_hash import ExpiringHash
@@ -23,10 +24,8 @@ def hrandfield(server: Server, client: Client, arguments: list[bytes]) -> None:
     value = client.database.read(arguments[1])
     if isinstance(value, Hash):
         client.reply.bulk(value.random_field(server.draws()))
-        return
-    fields = [] if value is None else _random_live_fields(server, client, arguments[1], as_expiring(value), -1)
-    if fields:
-        client.reply.bulk(fields[0])
+    elif value is not None and _has_live_field(server, client, arguments[1], as_expiring(value)):
+        client.reply.bulk(_fields_with_repeats(server, value, 1)[0])
     else:
         client.reply.null()
 
@@ -39,41 +38,50 @@ def _reply_many(server: Server, client: Client, arguments: list[bytes]) -> None:
     if with_values and abs(count) > INTEGER_MAX // 2:
         raise CommandError(errors.OUT_OF_RANGE)
     value = client.database.read(arguments[1])
-    if value is None:
-        client.reply.array(0)
+    reply = client.reply
+    if value is None or not (
+        isinstance(value, Hash) or _has_live_field(server, client, arguments[1], as_expiring(value))
+    ):
+        reply.array(0)
         return
-    if isinstance(value, Hash):
-        hash_ = value
-        fields = (
-            hash_.sample_with_repeats(-count, server.draws())
-            if count < 0
-            else hash_.random_fields(count, server.draws())
-        )
-    else:
-        hash_ = as_expiring(value).hash
-        fields = _random_live_fields(server, client, arguments[1], as_expiring(value), count)
-    if with_values:
-        _reply_pairs(client.reply, fields, hash_.values_of(fields))
-    else:
-        client.reply.bulk_array(fields)
-
-
-def _random_live_fields(server: Server, client: Client, key: bytes, expiring: ExpiringHash, count: int) -> list[bytes]:
-    """Return random fields that have not expired. `count` is that of HRANDFIELD."""
-    prepare_read(client.database, key, expiring)
-    now_ms = server.keyspace.expired_before_ms()
-    if expiring.hash.is_empty() or expiring.all_expired(now_ms):
-        return []
+    hash_ = value if isinstance(value, Hash) else as_expiring(value).hash
     if count < 0:
-        return expiring.sample_with_repeats(-count, now_ms, server.draws())
-    return expiring.random_fields(count, now_ms, server.draws())
+        begin_sample(reply, -count, with_values)
+        for size in batch_sizes(server, client, -count):
+            _append_fields(reply, hash_, _fields_with_repeats(server, value, size), with_values)
+    else:
+        fields = _different_fields(server, value, count)
+        begin_sample(reply, len(fields), with_values)
+        _append_fields(reply, hash_, fields, with_values)
 
 
-def _reply_pairs(reply: ReplyBuffer, fields: list[bytes], values: list[bytes]) -> None:
-    """Append fields with their values: a flat array in RESP2, an array of pairs in RESP3."""
+def _has_live_field(server: Server, client: Client, key: bytes, expiring: ExpiringHash) -> bool:
+    """Prepare a hash for a read, and return whether one of its fields has not expired."""
+    prepare_read(client.database, key, expiring)
+    return not expiring.hash.is_empty() and not expiring.all_expired(server.keyspace.expired_before_ms())
+
+
+def _fields_with_repeats(server: Server, value: object, count: int) -> list[bytes]:
+    if isinstance(value, Hash):
+        return value.sample_with_repeats(count, server.draws())
+    return as_expiring(value).sample_with_repeats(count, server.keyspace.expired_before_ms(), server.draws())
+
+
+def _different_fields(server: Server, value: object, count: int) -> list[bytes]:
+    if isinstance(value, Hash):
+        return value.random_fields(count, server.draws())
+    return as_expiring(value).random_fields(count, server.keyspace.expired_before_ms(), server.draws())
+
+
+def _append_fields(reply: ReplyBuffer, hash_: Hash, fields: list[bytes], with_values: bool) -> None:
+    """Append elements to the array of a sample. In RESP3, a field and its value are an array of their own."""
+    if not with_values:
+        for field in fields:
+            PROGRESS.step()
+            reply.bulk(field)
+        return
     is_flat = reply.protocol == RESP2
-    reply.array(len(fields) * 2 if is_flat else len(fields))
-    for field, value in zip(fields, values, strict=True):
+    for field, value in zip(fields, hash_.values_of(fields), strict=True):
         PROGRESS.step()
         if not is_flat:
             reply.array(2)

@@ -9,6 +9,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import FAST, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in
 from trivet_node.commands.key_changes import finish_removal
+from trivet_node.commands.repeats import batch_sizes
 from trivet_node.commands.sets.sets import find_set, read_set, reply_members
 from trivet_node.server.connections.notifications import SET, notify
 from trivet_node.server.state import Server
@@ -18,6 +19,8 @@ from trivet_wire import errors
 
 # If at least this many members are popped for each one that stays, choose those that stay, and store them anew.
 _STAYING_RATIO: Final = 5
+# The members in one propagated SREM, as in Redis 7.4.
+_REMOVED_MAX: Final = 1024
 
 
 def spop(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -54,10 +57,15 @@ def _pop_some(server: Server, client: Client, arguments: list[bytes]) -> None:
         effects = [[b"DEL", key]]
     else:
         popped = _pop_part(server, client, key, members, count)
-        effects = [[b"SREM", key, member] for member in with_progress(popped)] if server.propagation.enabled else []
+        effects = _removals(key, popped) if server.propagation.enabled else []
     reply_members(client, popped)
     server.propagation.rewrite_as(effects)
     release(popped)
+
+
+def _removals(key: bytes, popped: list[bytes]) -> list[list[bytes]]:
+    starts = with_progress(range(0, len(popped), _REMOVED_MAX))
+    return [[b"SREM", key, *popped[start : start + _REMOVED_MAX]] for start in starts]
 
 
 def _pop_all(client: Client, key: bytes, members: Set) -> list[bytes]:
@@ -96,9 +104,10 @@ def srandmember(server: Server, client: Client, arguments: list[bytes]) -> None:
         client.reply.array(0)
     elif count < 0:
         client.reply.array(-count)
-        for _ in range(-count):
-            PROGRESS.step()
-            client.reply.bulk(members.random_member(server.draws()))
+        for size in batch_sizes(server, client, -count):
+            for _ in range(size):
+                PROGRESS.step()
+                client.reply.bulk(members.random_member(server.draws()))
     else:
         client.reply.bulk_array(members.random_members(count, server.draws()))
 

@@ -37,8 +37,14 @@ def _as_zset(value: object) -> SortedSet | None:
 def reply_pairs(reply: ReplyBuffer, members: list[bytes], scores: list[float]) -> None:
     """Append members with their scores: a flat array in RESP2, an array of pairs in RESP3."""
     length: i64 = len(members)
+    reply.array(length * 2 if reply.protocol == RESP2 else length)
+    append_pairs(reply, members, scores)
+
+
+def append_pairs(reply: ReplyBuffer, members: list[bytes], scores: list[float]) -> None:
+    """Append the elements of reply_pairs() to an array that has begun."""
+    length: i64 = len(members)
     is_flat = reply.protocol == RESP2
-    reply.array(length * 2 if is_flat else length)
     index: i64 = 0
     while index < length:
         if index & _REPORT_MASK == _REPORT_MASK:

@@ -7,12 +7,14 @@ from librt.random import Random
 from trivet_node.clients.client import Client
 from trivet_node.command import READONLY, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer_in, option
-from trivet_node.commands.zsets.lookup import read_zset, reply_pairs
+from trivet_node.commands.repeats import batch_sizes, begin_sample
+from trivet_node.commands.zsets.lookup import append_pairs, read_zset
 from trivet_node.server.state import Server
 from trivet_node.values.draws import draw_positions
 from trivet_node.values.progress import PROGRESS, with_progress
 from trivet_node.values.zsets import SortedSet
 from trivet_wire import errors
+from trivet_wire.replies import ReplyBuffer
 
 _SEARCHED_MAX: Final = 16
 
@@ -39,14 +41,29 @@ def _reply_some(server: Server, client: Client, arguments: list[bytes]) -> None:
     if with_scores and abs(count) > INTEGER_MAX // 2:
         raise CommandError(errors.OUT_OF_RANGE)
     zset = read_zset(client.database, arguments[1])
+    reply = client.reply
+    if zset is None:
+        reply.array(0)
+    elif count < 0:
+        begin_sample(reply, -count, with_scores)
+        for size in batch_sizes(server, client, -count):
+            _append_ranks(reply, zset, _random_ranks(server.draws(), len(zset), -size), with_scores)
+    else:
+        ranks = _random_ranks(server.draws(), len(zset), count)
+        begin_sample(reply, len(ranks), with_scores)
+        _append_ranks(reply, zset, ranks, with_scores)
+
+
+def _append_ranks(reply: ReplyBuffer, zset: SortedSet, ranks: list[int], with_scores: bool) -> None:
     members: list[bytes] = []
     scores: list[float] = []
-    if zset is not None:
-        _collect_ranks(zset, _random_ranks(server.draws(), len(zset), count), members, scores)
+    _collect_ranks(zset, ranks, members, scores)
     if with_scores:
-        reply_pairs(client.reply, members, scores)
-    else:
-        client.reply.bulk_array(members)
+        append_pairs(reply, members, scores)
+        return
+    for member in members:
+        PROGRESS.step()
+        reply.bulk(member)
 
 
 def _random_ranks(random: Random, size: int, count: int) -> list[int]:

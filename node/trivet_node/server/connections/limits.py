@@ -30,17 +30,22 @@ def exceeds_output_limit(server: Server, client: Client) -> bool:
     return exceeds
 
 
-def limit_output(server: Server, client: Client) -> None:
+def limit_output(server: Server, client: Client) -> bool:
     """Close the client of a running command if its output is large and exceeds client-output-buffer-limit.
 
-    Drop the output then. Commands that append many replies call this after each.
+    Drop the output then, and return True. Commands that append many replies call this after each.
     """
     if len(client.reply) < _LARGE_OUTPUT_BYTES:
-        return
+        return False
     if client.flags & CLOSE_NOW == 0 and exceeds_output_limit(server, client):
         server.close_client(client, CLOSE_NOW)
-    if client.flags & CLOSE_NOW != 0:
-        client.reply.take_parts()
+    if client.flags & CLOSE_NOW == 0:
+        return False
+    # The earlier requests of this turn still need their replies for receipts. A muted buffer shows other bytes.
+    if client.numbering is not None and not client.reply.is_muted():
+        client.numbering.copy_replies(client.reply)
+    client.reply.take_parts()
+    return True
 
 
 def exceeds_query_limit(server: Server, client: Client) -> bool:

@@ -108,9 +108,9 @@ def test_sorting_reports_after_few_comparisons(reports: list[None]) -> None:
 def test_long_arrays_are_encoded_and_freed_in_steps(reports: list[None]) -> None:
     words = [b"x" * 70_000, *[b"%d" % number for number in range(40_000)]]
     assert encode_with_progress(words) == encode_command(words)
-    assert len(reports) == 10
+    assert len(reports) == 11
     release(words)
-    assert len(reports) == 12
+    assert len(reports) == 13
 
 
 @pytest.mark.long
@@ -205,3 +205,10 @@ def test_loading_many_short_keys_reports_progress(reports: list[None]) -> None:
     reader = RdbReader(source.read, server.keyspace, server.encoding_limits)
     assert not reader.step(2000)
     assert len(reports) >= 15
+
+
+@pytest.mark.parametrize(("members", "count"), [(3, 0), (1024, 1)])
+def test_encoding_a_batch_of_spop_reports_progress(reports, members, count):
+    encoded = encode_with_progress([b"SREM", b"s", *[b"m"] * members])
+    assert encoded == b"*%d\r\n$4\r\nSREM\r\n$1\r\ns\r\n" % (members + 2) + b"$1\r\nm\r\n" * members
+    assert len(reports) == count

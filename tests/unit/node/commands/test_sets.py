@@ -42,7 +42,7 @@ def test_each_change_publishes_its_events() -> None:
 
 @pytest.mark.parametrize("members", [8, 60, 1000])
 @pytest.mark.parametrize("form", ["m%d", "%d"])
-def test_popped_members_are_removed_one_by_one_on_replicas(members: int, form: str) -> None:
+def test_popped_members_are_removed_on_replicas(members: int, form: str) -> None:
     node = TestNode()
     node.record_stream()
     for count in (1, members // 2, members - 1):
@@ -50,12 +50,8 @@ def test_popped_members_are_removed_one_by_one_on_replicas(members: int, form: s
         node.run("EXPIRE s 100")
         node.take_stream()
         popped = node.call("SPOP", "s", count)
-        stream = node.take_stream()
-        removed = [command[2] for command in stream if command[0] == b"SREM"]
-        assert removed == popped
+        assert node.take_stream() == [[b"SREM", b"s", *popped]]
         assert len(set(popped)) == count
-        framing = [command for command in stream if command[0] != b"SREM"]
-        assert framing == ([[b"MULTI"], [b"EXEC"]] if count > 1 else [])
         assert set(node.run("SMEMBERS s")) == everything - set(popped)
         assert node.run("TTL s") == 100
 

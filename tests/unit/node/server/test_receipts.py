@@ -416,7 +416,23 @@ def test_an_exec_whose_output_was_dropped_has_no_partial_receipt(node):
     connection, session = opened(node)
     connection.run_all("MULTI\r\nINCR a\r\nGET large\r\nINCR a\r\nEXEC")
     assert connection.client.flags & CLOSE_NOW
-    assert resume(node, session, 4, 5) == [5, [None]]
+    assert resume(node, session, 3, 5) == [5, [b"+QUEUED\r\n", None]]
+
+
+def test_a_sample_that_drops_the_output_leaves_the_receipts_of_earlier_writes(node):
+    node.run("CONFIG SET client-output-buffer-limit 'normal 100000 0 0'")
+    connection, session = opened(node)
+    connection.send("SADD s a b\r\nSRANDMEMBER s -200000\r\n")
+    assert connection.client.flags & CLOSE_NOW
+    assert resume(node, session, 0, 2) == [1, [b":2\r\n"]]
+
+
+def test_muted_output_is_never_the_receipt_of_an_earlier_request(node):
+    node.run("CONFIG SET client-output-buffer-limit 'normal 100000 0 0'")
+    node.call("RPUSH", "long", *["x" * 100] * 2000)
+    connection, session = opened(node)
+    connection.send("ECHO a\r\nCLIENT REPLY OFF\r\nMULTI\r\nINCR a\r\nLRANGE long 0 -1\r\nEXEC\r\n")
+    assert resume(node, session, 0, 6)[1][0] in (None, b"$1\r\na\r\n")
 
 
 def test_the_receipt_of_exec_has_the_reads_after_its_connection_was_closed(node, monkeypatch):
