@@ -69,6 +69,9 @@ def test_replicas_remove_popped_members_in_batches(node, count, sizes):
     node.call("SADD", "large", *range(2100))
     node.record_stream()
     popped = node.call("SPOP", "large", count)
-    removals = [request[2:] for request in node.take_stream() if request[:2] == [b"SREM", b"large"]]
+    stream = [request for request in node.take_stream() if request[0] != b"SELECT"]
+    names = [request[0] for request in stream]
+    assert names == ([b"SREM"] if len(sizes) == 1 else [b"MULTI", *[b"SREM"] * len(sizes), b"EXEC"])
+    removals = [request[2:] for request in stream if request[:2] == [b"SREM", b"large"]]
     assert list(map(len, removals)) == sizes
     assert sorted(member for each in removals for member in each) == sorted(popped)
