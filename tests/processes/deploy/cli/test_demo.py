@@ -12,11 +12,17 @@ from tests.support.manual import ROOT
 pytestmark = pytest.mark.long
 
 
+def run_demo(*options):
+    command = [sys.executable, "-m", "trivet_deploy.cli", "demo", "--seed", "2", *options]
+    # Linux shares the processors between sessions. In that of pytest, other tests would starve the demo's clients.
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300, start_new_session=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done
+
+
 @pytest.mark.release
 def test_the_demo_heals_and_says_so() -> None:
-    command = [sys.executable, "-m", "trivet_deploy.cli", "demo", "--seed", "2"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
-    assert done.returncode == 0, done.stdout + done.stderr
+    done = run_demo()
     assert "HEALED: all 16384 slots serve again" in done.stdout
     healed = re.search(r"first successful write on that shard +(\d+\.\d+) s", done.stdout)
     assert healed is not None
@@ -30,9 +36,7 @@ def test_the_demo_heals_and_says_so() -> None:
 
 
 def test_with_sync_no_operation_fails_and_the_count_is_exact() -> None:
-    command = [sys.executable, "-m", "trivet_deploy.cli", "demo", "--seed", "2", "--sync"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
-    assert done.returncode == 0, done.stdout + done.stderr
+    done = run_demo("--sync")
     assert "+switch-master" in done.stdout
     assert re.search(r"operations that failed +0\n", done.stdout), done.stdout
     assert re.search(r"increments that the counters show +(\d{3,}) of \1\n", done.stdout), done.stdout
