@@ -27,7 +27,7 @@ def test_a_write_that_keeps_memory_is_listed_on_all_three_nodes():
 
 @pytest.mark.release
 def test_a_repeated_union_needs_bounded_memory(monkeypatch):
-    # The benchmark gives a case one second. In 200 repeats, the replica can fall far behind, and then replies late.
+    # This test lifts the benchmark's limit of one second for a case, so the replica can fall behind and reply late.
     monkeypatch.setattr(servers, "_REPLY_TIMEOUT_S", servers._WAIT_TIMEOUT_S)
     part = attrs.evolve(all_parts("large zset, long")[0], cases=[Case("ZUNIONSTORE result 1 $k")])
     [[peak]] = measure_peaks(part, node_command(sys.executable), Effort(2, 200, 600))

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.long
 
 def run_demo(*options):
     command = [sys.executable, "-m", "trivet_deploy.cli", "demo", "--seed", "2", *options]
-    # Linux shares the processors between sessions. In that of pytest, other tests would starve the demo's clients.
+    # Without setsid(), Linux's autogroup scheduling makes the demo share its CPU time with all workers of pytest.
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300, start_new_session=True)
     assert done.returncode == 0, done.stdout + done.stderr
     return done
