@@ -8,12 +8,13 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.support.manual import ROOT
+from tests.support.processes import TRIVET
 
 pytestmark = pytest.mark.long
 
 
 def run_demo(*options):
-    command = [sys.executable, "-m", "trivet_deploy.cli", "demo", "--seed", "2", *options]
+    command = [*TRIVET, "demo", "--seed", "2", *options]
     # Without setsid(), Linux's autogroup scheduling makes the demo share its CPU time with all workers of pytest.
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300, start_new_session=True)
     assert done.returncode == 0, done.stdout + done.stderr
