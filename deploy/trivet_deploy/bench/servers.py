@@ -55,8 +55,8 @@ class Server:
         return socket.create_connection((LOOPBACK, self.port), _WAIT_TIMEOUT_S)
 
     def info(self, section: str) -> dict[str, str]:
-        """Return one section of the server's INFO."""
-        return info_fields(self.call("INFO", section))
+        """Return one section of the server's INFO. A replica that is far behind can take many seconds to reply."""
+        return info_fields(call_all(Address(LOOPBACK, self.port), [("INFO", section)], _WAIT_TIMEOUT_S)[0])
 
     def key_count(self) -> int:
         """Return the number of keys in all databases."""

@@ -7,7 +7,6 @@ import attrs
 import pytest
 
 from tests.support.commands import run_trivet
-from trivet_deploy.bench import servers
 from trivet_deploy.bench.growth.case import Case
 from trivet_deploy.bench.growth.peaks import LIMIT_BYTES, Effort, measure_peaks
 from trivet_deploy.bench.growth.run import all_parts
@@ -26,9 +25,7 @@ def test_a_write_that_keeps_memory_is_listed_on_all_three_nodes():
 
 
 @pytest.mark.release
-def test_a_repeated_union_needs_bounded_memory(monkeypatch):
-    # This test lifts the benchmark's limit of one second for a case, so the replica can fall behind and reply late.
-    monkeypatch.setattr(servers, "_REPLY_TIMEOUT_S", servers._WAIT_TIMEOUT_S)
+def test_a_repeated_union_needs_bounded_memory():
     part = attrs.evolve(all_parts("large zset, long")[0], cases=[Case("ZUNIONSTORE result 1 $k")])
     [[peak]] = measure_peaks(part, node_command(sys.executable), Effort(2, 200, 600))
     assert (peak.repeats, peak.is_listed) == (200, False)
