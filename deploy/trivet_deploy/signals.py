@@ -1,11 +1,56 @@
-"""SIGINT and SIGTERM while a command runs."""
+"""SIGINT and SIGTERM while a command runs.
+
+A signal handler must not raise an exception while trio starts, schedules or ends. Trio would stay half open, and each
+later trio.run() of the thread would fail, also that of a clean-up. So a command whose handler of SIGTERM raises uses
+run_until_signal() in place of trio.run().
+"""
 
 import signal
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
+from typing import TypeVar
 
 import trio
+
+T = TypeVar("T")
+
+
+class Interrupted(KeyboardInterrupt):
+    """A signal has cancelled the function of run_until_signal()."""
+
+
+class _DelayedSignals(list[int]):
+    """A signal handler that only notes the numbers."""
+
+    def __call__(self, number: int, _frame: object) -> None:
+        self.append(number)
+
+
+def run_until_signal(function: Callable[[], Awaitable[T]]) -> T:
+    """Return trio.run(function). If SIGINT or SIGTERM arrives, cancel the function and raise Interrupted.
+
+    That also works inside interrupt_delayed(). A signal that comes just before or after the function goes to its usual
+    handler, but only when trio has ended.
+    """
+
+    async def run(delayed: Sequence[int]) -> T:
+        scope = trio.CancelScope()
+        try:
+            async with on_signal(scope.cancel):
+                if not delayed:
+                    with scope:
+                        result = await function()
+        except Exception:
+            # Ctrl-C also ends child processes. A caller that got the resulting error would go on with its next task.
+            if not scope.cancel_called:
+                raise
+        if delayed or scope.cancel_called:
+            raise Interrupted
+        return result
+
+    with interrupt_delayed() as delayed:
+        return trio.run(run, delayed)
 
 
 @asynccontextmanager
@@ -27,18 +72,24 @@ async def until_signal() -> AsyncIterator[trio.CancelScope]:
 
 
 @contextmanager
-def interrupt_delayed() -> Iterator[None]:
-    """Handle SIGINT and SIGTERM only at the end of the block. Use it for short steps that must not stop halfway."""
+def interrupt_delayed() -> Iterator[Sequence[int]]:
+    """Handle SIGINT and SIGTERM only at the end of the block. Use it for steps that must not stop halfway.
+
+    Provide a list that grows by each delayed signal. It begins with those that an enclosing block has delayed.
+    """
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     # Python runs handlers only in the main thread. It can't restore one that it hasn't installed.
     if None in handlers.values() or threading.current_thread() is not threading.main_thread():
-        yield
+        yield []
         return
-    arrived: list[int] = []
-    for number in handlers:
-        signal.signal(number, lambda number, _frame: arrived.append(number))
+    if isinstance(enclosing := handlers[signal.SIGINT], _DelayedSignals):
+        yield enclosing
+        return
+    arrived = _DelayedSignals()
     try:
-        yield
+        for number in handlers:
+            signal.signal(number, arrived)
+        yield arrived
     finally:
         for number, handler in handlers.items():
             signal.signal(number, handler)

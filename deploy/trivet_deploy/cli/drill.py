@@ -11,15 +11,14 @@ import random
 import signal
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 import attrs
 import click
-import trio
 from rich.console import Console
 from rich.padding import Padding
 
@@ -43,7 +42,7 @@ from trivet_deploy.drills.targets.running import NotRestored, RunningKind
 from trivet_deploy.drills.targets.safety import obstacle
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.signals import until_signal
+from trivet_deploy.signals import Interrupted, interrupt_delayed, run_until_signal
 from trivet_deploy.tables import Terminal
 from trivet_deploy.testing.layout import DOWN_AFTER_MS
 from trivet_wire.failures import unwrap_group
@@ -319,25 +318,18 @@ def _run(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, cons
     recording = Recording(scenario.name, kind.name, seed, target.shards)
     # By default, SIGTERM would end this process without target.close(), and containers or faults would stay.
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
-    try:
-        started_s = time.monotonic()
-        with console.status("waiting for the servers"):
-            target.start()
-        console.print(f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s")
-        show = Progress(console).show
-        with unwrap_group(LocalServerError):
-            is_complete = trio.run(_run_until_signal, partial(run_drill, scenario, target, recording, show, options))
-    finally:
-        target.close()
-    if not is_complete:
-        raise SystemExit(130)
+    with ExitStack() as until_closed:
+        try:
+            started_s = time.monotonic()
+            with console.status("waiting for the servers"):
+                target.start()
+            console.print(f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s")
+            # From here on, a signal only cancels the scenario. Otherwise a second one could skip target.close().
+            until_closed.enter_context(interrupt_delayed())
+            with unwrap_group(LocalServerError):
+                run_until_signal(partial(run_drill, scenario, target, recording, Progress(console).show, options))
+        except Interrupted:
+            raise SystemExit(130) from None
+        finally:
+            target.close()
     return recording
-
-
-async def _run_until_signal(run: Callable[[], Awaitable[None]]) -> bool:
-    """Return False if the user interrupts the call."""
-    is_complete = False
-    async with until_signal():
-        await run()
-        is_complete = True
-    return is_complete  # noqa: RET504 (a late signal would cancel a return inside the block)

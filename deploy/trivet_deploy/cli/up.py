@@ -3,6 +3,7 @@
 import os
 import shlex
 import signal
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -63,7 +64,7 @@ from trivet_deploy.local.launcher.watching import watched_of
 from trivet_deploy.local.supervisor.port_holders import holder_of
 from trivet_deploy.local.supervisor.processes import ProcessId, age_s, identify
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.signals import until_signal
+from trivet_deploy.signals import Interrupted, run_until_signal
 from trivet_deploy.tables import Terminal, echo
 from trivet_node.system.installation import interpreted_notice
 from trivet_wire.addresses import Address
@@ -338,8 +339,9 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
     started = {name: process for name, process in cluster.processes.items() if name not in before}
     finished = False
     try:
-        if trio.run(_run_until_signal, cluster, detach, needs_all) and detach:
-            raise click.Abort
+        # In the foreground, a signal is the usual end. With `detach`, it aborts the start.
+        with nullcontext() if detach else suppress(Interrupted), unwrap_group(LaunchError, NotReady, _Incomplete):
+            run_until_signal(lambda: _wait_and_show(cluster, detach, needs_all))
         finished = True
     except _Incomplete:
         finished = True
@@ -381,24 +383,18 @@ def _changes(started: list[str], continued: list[str]) -> str:
     return "; ".join(texts) or "started again: nothing, because all processes run"
 
 
-async def _run_until_signal(cluster: Cluster, detach: bool, needs_all: bool) -> bool:
-    """Wait until the cluster is ready and show it. In the foreground, then wait for a signal or the cluster's end.
-
-    Return whether a signal has ended the wait.
-    """
-    with unwrap_group(LaunchError, NotReady, _Incomplete):
-        async with until_signal() as scope:
-            missing = await make_ready(cluster, needs_all=needs_all)
-            ready_s = age_s(identify(os.getpid()))
-            await _show_status(cluster, ready_s, missing)
-            if detach and missing.failures:
-                raise _Incomplete(f"the other servers run, but not {', '.join(sorted(missing.failures))}")
-            if detach and missing.is_serious():
-                raise _Incomplete("the other servers run, but the slots of added nodes are not served")
-            if not detach:
-                echo("press Ctrl-C to stop it")
-                await _show_events(cluster)
-    return scope.cancel_called
+async def _wait_and_show(cluster: Cluster, detach: bool, needs_all: bool) -> None:
+    """Wait until the cluster is ready and show it. In the foreground, then wait for the cluster's end."""
+    missing = await make_ready(cluster, needs_all=needs_all)
+    ready_s = age_s(identify(os.getpid()))
+    await _show_status(cluster, ready_s, missing)
+    if detach and missing.failures:
+        raise _Incomplete(f"the other servers run, but not {', '.join(sorted(missing.failures))}")
+    if detach and missing.is_serious():
+        raise _Incomplete("the other servers run, but the slots of added nodes are not served")
+    if not detach:
+        echo("press Ctrl-C to stop it")
+        await _show_events(cluster)
 
 
 async def _show_events(cluster: Cluster) -> None:

@@ -5,7 +5,6 @@ A killed primary starts again only after another node has taken its place. Other
 return as an empty primary, and its replicas would delete their data to follow it.
 """
 
-import atexit
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -28,7 +27,8 @@ from trivet_deploy.drills.targets.survey import System, connected, ready_sample,
 from trivet_deploy.drills.targets.target import Ability, Process, Target
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.local.launcher import temporary
-from trivet_deploy.signals import interrupt_delayed
+from trivet_deploy.signals import interrupt_delayed, run_until_signal
+from trivet_wire.failures import unwrap_group
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.reply_reader import checked
 from trivet_wire.slots import SLOT_COUNT
@@ -95,13 +95,12 @@ class RunningTarget(Target):
 
     def start(self) -> None:
         """Check the servers again, because the user may have taken hours to confirm the plan."""
-        sample = trio.run(ready_sample, self._system.sample_again)
+        with unwrap_group(LocalServerError):
+            sample = run_until_signal(partial(ready_sample, self._system.sample_again))
         if _layout(sample) != _layout(self._system.sample):
             raise LocalServerError("a server has restarted or a shard has changed since the plan; run the drill again")
         self._system.sample = sample
         self._has_started = True
-        # A second Ctrl-C can interrupt the caller on its way to close().
-        atexit.register(self.close)
 
     def close(self) -> None:
         """Undo all faults and remove the drill's keys. Signals wait for that. Raises NotRestored."""
@@ -109,7 +108,6 @@ class RunningTarget(Target):
             if not self._has_started:
                 return
             self._has_started = False
-            atexit.unregister(self.close)
             if self._broken:
                 self._say(f"bringing back {', '.join(sorted(each.name for each in self._broken))}; please wait")
             problems = _failures(self.restore, partial(trio.run, self._wait_for, self._remove_keys))
@@ -283,6 +281,6 @@ def _failures(*steps: Callable[[], object]) -> list[str]:
     for step in steps:
         try:
             step()
-        except LocalServerError as error:
-            problems.append(str(error))
+        except Exception as error:
+            problems.append(describe(error))
     return problems

@@ -4,6 +4,7 @@ import os
 import pty
 import signal
 import subprocess
+import sys
 import threading
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -29,6 +30,34 @@ PASSWORD = "p@ss word"
 PATIENCE_S = 150
 # The drills of temporary servers write keys with such names.
 DATA = {b"slot:1": b"mine", b"counter:0:0": b"mine", b"never-written:0": b"mine", b"trivet-drill:other": b"mine"}
+# These texts run before the command, in its process. Trio sets the wakeup descriptor whenever a run begins or ends.
+SIGTERM_WHENEVER_TRIO_ENDS = """
+import os, signal
+from trivet_deploy.drills.targets.controls import UpServer
+
+def set_wakeup_fd(fd, real=signal.set_wakeup_fd, **options):
+    former = real(fd, **options)
+    signal.raise_signal(signal.SIGTERM)
+    return former
+
+def pause(server, real=UpServer.pause):
+    real(server)
+    signal.set_wakeup_fd = set_wakeup_fd
+    os.kill(os.getpid(), signal.SIGTERM)
+
+UpServer.pause = pause
+"""
+SIGTERM_INSIDE_THE_FIRST_CHECK = """
+import signal, trio
+from trivet_deploy.drills.targets import running
+
+async def ready_sample(_, real=running.ready_sample):
+    running.ready_sample = real
+    trio.lowlevel.current_trio_token().run_sync_soon(signal.raise_signal, signal.SIGTERM)
+    await trio.sleep_forever()
+
+running.ready_sample = ready_sample
+"""
 
 
 @contextmanager
@@ -73,14 +102,14 @@ def broken(directory):
     ]
 
 
-def command(port, *arguments):
-    return [*TRIVET, "drill", "--on", f"{HOST}:{port}", *arguments]
+def command(port, *arguments, before=""):
+    program = [sys.executable, "-c", f"{before}\nfrom trivet_deploy.cli import main\nmain()"] if before else TRIVET
+    return [*program, "drill", "--on", f"{HOST}:{port}", *arguments]
 
 
-def drill(port, *arguments, status=0, stdin=subprocess.DEVNULL):
-    done = subprocess.run(
-        command(port, *arguments), stdin=stdin, capture_output=True, text=True, check=False, timeout=2 * PATIENCE_S
-    )
+def drill(port, *arguments, status=0, stdin=subprocess.DEVNULL, before=""):
+    words = command(port, *arguments, before=before)
+    done = subprocess.run(words, stdin=stdin, capture_output=True, text=True, check=False, timeout=2 * PATIENCE_S)
     assert done.returncode == status, done.stdout + done.stderr
     return " ".join((done.stdout + done.stderr).split())
 
@@ -178,6 +207,29 @@ def test_faults_are_undone_although_signals_keep_coming(directory, proxy, scenar
     assert process.returncode != 0
 
 
+def test_a_second_signal_at_the_end_of_the_scenario_waits_for_the_repair(proxy):
+    output = drill(proxy, "pause-primary", "--yes", before=SIGTERM_WHENEVER_TRIO_ENDS, status=128 + signal.SIGTERM)
+    assert output.endswith("the drill's keys are removed")
+
+
+def test_a_signal_before_the_first_fault_prevents_the_next_drill_too(proxy):
+    output = drill(proxy, "kill-primary", "pause-primary", "--yes", before=SIGTERM_INSIDE_THE_FIRST_CHECK, status=130)
+    assert "processes ready" not in output
+
+
+def test_an_unexpected_error_of_a_repair_is_told_and_the_keys_are_removed(proxy, monkeypatch):
+    def restore():
+        raise RuntimeError("can't start new thread")
+
+    system, lines = trio.run(survey, Address(HOST, proxy), Options(password=PASSWORD)), []
+    with started_target(system, lines.append) as target, client_of(proxy) as client:
+        client.set(f"{target.key_prefix}key", "of the drill")
+        monkeypatch.setattr(target, "restore", restore)
+        with pytest.raises(NotRestored):
+            target.close()
+    assert lines == ["can't start new thread"]
+
+
 def test_the_last_copy_is_left_alone(proxy):
     with started_target(trio.run(survey, Address(HOST, proxy), Options(password=PASSWORD))) as target:
         primary, replica, *_ = target.processes
@@ -200,6 +252,14 @@ def test_a_plan_for_servers_that_have_been_replaced_is_not_carried_out(proxy):
     system = trio.run(survey, Address(HOST, proxy), Options(password=PASSWORD))
     system.sample.sentinels[0].info["run_id"] = "of an earlier process"
     with pytest.raises(LocalServerError, match="since the plan"):
+        started_target(system)
+
+
+def test_a_plan_for_servers_that_are_no_longer_healthy_is_not_carried_out(proxy, monkeypatch):
+    system = trio.run(survey, Address(HOST, proxy), Options(password=PASSWORD))
+    system.options = Options(password="changed")
+    monkeypatch.setattr("trivet_deploy.drills.targets.survey._SETTLING_S", 0)
+    with pytest.raises(LocalServerError, match="not ready for a drill"):
         started_target(system)
 
 

@@ -48,11 +48,27 @@ async def form(*_):
     await trio.sleep_forever()
 lifecycle.form = form
 """
+# Trio cancels its system tasks after the main task has ended.
+SECOND_SIGNAL_WHILE_TRIO_ENDS = """
+import trio
+from trivet_deploy.local.launcher import lifecycle
+async def signal_twice():
+    signal.raise_signal(signal.SIGTERM)
+    try:
+        await trio.sleep_forever()
+    finally:
+        signal.raise_signal(signal.SIGTERM)
+async def form(*_):
+    trio.lowlevel.spawn_system_task(signal_twice)
+    await trio.sleep_forever()
+lifecycle.form = form
+"""
 FAILURES = {
     "no more processes": ("before_second_fork(lambda: refuse(errno.EAGAIN))", "cannot start the servers"),
     "full disk": ("before_second_fork(fill_disk)", "No space left on device"),
     "SIGTERM between forks": (f"before_second_fork(lambda: signal.raise_signal({signal.SIGTERM:d}))", "Aborted"),
     "Ctrl-C while forming": (SIGNAL_WHILE_FORMING, "Aborted"),
+    "two SIGTERMs while forming": (SECOND_SIGNAL_WHILE_TRIO_ENDS, "Aborted"),
 }
 
 
