@@ -1,12 +1,13 @@
 """SIGINT and SIGTERM while a command runs.
 
-A signal handler must not raise an exception while trio starts, schedules or ends. Trio would stay half open, and each
-later trio.run() of the thread would fail, also that of a clean-up. So a command whose handler of SIGTERM raises uses
-run_until_signal() in place of trio.run().
+A signal handler must not raise an exception while trio starts, schedules or ends. Trio could still count as running,
+and each later trio.run() of the thread would fail, also that of a clean-up. So a command whose handler of SIGTERM
+raises uses run_until_signal() in place of trio.run().
 """
 
 import signal
 import threading
+import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from typing import TypeVar
@@ -30,9 +31,12 @@ class _DelayedSignals(list[int]):
 def run_until_signal(function: Callable[[], Awaitable[T]]) -> T:
     """Return trio.run(function). If SIGINT or SIGTERM arrives, cancel the function and raise Interrupted.
 
-    That also works inside interrupt_delayed(). A signal that comes just before or after the function goes to its usual
-    handler, but only when trio has ended.
+    An error that the function raises after the signal is only printed. A signal that comes just before or after the
+    function goes to its usual handler when trio has ended, and the earlier one keeps the function from starting.
+    This also works inside interrupt_delayed(). Only the main thread gets signals.
     """
+    if threading.current_thread() is not threading.main_thread():
+        return trio.run(function)
 
     async def run(delayed: Sequence[int]) -> T:
         scope = trio.CancelScope()
@@ -45,6 +49,7 @@ def run_until_signal(function: Callable[[], Awaitable[T]]) -> T:
             # Ctrl-C also ends child processes. A caller that got the resulting error would go on with its next task.
             if not scope.cancel_called:
                 raise
+            traceback.print_exc()
         if delayed or scope.cancel_called:
             raise Interrupted
         return result
@@ -75,7 +80,7 @@ async def until_signal() -> AsyncIterator[trio.CancelScope]:
 def interrupt_delayed() -> Iterator[Sequence[int]]:
     """Handle SIGINT and SIGTERM only at the end of the block. Use it for steps that must not stop halfway.
 
-    Provide a list that grows by each delayed signal. It begins with those that an enclosing block has delayed.
+    Provide the growing list of delayed signals. Nested blocks share it, and the outermost handles its first signal.
     """
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     # Python runs handlers only in the main thread. It can't restore one that it hasn't installed.

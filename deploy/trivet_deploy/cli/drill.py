@@ -331,5 +331,7 @@ def _run(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, cons
         except Interrupted:
             raise SystemExit(130) from None
         finally:
-            target.close()
+            # After an interrupted start, no delay has begun yet.
+            with interrupt_delayed():
+                target.close()
     return recording

@@ -1,21 +1,21 @@
 """`trivet drill frameworks`. It has its own servers, programs and table, so it shares few options with other drills."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import attrs
 import click
-import trio
 from click.core import ParameterSource
 from rich.console import Console
 
 from trivet_deploy.drills.frameworks.catalog import FRAMEWORKS, Framework
-from trivet_deploy.drills.frameworks.drill import REPLIES_PER_FAULT, SETUPS, Outcome, Plan, Setup, run_drill
+from trivet_deploy.drills.frameworks.drill import REPLIES_PER_FAULT, SETUPS, Plan, run_drill
 from trivet_deploy.drills.frameworks.report import print_outcome
 from trivet_deploy.drills.frameworks.strikes import OUTAGE_S
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.signals import until_signal
+from trivet_deploy.signals import Interrupted, run_until_signal
 from trivet_deploy.tables import Terminal
 from trivet_wire.failures import unwrap_group
 
@@ -99,17 +99,19 @@ def run(target: str, names: Sequence[str], arq_directory: Path | None, plan: Pla
     """Return whether the drill has passed on `target`. For any other than SETUPS, Trivet decides, and Redis follows."""
     console = Terminal()
     frameworks = _installed(names, arq_directory, console)
+    show = partial(console.print, highlight=False)
     verdicts = []
     for name in [target] if target in SETUPS else SETUPS:
         console.rule(f"{NAME} on {name}, seed {seed}")
         try:
-            outcome = trio.run(_run_until_signal, SETUPS[name], frameworks, plan, seed, console)
+            with unwrap_group(LocalServerError):
+                outcome = run_until_signal(partial(run_drill, SETUPS[name], frameworks, plan, seed, show))
         except LocalServerError as error:
             console.print(f"This drill failed: {error}", style="red")
             verdicts.append(False)
             continue
-        if outcome is None:
-            raise SystemExit(130)
+        except Interrupted:
+            raise SystemExit(130) from None
         print_outcome(console, outcome)
         verdicts.append(outcome.passed)
     return verdicts[0]
@@ -129,13 +131,3 @@ def _installed(names: Sequence[str], arq_directory: Path | None, console: Consol
             raise click.ClickException(text)
         console.print(text)
     return [each for each in wanted if each.name not in missing]
-
-
-async def _run_until_signal(
-    setup: Setup, frameworks: Sequence[Framework], plan: Plan, seed: int, console: Console
-) -> Outcome | None:
-    outcome = None
-    with unwrap_group(LocalServerError):
-        async with until_signal():
-            outcome = await run_drill(setup, frameworks, plan, seed, lambda line: console.print(line, highlight=False))
-    return outcome

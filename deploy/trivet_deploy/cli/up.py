@@ -3,7 +3,6 @@
 import os
 import shlex
 import signal
-from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -339,9 +338,7 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
     started = {name: process for name, process in cluster.processes.items() if name not in before}
     finished = False
     try:
-        # In the foreground, a signal is the usual end. With `detach`, it aborts the start.
-        with nullcontext() if detach else suppress(Interrupted), unwrap_group(LaunchError, NotReady, _Incomplete):
-            run_until_signal(lambda: _wait_and_show(cluster, detach, needs_all))
+        _wait(cluster, detach, needs_all)
         finished = True
     except _Incomplete:
         finished = True
@@ -353,6 +350,8 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
         raise NotReady(f"{error}\nlogs are in {folder}{advice}") from error
     finally:
         if not (detach and finished):
+            # Saving can take minutes, so a further signal may end this wait. Servers of the foreground then get
+            # SIGTERM when this process ends, and `trivet down` finds the others.
             stop(folder, cluster.plan, started if before else started | _running_in(folder))
     if before:
         echo(f"it was running already; {_changes(list(started), paused)}")
@@ -381,6 +380,16 @@ def _changes(started: list[str], continued: list[str]) -> str:
     changes = {"started again": started, "let continue": continued}
     texts = [f"{change}: {', '.join(names)}" for change, names in changes.items() if names]
     return "; ".join(texts) or "started again: nothing, because all processes run"
+
+
+def _wait(cluster: Cluster, detach: bool, needs_all: bool) -> None:
+    """Run _wait_and_show(). In the foreground, a signal is its usual end. With `detach`, a signal raises Abort."""
+    try:
+        with unwrap_group(LaunchError, NotReady, _Incomplete):
+            run_until_signal(lambda: _wait_and_show(cluster, detach, needs_all))
+    except Interrupted:
+        if detach:
+            raise click.Abort from None
 
 
 async def _wait_and_show(cluster: Cluster, detach: bool, needs_all: bool) -> None:

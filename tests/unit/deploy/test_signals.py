@@ -1,6 +1,7 @@
 """When the handlers of signals run, and when a signal cancels a function instead."""
 
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import trio
@@ -30,6 +31,8 @@ def test_without_a_signal_the_result_is_returned(events):
         return 7
 
     assert (run_until_signal(answer), events) == (7, [])
+    with ThreadPoolExecutor() as threads:
+        assert threads.submit(run_until_signal, answer).result() == 7
 
 
 def test_the_first_signal_cancels_and_the_second_waits_for_the_clean_up(events, number):
@@ -61,17 +64,18 @@ def test_without_a_signal_an_error_is_raised(events):
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_signal_counts_even_if_the_function_ends_by_itself(events, number, fails):
+def test_a_signal_counts_even_if_the_function_ends_by_itself(events, number, fails, capsys):
     async def work():
         signal.raise_signal(number)
         with trio.CancelScope(shield=True):
             await trio.testing.wait_all_tasks_blocked()
         if fails:
-            raise OSError
+            raise OSError("the child has ended")
 
     with pytest.raises(Interrupted):
         run_until_signal(work)
     assert events == []
+    assert ("OSError: the child has ended" in capsys.readouterr().err) == fails
 
 
 def test_a_function_does_not_begin_after_a_delayed_signal(events, number):

@@ -6,6 +6,7 @@ return as an empty primary, and its replicas would delete their data to follow i
 """
 
 import secrets
+import traceback
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -281,6 +282,8 @@ def _failures(*steps: Callable[[], object]) -> list[str]:
     for step in steps:
         try:
             step()
-        except Exception as error:
-            problems.append(describe(error))
+        except LocalServerError as error:
+            problems.append(str(error))
+        except Exception:
+            problems.append(traceback.format_exc().rstrip())
     return problems

@@ -31,7 +31,7 @@ PATIENCE_S = 150
 # The drills of temporary servers write keys with such names.
 DATA = {b"slot:1": b"mine", b"counter:0:0": b"mine", b"never-written:0": b"mine", b"trivet-drill:other": b"mine"}
 # These texts run before the command, in its process. Trio sets the wakeup descriptor whenever a run begins or ends.
-SIGTERM_WHENEVER_TRIO_ENDS = """
+SIGTERM_AROUND_EACH_RUN = """
 import os, signal
 from trivet_deploy.drills.targets.controls import UpServer
 
@@ -208,7 +208,7 @@ def test_faults_are_undone_although_signals_keep_coming(directory, proxy, scenar
 
 
 def test_a_second_signal_at_the_end_of_the_scenario_waits_for_the_repair(proxy):
-    output = drill(proxy, "pause-primary", "--yes", before=SIGTERM_WHENEVER_TRIO_ENDS, status=128 + signal.SIGTERM)
+    output = drill(proxy, "pause-primary", "--yes", before=SIGTERM_AROUND_EACH_RUN, status=128 + signal.SIGTERM)
     assert output.endswith("the drill's keys are removed")
 
 
@@ -227,7 +227,7 @@ def test_an_unexpected_error_of_a_repair_is_told_and_the_keys_are_removed(proxy,
         monkeypatch.setattr(target, "restore", restore)
         with pytest.raises(NotRestored):
             target.close()
-    assert lines == ["can't start new thread"]
+    assert lines[-1].endswith("RuntimeError: can't start new thread")
 
 
 def test_the_last_copy_is_left_alone(proxy):
