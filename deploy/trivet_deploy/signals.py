@@ -2,7 +2,7 @@
 
 A signal handler must not raise an exception while trio starts, schedules or ends. Trio could still count as running,
 and each later trio.run() of the thread would fail, also that of a clean-up. So a command whose handler of SIGTERM
-raises uses run_until_signal() in place of trio.run().
+raises runs trio by run_until_signal(), or inside interrupt_delayed().
 """
 
 import signal
@@ -77,7 +77,7 @@ async def until_signal() -> AsyncIterator[trio.CancelScope]:
 
 
 @contextmanager
-def interrupt_delayed() -> Iterator[Sequence[int]]:
+def interrupt_delayed() -> Iterator[list[int]]:
     """Handle SIGINT and SIGTERM only at the end of the block. Use it for steps that must not stop halfway.
 
     Provide the growing list of delayed signals. Nested blocks share it, and the outermost handles its first signal.
@@ -100,6 +100,16 @@ def interrupt_delayed() -> Iterator[Sequence[int]]:
             signal.signal(number, handler)
         if arrived:
             signal.raise_signal(arrived[0])
+
+
+@contextmanager
+def interrupt_dropped() -> Iterator[None]:
+    """Like interrupt_delayed(), but no handler runs at the end. For a command's last step, whose error must show."""
+    with interrupt_delayed() as delayed:
+        try:
+            yield
+        finally:
+            delayed.clear()
 
 
 def start_without_signals(thread: threading.Thread) -> None:

@@ -99,9 +99,10 @@ class OnChoice:
             if not sys.stdin.isatty():
                 raise click.ClickException("add --yes to do this without a terminal")
             click.confirm("Break these servers?", abort=True)
-        # A closed terminal must not leave a server paused. Under nohup, the drill continues.
-        if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
-            signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
+        # A closed terminal or Ctrl-\ must not leave a server paused. Under nohup, the drill continues.
+        for number in (signal.SIGHUP, signal.SIGQUIT):
+            if signal.getsignal(number) is signal.SIG_DFL:
+                signal.signal(number, lambda *_: signal.raise_signal(signal.SIGTERM))
 
     def _check(self, servers: ServerChoice, application: Application) -> None:
         context = click.get_current_context()

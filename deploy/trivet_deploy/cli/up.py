@@ -63,7 +63,7 @@ from trivet_deploy.local.launcher.watching import watched_of
 from trivet_deploy.local.supervisor.port_holders import holder_of
 from trivet_deploy.local.supervisor.processes import ProcessId, age_s, identify
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.signals import Interrupted, run_until_signal
+from trivet_deploy.signals import Interrupted, interrupt_dropped, run_until_signal
 from trivet_deploy.tables import Terminal, echo
 from trivet_node.system.installation import interpreted_notice
 from trivet_wire.addresses import Address
@@ -328,6 +328,9 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
             reconfigure(folder, former, state.plan)
             if adopt_copy(folder, state.plan):
                 echo("the files of all nodes are copies: the cluster continues with their data")
+        # Until the command ends, a signal only cancels the start or the wait. If a second one could skip stop(), the
+        # next `trivet up` would take a node that still saves for one that runs.
+        click.get_current_context().with_resource(interrupt_dropped())
         before = _without_outdated_proxies(folder, (former or state).plan, state.plan, before)
         cluster = launch(folder, state, die_with_parent=not detach, mode=mode)
     for old, new in zip((former or state).plan.own_servers, state.plan.own_servers, strict=False):
@@ -350,8 +353,6 @@ def _start(folder: Path, state: ClusterState, detach: bool, mode: str, *, needs_
         raise NotReady(f"{error}\nlogs are in {folder}{advice}") from error
     finally:
         if not (detach and finished):
-            # Saving can take minutes, so a further signal may end this wait. Servers of the foreground then get
-            # SIGTERM when this process ends, and `trivet down` finds the others.
             stop(folder, cluster.plan, started if before else started | _running_in(folder))
     if before:
         echo(f"it was running already; {_changes(list(started), paused)}")

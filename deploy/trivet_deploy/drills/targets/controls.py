@@ -288,7 +288,7 @@ def _run(command: Sequence[str], timeout_s: float = 2 * _GRACE_S, *, check: bool
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise LocalServerError(f"`{shlex.join(command)}` has failed: {error}") from error
-    if -done.returncode in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    if -done.returncode in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
         # A signal to our process group also hits a child that has not yet got its session.
         return _run(command, timeout_s, check=check)
     if check and done.returncode:

@@ -46,7 +46,7 @@ from trivet_deploy.local.supervisor.port_holders import holder_of
 from trivet_deploy.local.supervisor.processes import Answer, ProcessId, how_it_ended, kill_all, log_tail, stop_all
 from trivet_deploy.local.supervisor.programs import Program
 from trivet_deploy.network import LOOPBACK, can_listen
-from trivet_deploy.signals import interrupt_delayed, run_until_signal
+from trivet_deploy.signals import Interrupted, interrupt_delayed, run_until_signal
 from trivet_deploy.tables import echo
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
@@ -150,21 +150,23 @@ def _start(folder: Path, state: ClusterState, servers: list[ServerPlan], die_wit
         nodes: list[ServerPlan] = [server for server in servers if server in state.plan.own_nodes]
         groups = [nodes, [server for server in servers if server not in nodes]]
     started: dict[str, ProcessId] = {}
-    try:
-        for group in filter(None, groups):
-            if started:
-                run_until_signal(partial(_wait_for_loads, state.plan, started))
-            # Nobody could find a process that is missing from the state file.
-            with interrupt_delayed():
+    # Nobody could find a process that is missing from the state file, and a second signal must not skip kill_all().
+    with interrupt_delayed() as signals:
+        try:
+            for group in filter(None, groups):
+                if started:
+                    run_until_signal(partial(_wait_for_loads, state.plan, started))
                 processes = start_all(_programs(folder, state.plan, group), die_with_parent)
                 started |= {server.name: process for server, process in zip(group, processes, strict=True)}
                 with _write_errors(folder):
                     state_file.save(folder, attrs.evolve(state, processes=state.processes | started))
-    except BaseException as error:
-        kill_all(started.values())
-        if isinstance(error, OSError):
-            raise LaunchError(f"cannot start the servers: {error}") from error
-        raise
+            if signals:
+                raise Interrupted
+        except BaseException as error:
+            kill_all(started.values())
+            if isinstance(error, OSError):
+                raise LaunchError(f"cannot start the servers: {error}") from error
+            raise
     return state.processes | started
 
 
@@ -328,9 +330,7 @@ def stop(folder: Path, plan: ClusterPlan, processes: dict[str, ProcessId]) -> No
     problems: dict[str, str] = {}
     for servers in ((*plan.proxies, *plan.sentinels), plan.own_nodes):
         chosen = {each.name: processes[each.name] for each in servers if each.name in processes}
-        problems |= stop_all(
-            chosen, _show_progress, lambda name: run_until_signal(partial(_ask_about_shutdown, plan, name))
-        )
+        problems |= stop_all(chosen, _show_progress, lambda name: trio.run(_ask_about_shutdown, plan, name))
     lines = []
     for name, problem in problems.items():
         lines.append(f"{name} {problem}. The end of its log:\n{log_tail(log_path(folder, name))}")

@@ -187,6 +187,7 @@ def test_a_check_can_fail(proxy):
     [
         ("pause-primary", signal.SIGTERM),
         ("kill-primary", signal.SIGINT),
+        pytest.param("pause-primary", signal.SIGQUIT, marks=pytest.mark.release),
         pytest.param("kill-primary-and-sentinel", signal.SIGHUP, marks=pytest.mark.release),
     ],
 )

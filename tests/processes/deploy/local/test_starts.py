@@ -32,6 +32,14 @@ def before_second_fork(act):
         return fork()
     os.fork = counted
 
+def interrupt_each(module, name):
+    real = getattr(module, name)
+    def interrupted(servers, *arguments):
+        if servers:
+            signal.raise_signal(signal.SIGTERM)
+        return real(servers, *arguments)
+    setattr(module, name, interrupted)
+
 def fill_disk():
     from trivet_wire.host.disk import Disk
     Disk.write_all = lambda *_: refuse(errno.ENOSPC)
@@ -63,12 +71,30 @@ async def form(*_):
     await trio.sleep_forever()
 lifecycle.form = form
 """
+SIGNALS_WHILE_STARTING_AND_KILLING = """
+from trivet_deploy.local.launcher import lifecycle
+interrupt_each(lifecycle, "start_all")
+interrupt_each(lifecycle, "kill_all")
+"""
+SIGNALS_WHEN_READY_AND_WHILE_STOPPING = """
+import importlib
+from trivet_deploy.local.launcher import lifecycle
+interrupt_each(importlib.import_module("trivet_deploy.cli.up"), "_show_events")
+interrupt_each(lifecycle, "stop_all")
+"""
+FAILED_SAVES = """
+def stop_all(servers, *arguments, real=lifecycle.stop_all):
+    return real(servers, *arguments) | dict.fromkeys(servers, "has died while it saved")
+lifecycle.stop_all = stop_all
+"""
 FAILURES = {
     "no more processes": ("before_second_fork(lambda: refuse(errno.EAGAIN))", "cannot start the servers"),
     "full disk": ("before_second_fork(fill_disk)", "No space left on device"),
     "SIGTERM between forks": (f"before_second_fork(lambda: signal.raise_signal({signal.SIGTERM:d}))", "Aborted"),
     "Ctrl-C while forming": (SIGNAL_WHILE_FORMING, "Aborted"),
     "two SIGTERMs while forming": (SECOND_SIGNAL_WHILE_TRIO_ENDS, "Aborted"),
+    "signals while starting and killing": (SIGNALS_WHILE_STARTING_AND_KILLING, "Aborted"),
+    "signals while forming and stopping": (f"{SIGNAL_WHILE_FORMING}interrupt_each(lifecycle, 'stop_all')", "Aborted"),
 }
 
 
@@ -110,6 +136,16 @@ def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
     cause, message = FAILURES[failure]
     assert message in trivet("up", *SMALL, before=cause, status=1)
     assert servers_of(tmp_path) == []
+
+
+def test_the_foreground_waits_for_its_servers_in_spite_of_further_signals(trivet, tmp_path):
+    trivet("up", *SMALL[1:], before=SIGNALS_WHEN_READY_AND_WHILE_STOPPING)
+    assert servers_of(tmp_path) == []
+
+
+def test_further_signals_do_not_hide_a_failed_save(trivet):
+    before = SIGNALS_WHEN_READY_AND_WHILE_STOPPING + FAILED_SAVES
+    assert "has died while it saved" in trivet("up", *SMALL[1:], before=before, status=1)
 
 
 @pytest.mark.variants
