@@ -25,6 +25,20 @@ SUITES = {
 # This test of rq signals a worker that has only just started. If the signal's exception interrupts `logging`, the
 # worker keeps that module's lock, and never ends.
 RACY = "tests/test_worker_pool.py::TestWorkerPool::test_check_workers"
+# A worker of rq unsubscribes before it stops its listening thread. If the reply arrives in between, that thread sleeps
+# for a minute, also with Redis. This plugin shortens only that sleep, and no wait for the server.
+SHORT_SLEEPS = """
+from redis.client import PubSub
+
+original = PubSub.get_message
+
+def get_message(self, ignore_subscribe_messages=False, timeout=0.0):
+    if timeout and not self.subscribed:
+        timeout = min(timeout, 0.1)
+    return original(self, ignore_subscribe_messages, timeout)
+
+PubSub.get_message = get_message
+"""
 ISOLATED = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
@@ -49,6 +63,9 @@ def test_a_public_suite_passes_unchanged(tmp_path, name, server):
     *_, tests, least = SUITES[name]
     folder = fetched(name, tmp_path)
     plugins = ["-p", "trivet_deploy.pytest_plugin", "-p", "no:cacheprovider"]
+    if name == "rq":
+        (folder / "short_sleeps.py").write_text(SHORT_SLEEPS)
+        plugins += ["-p", "short_sleeps"]
     options = ["--trivet-at", "localhost:6379", "--trivet-server", server, "--deselect", RACY]
     variables = {
         "PATH": f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
