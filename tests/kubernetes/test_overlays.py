@@ -108,6 +108,10 @@ class Installation:
     def host_of(self, pod):
         return self.pods()[pod]["spec"]["nodeName"]
 
+    def volumes_of(self, pods):
+        claims = {claim["metadata"]["name"]: claim for claim in self.kubernetes.items("pvc")}
+        return {claims[f"data-{pod}"]["spec"]["volumeName"] for pod in pods}
+
     def run_on(self, host, *command):
         [client] = self.pods_on(host, "client")
         return self.kubernetes.kubectl("exec", client, "--", *command)
@@ -256,6 +260,7 @@ def test_a_host_is_replaced_by_one_with_empty_disks(trivet):
     """New sentinels ask trivet-0 first, and without a cluster it starts as a primary. So its loss is the hardest."""
     host = trivet.host_of("trivet-0")
     lost, with_volumes = trivet.pods_on(host), trivet.pods_on(host, "node,sentinel")
+    old_volumes = trivet.volumes_of(with_volumes)
     with trivet.writing(other_than(host)) as wait_for_writes:
         with trivet.kubernetes.without(host):
             wait_for_writes()
@@ -266,6 +271,7 @@ def test_a_host_is_replaced_by_one_with_empty_disks(trivet):
             trivet.follow(DELETE_VOLUMES, PODS=" ".join(with_volumes))
             wait_for_writes()
         trivet.follow(REMOVE_TAINT, HOST=host)
+    assert trivet.volumes_of(with_volumes).isdisjoint(old_volumes)
 
 
 def test_one_host_can_be_drained_but_no_second(trivet):
