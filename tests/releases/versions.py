@@ -27,6 +27,7 @@ COMMITS = {
     "0.4": "3dde4942",
     "0.5": "bbe72956",
     "0.6": "6f954c9d",
+    "0.7": "6fdf364a",
 }
 RELEASES = tuple(COMMITS)
 # git ignores this directory.
