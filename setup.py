@@ -121,7 +121,7 @@ JOINING_CORE = {"trivet_commands", "trivet_around", "trivet_values"}
 WRITTEN_IN_C = {"trivet_node.scripting.bridge", "trivet_wire.process.quick_io"}
 # A tuned build has a folder of its own, so that no other build takes its libraries for up to date.
 TUNING = Path("build/tuning")
-TRAINING = ["-m", "trivet_deploy.bench.training"]
+TRAINING = ["-m", "trivet_deploy.internal.bench.training"]
 # Link-time optimization also spreads the work on one large library over all processors.
 AT_LINK_TIME = ["-flto=auto", "-g0"]
 # The counters are placed before these passes of gcc run. Leaving them out only saves time.

@@ -1,20 +1,16 @@
 """The `trivet` command, local servers for tests (`from trivet_deploy import LocalCluster`), and `embedded()`.
 
-For operators:
-    admin/          tools that work on running servers
-    local/          `trivet up`, and all code that starts servers as processes or containers
+From the top layer down:
     cli/            the command line
-
-For the tests of applications:
+    pytest_plugin/  the fixtures and options of the test kit
+    internal/       what checks Trivet itself: `trivet simulate`, `trivet bench` and `trivet drill frameworks`
+    drills/         `trivet drill`: faults of real servers, and their effect on an application
     testing/        the test kit: servers that tests start and break
-    pytest_plugin/  its fixtures and options
-    simulation/     the simulated host, on which its embedded and simulated servers run
-
-For checking Trivet itself, and for comparing it with Redis:
-    selftest/       `trivet simulate`: seeds that break simulated clusters
-    drills/         `trivet drill`: faults of real servers
+    faults/         how faults are caused
+    servers/        all code that starts servers: as processes, in containers or on the simulated host; `trivet up`
+    admin/          tools that work on running servers
+    model/          what a deployment is: its settings, a sample of its state, and its health
     histories/      the checks of what clients have seen
-    bench/          `trivet bench`
 
 All of them share calls.py, errors.py, network.py, signals.py and tables.py.
 """
@@ -26,7 +22,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from trivet_deploy.errors import LocalServerError
     from trivet_deploy.testing.cluster import LocalCluster
-    from trivet_deploy.testing.embedded.store import EmbeddedStore, embedded
+    from trivet_deploy.testing.in_process.embedded.store import EmbeddedStore, embedded
     from trivet_deploy.testing.servers import Node
     from trivet_deploy.testing.standalone import LocalSentinels, LocalServer
 
@@ -38,8 +34,8 @@ _MODULES = {
     "LocalServer": "testing.standalone",
     "LocalServerError": "errors",
     "Node": "testing.servers",
-    "EmbeddedStore": "testing.embedded.store",
-    "embedded": "testing.embedded.store",
+    "EmbeddedStore": "testing.in_process.embedded.store",
+    "embedded": "testing.in_process.embedded.store",
 }
 
 

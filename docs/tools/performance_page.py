@@ -14,9 +14,9 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
-from trivet_deploy.bench.cases import held_out_cases, leading_cases
-from trivet_deploy.bench.libraries.loads import LIBRARIES
-from trivet_deploy.bench.replication import SYNC
+from trivet_deploy.internal.bench.cases import held_out_cases, leading_cases
+from trivet_deploy.internal.bench.libraries.loads import LIBRARIES
+from trivet_deploy.internal.bench.replication import SYNC
 
 PAGE: Final = Path(__file__).parents[1] / "performance.md"
 _CAUSES: Final[list[dict[str, Any]]] = tomllib.loads(Path(__file__).with_name("growth_causes.toml").read_text())[

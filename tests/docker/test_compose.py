@@ -28,7 +28,7 @@ from tests.support.undo import compose_commands, with_last_entry
 from trivet_client import ConnectionLost
 from trivet_client.sync import ClusterClient
 from trivet_deploy.admin.queries.sentinel_view import pairs
-from trivet_deploy.local.backends.compose import compose_command
+from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.connection import encode_request
 
 pytestmark = pytest.mark.docker

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.tools import NEWER_COMPOSE, ROOT, conda_program
-from trivet_deploy.local.backends.compose import compose_command
+from trivet_deploy.servers.backends.compose import compose_command
 
 pytestmark = [pytest.mark.release, pytest.mark.docker]
 

@@ -14,8 +14,8 @@ from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples
 from tests.support.processes import HOST, wait_until
 from tests.support.undo import compose_commands, with_last_entry
-from trivet_deploy.local.backends.compose import compose_command
 from trivet_deploy.network import free_port
+from trivet_deploy.servers.backends.compose import compose_command
 
 pytestmark = [pytest.mark.release, pytest.mark.docker]
 

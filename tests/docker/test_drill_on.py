@@ -17,8 +17,8 @@ from trivet_client import Options
 from trivet_deploy.admin.monitoring.samples import NodeSample
 from trivet_deploy.drills.targets.controls import Engine
 from trivet_deploy.drills.targets.survey import identify
-from trivet_deploy.local.backends.compose import compose_command
 from trivet_deploy.network import free_port
+from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 

@@ -16,7 +16,7 @@ from trove_classifiers import classifiers
 
 from tests.support.manual import examples
 from tests.support.tools import OTHER_PYTHON, ROOT, conda_program
-from trivet_deploy.bench.servers import node_command, running
+from trivet_deploy.internal.bench.servers import node_command, running
 
 # The limit only ends a test that hangs. Some of these build Trivet three times, while other workers load the machine.
 pytestmark = [pytest.mark.needs("git"), pytest.mark.timeout(1800)]

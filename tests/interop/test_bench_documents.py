@@ -6,8 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 from tests.support.tools import give_up
-from trivet_deploy.bench.documents import REDISEARCH
 from trivet_deploy.cli.bench import bench
+from trivet_deploy.internal.bench.documents import REDISEARCH
 
 pytestmark = pytest.mark.release
 

@@ -7,10 +7,10 @@ import attrs
 import pytest
 from click.testing import CliRunner
 
-from trivet_deploy.bench.cases import FULL_CACHE, held_out_cases, leading_cases, standard_cases
-from trivet_deploy.bench.measure import measure, prepare
-from trivet_deploy.bench.servers import redis_server_command, running
 from trivet_deploy.cli.bench import bench
+from trivet_deploy.internal.bench.cases import FULL_CACHE, held_out_cases, leading_cases, standard_cases
+from trivet_deploy.internal.bench.measure import measure, prepare
+from trivet_deploy.internal.bench.servers import redis_server_command, running
 
 pytestmark = [
     pytest.mark.release,

@@ -16,8 +16,8 @@ from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_deploy.admin.monitoring.comparison import walk
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.monitor import open_monitor
-from trivet_deploy.local.backends.trivet import TrivetBackend
-from trivet_deploy.local.supervisor.programs import COMMAND, Program
+from trivet_deploy.servers.backends.trivet import TrivetBackend
+from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 from trivet_wire.addresses import Address
 
 KEY = "key:1"

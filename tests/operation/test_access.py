@@ -17,7 +17,7 @@ from tests.support.manual import ROOT, examples, run_block, with_ports
 from tests.support.processes import HOST, TRIVET, call, free_port, require_redis_server, wait_until
 from trivet_client.sync import ClusterClient
 from trivet_deploy.admin.queries.sentinel_view import pairs
-from trivet_deploy.local.launcher.certificates import make_certificates
+from trivet_deploy.servers.launcher.certificates import make_certificates
 
 PAGE = (ROOT / "docs/security.md").read_text()
 

@@ -14,7 +14,7 @@ from tests.support.processes import HOST, require_redis_server, wait_until
 from trivet_client import Options
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.monitor import open_monitor
-from trivet_deploy.local.launcher.certificates import make_certificates
+from trivet_deploy.servers.launcher.certificates import make_certificates
 from trivet_wire.reply_parsing import info_fields
 
 

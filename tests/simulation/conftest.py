@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from trivet_deploy.selftest.system import System
+from trivet_deploy.internal.selftest.system import System
 
 
 @pytest.fixture

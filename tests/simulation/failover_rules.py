@@ -1,6 +1,6 @@
 """Clients that write to every primary all the time, and the rules of failovers with asynchronous replication.
 
-They add to trivet_deploy.selftest.rules, which must allow for more kinds of faults:
+They add to trivet_deploy.internal.selftest.rules, which must allow for more kinds of faults:
 
 - No two primaries claim a slot in one epoch, also after a takeover by sentinels or a move of slots.
 - No two nodes of a cluster serve a slot for more than two node timeouts.
@@ -13,8 +13,8 @@ import math
 from functools import partial
 from typing import NamedTuple
 
-from trivet_deploy.selftest.rules import served, watch_rules
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.internal.selftest.rules import served, watch_rules
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.slots import key_slot
 

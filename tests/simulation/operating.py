@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from trivet_deploy.simulation.clients import NoReply
+from trivet_deploy.servers.simulated_host.clients import NoReply
 from trivet_wire.connection import ErrorReply, encode_request
 
 # The first of up to three shards has the slot of this key.

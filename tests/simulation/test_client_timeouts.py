@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from tests.simulation.operating import MESSAGES_MS, TICK_MS, between, configure
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 # A node checks its clients at every tenth tick.
 CHECK_MS = 10 * TICK_MS

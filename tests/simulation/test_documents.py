@@ -6,8 +6,8 @@ import pytest
 
 from tests.support.node import TestNode
 from tests.support.value_samples import document, document_change
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.selftest.tools import Tools
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.tools import Tools
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.failover_rules import NODE_TIMEOUT_MS, Witness, voting_cluster
-from trivet_deploy.selftest.rules import served
+from trivet_deploy.internal.selftest.rules import served
 
 pytestmark = pytest.mark.long
 

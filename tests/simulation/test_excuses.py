@@ -5,12 +5,12 @@ import re
 import pytest
 
 from tests.support.manual import ROOT
-from trivet_deploy.selftest.excuses import Reason
-from trivet_deploy.selftest.load import Load
-from trivet_deploy.selftest.operator import Operator
-from trivet_deploy.selftest.rules import watch_rules
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.machine import BrokenRule
+from trivet_deploy.internal.selftest.excuses import Reason
+from trivet_deploy.internal.selftest.load import Load
+from trivet_deploy.internal.selftest.operator import Operator
+from trivet_deploy.internal.selftest.rules import watch_rules
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_sentinel.machine import sightings
 
 # Only an operator promotes a replica there.

@@ -7,9 +7,9 @@ import pytest
 
 from tests.simulation.failover_rules import NODE_TIMEOUT_MS, Witness, data_of, voting_cluster
 from tests.support.amount import scaled
-from trivet_deploy.selftest.rules import served
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
-from trivet_deploy.simulation.servers import NODE_FILE
+from trivet_deploy.internal.selftest.rules import served
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.servers.simulated_host.servers import NODE_FILE
 from trivet_node.cluster.heartbeats import next_check_ms
 from trivet_node.cluster.nodes import NEVER
 from trivet_sentinel.machine import copies, selection

@@ -3,8 +3,8 @@
 import pytest
 
 from trivet_deploy.admin.cluster.formation import NotReady
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.selftest.tools import Tools
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.tools import Tools
 
 long = pytest.mark.long
 

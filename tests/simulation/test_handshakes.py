@@ -1,6 +1,6 @@
 """The shard configuration changes while a replica connects, or while it is away."""
 
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 
 def test_a_replica_joins_if_the_mode_begins_between_its_handshake_and_its_psync(simulate):

@@ -9,9 +9,9 @@ import pytest
 import trio
 
 from tests.support.processes import free_port
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.clients import ClientMachine
-from trivet_deploy.simulation.machine import BrokenRule, World
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.clients import ClientMachine
+from trivet_deploy.servers.simulated_host.machine import BrokenRule, World
 from trivet_node.shell import snapshot_process
 from trivet_node.values.progress import PROGRESS
 from trivet_wire.host.sockets import READABLE, WRITABLE, ListenError

@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.operating import demand, run_until_info
 from tests.support.indexed_node import COUNT, CREATE, MANY
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 pytestmark = pytest.mark.sweep(4)
 

@@ -5,9 +5,9 @@ import math
 
 import pytest
 
-from trivet_deploy.bench.large import simulated
-from trivet_deploy.bench.large.simulated import LargeSystem, measure_simulated
-from trivet_deploy.simulation.disk import HOME
+from trivet_deploy.internal.bench.large import simulated
+from trivet_deploy.internal.bench.large.simulated import LargeSystem, measure_simulated
+from trivet_deploy.servers.simulated_host.disk import HOME
 from trivet_sentinel.machine.events import Received, SaveState, Tick
 from trivet_sentinel.machine.machine import SentinelMachine
 

@@ -6,17 +6,17 @@ from random import Random
 import pytest
 
 from trivet_deploy.drills.recording import Kind, Operation
-from trivet_deploy.selftest.load import Load
-from trivet_deploy.selftest.load.copies import check_copies
-from trivet_deploy.selftest.load.history import History, check_expiry, check_log, check_queue, check_register
-from trivet_deploy.selftest.load.workloads import WORKLOADS
-from trivet_deploy.selftest.operator import Operator
-from trivet_deploy.selftest.rules import watch_rules
-from trivet_deploy.selftest.seeds import faults
-from trivet_deploy.selftest.seeds.promise import Promise
-from trivet_deploy.selftest.seeds.strike import Scene, Strike
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.machine import BrokenRule
+from trivet_deploy.internal.selftest.load import Load
+from trivet_deploy.internal.selftest.load.copies import check_copies
+from trivet_deploy.internal.selftest.load.history import History, check_expiry, check_log, check_queue, check_register
+from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
+from trivet_deploy.internal.selftest.operator import Operator
+from trivet_deploy.internal.selftest.rules import watch_rules
+from trivet_deploy.internal.selftest.seeds import faults
+from trivet_deploy.internal.selftest.seeds.promise import Promise
+from trivet_deploy.internal.selftest.seeds.strike import Scene, Strike
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.slots import key_slot
 

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.selftest.tools import FAILURES, Tools
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.tools import FAILURES, Tools
 from trivet_wire.slots import key_slot
 
 # One key of each of three shards.

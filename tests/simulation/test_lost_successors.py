@@ -2,7 +2,7 @@
 
 import pytest
 
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 
 @pytest.mark.parametrize("replicas", [1, 2])

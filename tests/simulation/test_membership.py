@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from tests.simulation.operating import KEY, demand, send
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.slots import key_slot

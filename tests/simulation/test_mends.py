@@ -8,8 +8,8 @@ from click.testing import CliRunner
 
 from tests.simulation.mends import MENDS
 from trivet_deploy.cli.simulate import simulate
-from trivet_deploy.selftest.seeds.plan import plan_without_sessions
-from trivet_deploy.selftest.seeds.run import run_plan
+from trivet_deploy.internal.selftest.seeds.plan import plan_without_sessions
+from trivet_deploy.internal.selftest.seeds.run import run_plan
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.long]
 

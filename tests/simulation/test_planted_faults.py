@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from tests.simulation.failover_rules import Witness, voting_cluster
-from trivet_deploy.selftest.rules import served
+from trivet_deploy.internal.selftest.rules import served
 from trivet_node.cluster import confirmation
 from trivet_node.cluster.slot_export import PAUSED, WAITS_TO_PAUSE
 from trivet_node.server import cluster

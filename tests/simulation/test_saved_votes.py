@@ -2,8 +2,8 @@
 
 import errno
 
-from trivet_deploy.selftest.operator import Operator
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.operator import Operator
+from trivet_deploy.internal.selftest.system import Deployment
 
 
 def _vote(system, sentinel, candidate, epoch=7):

@@ -15,10 +15,10 @@ from click.testing import CliRunner
 from tests.support.amount import scaled
 from tests.support.processes import wait_until
 from trivet_deploy.cli.simulate import simulate
-from trivet_deploy.selftest.excuses import Reason
-from trivet_deploy.selftest.load.receipts import NOT_RUN, RECOVERED
-from trivet_deploy.selftest.seeds.plan import RECEIPTS, THEMES, plan_of, plan_without_sessions
-from trivet_deploy.selftest.seeds.run import run_plan
+from trivet_deploy.internal.selftest.excuses import Reason
+from trivet_deploy.internal.selftest.load.receipts import NOT_RUN, RECOVERED
+from trivet_deploy.internal.selftest.seeds.plan import RECEIPTS, THEMES, plan_of, plan_without_sessions
+from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_wire.build import BUILD
 from trivet_wire.host.steps import declared_steps
 
@@ -118,8 +118,8 @@ def test_plans_aim_at_every_named_step():
 def check_equal_runs(seeds, python, build):
     """Run the seeds here, and in the opposite order with another Python, which has this `build` of Trivet."""
     program = (
-        "from trivet_deploy.selftest.seeds.plan import plan_of\n"
-        "from trivet_deploy.selftest.seeds.run import run_plan\n"
+        "from trivet_deploy.internal.selftest.seeds.plan import plan_of\n"
+        "from trivet_deploy.internal.selftest.seeds.run import run_plan\n"
         "from trivet_wire.build import BUILD\n"
         "print(BUILD)\n"
         f"for seed in {seeds[::-1]}: print(run_plan(plan_of(seed)).digest())"

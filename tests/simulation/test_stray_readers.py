@@ -2,7 +2,7 @@
 
 import pytest
 
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 
 def test_a_client_that_connects_just_after_the_switch_is_closed(simulate):

@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
 pytestmark = pytest.mark.long
 

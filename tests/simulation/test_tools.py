@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from trivet_deploy.admin.cluster.view import ClusterProblem
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.selftest.tools import Tools
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.internal.selftest.tools import Tools
 from trivet_wire.slots import key_slot
 
 SLOT = key_slot(b"b")
@@ -94,8 +94,8 @@ def test_an_interrupted_command_cancels_its_move(simulate):
 
 
 DAY = """
-from trivet_deploy.selftest.system import Deployment, System
-from trivet_deploy.selftest.tools import Tools
+from trivet_deploy.internal.selftest.system import Deployment, System
+from trivet_deploy.internal.selftest.tools import Tools
 
 with System(3, Deployment(shards=2, mode="async")) as system:
     system.form()

@@ -4,8 +4,8 @@ import pytest
 
 from tests.simulation.failover_rules import NODE_TIMEOUT_MS, Witness, voting_cluster
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.selftest.rules import served
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.rules import served
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.cluster.epochs import greatest_epoch
 from trivet_node.cluster.nodes import NEVER
 

@@ -1,14 +1,14 @@
 """A few cluster machines that pass messages to each other in virtual time, for tests of these machines alone.
 
 nodes.conf is a text, and data is only an offset: a primary counts its writes, and a replica follows a little later.
-Tests of whole nodes use trivet_deploy.simulation.
+Tests of whole nodes use trivet_deploy.servers.simulated_host.
 """
 
 from collections.abc import Callable
 from functools import partial
 from random import Random
 
-from trivet_deploy.simulation.scheduler import Scheduler, Timer
+from trivet_deploy.servers.simulated_host.scheduler import Scheduler, Timer
 from trivet_node.cluster import administration, effects
 from trivet_node.cluster.config_file import decode_config, encode_config
 from trivet_node.cluster.machine import ClusterMachine

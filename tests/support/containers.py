@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.backends.compose import compose_command
+from trivet_deploy.servers.backends.compose import compose_command
 
 IMAGE: Final = os.environ.get("TRIVET_IMAGE", "trivet:latest")
 

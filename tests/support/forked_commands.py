@@ -16,8 +16,8 @@ from typing import Final
 from unittest import mock
 
 from trivet_deploy import cli
-from trivet_deploy.local.supervisor.owner import Supervisor
-from trivet_deploy.local.supervisor.programs import Program
+from trivet_deploy.servers.supervisor.owner import Supervisor
+from trivet_deploy.servers.supervisor.programs import Program
 
 _ROOT: Final = Path(__file__).resolve().parents[2]
 _COMMANDS: Final = ("group", "up", "status", "control", "cluster", "backup", "form")

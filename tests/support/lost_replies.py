@@ -6,8 +6,8 @@ Unlike reply_lost() of the fixtures, it runs in the process of the test, which c
 from collections.abc import Callable
 
 from tests.support.tcp_proxy import Break, Filter, TcpProxy
-from trivet_deploy.testing.faults.conversation import Conversation
-from trivet_deploy.testing.faults.rules import Rule
+from trivet_deploy.faults.conversation import Conversation
+from trivet_deploy.faults.rules import Rule
 
 
 class LosingProxy(TcpProxy):

@@ -4,9 +4,9 @@ import tempfile
 from pathlib import Path
 
 from trivet_deploy.admin.backup.contents import RdbFile
-from trivet_deploy.admin.moments.history import open_history
-from trivet_deploy.admin.moments.rebuilding import rebuild
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.admin.undo.history import open_history
+from trivet_deploy.admin.undo.rebuilding import rebuild
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.search.catalog import Catalog
 from trivet_node.values.types import mix_value
 from trivet_wire.slots import key_slot

@@ -6,8 +6,8 @@ from typing import Self
 from tests.support.clusters import RunningCluster
 from tests.support.processes import HOST
 from trivet_deploy.calls import call_all
+from trivet_deploy.faults.slots import SlotMove
 from trivet_deploy.testing.environment import Environment
-from trivet_deploy.testing.faults.slots import SlotMove
 from trivet_wire.addresses import Address
 from trivet_wire.slots import key_slot
 

@@ -24,10 +24,10 @@ import psutil
 
 from tests.support.programs import require
 from trivet_deploy.calls import replies_from
-from trivet_deploy.local.backends.trivet import NODE_ENTRY, SENTINEL_ENTRY
-from trivet_deploy.local.supervisor.owner import Child, Supervisor
-from trivet_deploy.local.supervisor.programs import COMMAND, Program
 from trivet_deploy.network import release_ports, reserve_ports
+from trivet_deploy.servers.backends.trivet import NODE_ENTRY, SENTINEL_ENTRY
+from trivet_deploy.servers.supervisor.owner import Child, Supervisor
+from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 from trivet_wire.connection import ConnectionClosed, ErrorReply, encode_request
 
 HOST: Final = "127.0.0.1"

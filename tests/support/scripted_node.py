@@ -4,10 +4,10 @@ import contextlib
 import errno
 
 from tests.support.node import START_MS, Connection
-from trivet_deploy.simulation.clients import ClientMachine
-from trivet_deploy.simulation.clock import MachineClock
-from trivet_deploy.simulation.machine import World
-from trivet_deploy.simulation.servers import NODE_PORT, SimulatedNode
+from trivet_deploy.servers.simulated_host.clients import ClientMachine
+from trivet_deploy.servers.simulated_host.clock import MachineClock
+from trivet_deploy.servers.simulated_host.machine import World
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNode
 
 TICK_MS = 100
 _LIMIT_MS = 10_000

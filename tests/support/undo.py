@@ -7,7 +7,7 @@ import time
 from tests.support.commands import run_trivet
 from tests.support.manual import examples
 from tests.support.processes import wait_until
-from trivet_deploy.admin.moments.files import format_time
+from trivet_deploy.admin.undo.files import format_time
 
 _ENTRY = re.compile(r"\b(?:flush|deletes|change)-\d+-\w+")
 

@@ -6,6 +6,6 @@ monitoring/   `trivet top`, `trivet metrics`, `trivet cluster check`
 watch/        `trivet watch`
 hotkeys/      `trivet hotkeys`
 files/        `trivet rdb`, `trivet aof`
-moments/      the data of an earlier moment, from the nodes' files
+undo/         the data of an earlier moment, from the nodes' files
 queries/      connections to single servers, and parsers of their replies
 """

@@ -20,7 +20,7 @@ from trivet_deploy.admin.backup.layout import Servers
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
 from trivet_deploy.admin.backup.restoring import Restore, Restored, verify_sources
 from trivet_deploy.admin.backup.saving import back_up
-from trivet_deploy.admin.moments.files import HistoryError
+from trivet_deploy.admin.undo.files import HistoryError
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.history import Until, local_directory
 from trivet_deploy.cli.progress import run_blocking, shown_progress

@@ -17,34 +17,49 @@ import click
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
-from trivet_deploy.bench import proxy_crowd
-from trivet_deploy.bench.cases import FULL_CACHE, Case, held_out_cases, history_cases, leading_cases, standard_cases
-from trivet_deploy.bench.clients import bench_clients
-from trivet_deploy.bench.delays import WORKS, Work, measure_delays
-from trivet_deploy.bench.documents import QUICK_SIZES, SIZES, bench_documents
-from trivet_deploy.bench.embedded import bench_embedded
-from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.growth.peaks import FULL, QUICK, bench_peaks
-from trivet_deploy.bench.growth.run import all_parts, measure_parts
-from trivet_deploy.bench.growth.silence import MEMBERS, QUICK_MEMBERS, bench_silence
-from trivet_deploy.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, measure_hit_rates
-from trivet_deploy.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
-from trivet_deploy.bench.libraries.run import bench_libraries
-from trivet_deploy.bench.measure import Sample, measure, prepare
-from trivet_deploy.bench.memory import CACHED_STRING, COUNT, EXPIRING_FIELD, KINDS, QUICK_COUNT, Kind, measure_growth
-from trivet_deploy.bench.proxy import bench_proxy
-from trivet_deploy.bench.receipts import bench_receipts
-from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
-from trivet_deploy.bench.sandbox import bench_sandbox
-from trivet_deploy.bench.servers import (
+from trivet_deploy.internal.bench import proxy_crowd
+from trivet_deploy.internal.bench.cases import (
+    FULL_CACHE,
+    Case,
+    held_out_cases,
+    history_cases,
+    leading_cases,
+    standard_cases,
+)
+from trivet_deploy.internal.bench.clients import bench_clients
+from trivet_deploy.internal.bench.delays import WORKS, Work, measure_delays
+from trivet_deploy.internal.bench.documents import QUICK_SIZES, SIZES, bench_documents
+from trivet_deploy.internal.bench.embedded import bench_embedded
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.growth.peaks import FULL, QUICK, bench_peaks
+from trivet_deploy.internal.bench.growth.run import all_parts, measure_parts
+from trivet_deploy.internal.bench.growth.silence import MEMBERS, QUICK_MEMBERS, bench_silence
+from trivet_deploy.internal.bench.hit_rates import POLICIES, QUICK_REQUESTS, REQUESTS, measure_hit_rates
+from trivet_deploy.internal.bench.large.command import BUDGET_S, REAL_SIZES, SIMULATED_SIZES, LargeOptions, bench_large
+from trivet_deploy.internal.bench.libraries.run import bench_libraries
+from trivet_deploy.internal.bench.measure import Sample, measure, prepare
+from trivet_deploy.internal.bench.memory import (
+    CACHED_STRING,
+    COUNT,
+    EXPIRING_FIELD,
+    KINDS,
+    QUICK_COUNT,
+    Kind,
+    measure_growth,
+)
+from trivet_deploy.internal.bench.proxy import bench_proxy
+from trivet_deploy.internal.bench.receipts import bench_receipts
+from trivet_deploy.internal.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
+from trivet_deploy.internal.bench.sandbox import bench_sandbox
+from trivet_deploy.internal.bench.servers import (
     Server,
     node_command,
     redis_server_command,
     require_compiled,
     running,
 )
-from trivet_deploy.bench.summary import mean_ratio, summarize
-from trivet_deploy.bench.tables import delay_table, growth_table, hit_rate_table, memory_table, speed_table
+from trivet_deploy.internal.bench.summary import mean_ratio, summarize
+from trivet_deploy.internal.bench.tables import delay_table, growth_table, hit_rate_table, memory_table, speed_table
 from trivet_deploy.tables import Terminal
 
 _NODE = "node"

@@ -13,7 +13,7 @@ import attrs
 import click
 
 from trivet_deploy.cli.directory_options import errors_shown
-from trivet_deploy.local.launcher.folders import write_private
+from trivet_deploy.servers.launcher.folders import write_private
 from trivet_deploy.tables import echo
 from trivet_node.commands.table import COMMANDS
 from trivet_node.config.loading import ConfigError, load_config

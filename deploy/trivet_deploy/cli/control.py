@@ -7,9 +7,9 @@ import click
 import trio
 
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
-from trivet_deploy.local.launcher import control
-from trivet_deploy.local.launcher.known import KnownCluster, TemporaryCluster, find
-from trivet_deploy.local.launcher.plan import ServerPlan
+from trivet_deploy.servers.launcher import control
+from trivet_deploy.servers.launcher.known import KnownCluster, TemporaryCluster, find
+from trivet_deploy.servers.launcher.plan import ServerPlan
 from trivet_deploy.tables import echo
 
 

@@ -10,12 +10,12 @@ import click
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import NotReady
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher.control import ControlError
-from trivet_deploy.local.launcher.known import NotFound, find_temporary
-from trivet_deploy.local.launcher.lifecycle import LaunchError, StopError
-from trivet_deploy.local.launcher.plan import PlanError
-from trivet_deploy.local.launcher.state import StateError
-from trivet_deploy.local.launcher.temporary import NAMING_ADVICE
+from trivet_deploy.servers.launcher.control import ControlError
+from trivet_deploy.servers.launcher.known import NotFound, find_temporary
+from trivet_deploy.servers.launcher.lifecycle import LaunchError, StopError
+from trivet_deploy.servers.launcher.plan import PlanError
+from trivet_deploy.servers.launcher.state import StateError
+from trivet_deploy.servers.launcher.temporary import NAMING_ADVICE
 from trivet_wire.connection import ErrorReply
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -30,7 +30,6 @@ from trivet_deploy.cli.server_options import ServerChoice, program_option, serve
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.drill import DrillOptions, run_drill
 from trivet_deploy.drills.faults import DURATION_S
-from trivet_deploy.drills.frameworks.drill import Plan as FrameworksPlan
 from trivet_deploy.drills.progress import Progress
 from trivet_deploy.drills.recording import Recording
 from trivet_deploy.drills.report.files import Report
@@ -42,6 +41,7 @@ from trivet_deploy.drills.targets.running import NotRestored, RunningKind
 from trivet_deploy.drills.targets.safety import obstacle
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.internal.frameworks.drill import Plan as FrameworksPlan
 from trivet_deploy.signals import Interrupted, interrupt_delayed, run_until_signal
 from trivet_deploy.tables import Terminal
 from trivet_deploy.testing.layout import DOWN_AFTER_MS

@@ -10,11 +10,11 @@ import click
 from click.core import ParameterSource
 from rich.console import Console
 
-from trivet_deploy.drills.frameworks.catalog import FRAMEWORKS, Framework
-from trivet_deploy.drills.frameworks.drill import REPLIES_PER_FAULT, SETUPS, Plan, run_drill
-from trivet_deploy.drills.frameworks.report import print_outcome
-from trivet_deploy.drills.frameworks.strikes import OUTAGE_S
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.internal.frameworks.catalog import FRAMEWORKS, Framework
+from trivet_deploy.internal.frameworks.drill import REPLIES_PER_FAULT, SETUPS, Plan, run_drill
+from trivet_deploy.internal.frameworks.report import print_outcome
+from trivet_deploy.internal.frameworks.strikes import OUTAGE_S
 from trivet_deploy.signals import Interrupted, run_until_signal
 from trivet_deploy.tables import Terminal
 from trivet_wire.failures import unwrap_group

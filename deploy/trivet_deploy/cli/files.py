@@ -13,7 +13,7 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TaskProgressColum
 from rich.table import Table
 
 from trivet_deploy.admin.files.summary import Summary, Totals
-from trivet_deploy.admin.moments.files import is_unfinished_manifest
+from trivet_deploy.admin.undo.files import is_unfinished_manifest
 from trivet_deploy.cli.history import local_directory, show_history
 from trivet_deploy.tables import Terminal, echo, key_text, print_table, printable
 from trivet_node.config.settings import Config

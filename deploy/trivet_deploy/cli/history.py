@@ -11,12 +11,12 @@ import click
 from trivet_deploy.admin.backup.reporting import Reporter
 from trivet_deploy.admin.files.entries import Entry, changes_of_key, find_entry, flushes_and_bursts, time_in_name
 from trivet_deploy.admin.files.times import describe_time, parse_time
-from trivet_deploy.admin.moments.files import HistoryError, format_time
-from trivet_deploy.admin.moments.history import History, Moment, open_history
-from trivet_deploy.admin.moments.rebuilding import rebuild
+from trivet_deploy.admin.undo.files import HistoryError, format_time
+from trivet_deploy.admin.undo.history import History, Moment, open_history
+from trivet_deploy.admin.undo.rebuilding import rebuild
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.progress import shown_progress
-from trivet_deploy.local.launcher.known import NotFound, find
+from trivet_deploy.servers.launcher.known import NotFound, find
 from trivet_deploy.tables import echo, printable
 from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.units import MS_PER_S

@@ -11,10 +11,10 @@ from trivet_client import Options
 from trivet_deploy.admin.monitoring.health.rules import RULES
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
-from trivet_deploy.local.launcher.certificates import client_context
-from trivet_deploy.local.launcher.known import KnownCluster, NotFound, find, known_clusters
-from trivet_deploy.local.launcher.plan import ServerPlan
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher.certificates import client_context
+from trivet_deploy.servers.launcher.known import KnownCluster, NotFound, find, known_clusters
+from trivet_deploy.servers.launcher.plan import ServerPlan
 from trivet_wire.addresses import Address
 
 _TLS_NEEDS = "--tls needs HOST:PORT, or a cluster of `trivet up --tls`"

@@ -10,8 +10,8 @@ from urllib.parse import quote
 import click
 
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
-from trivet_deploy.local.launcher.known import KnownCluster, find
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher.known import KnownCluster, find
 
 _MISSING = (
     "there is neither redis-cli nor iredis. Install one: `apt install redis-tools` on Debian and Ubuntu, or "

@@ -7,7 +7,7 @@ import click
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.fault import FaultOptions, fault_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
-from trivet_deploy.local.foreground import run_in_foreground
+from trivet_deploy.servers.foreground import run_in_foreground
 from trivet_deploy.testing.layout import DOWN_AFTER_MS, Layout
 from trivet_deploy.testing.lending import Lender, inherited_variables
 

@@ -14,10 +14,10 @@ from rich.table import Table
 from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.admin.queries.waits import distinct
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown, refuse_temporary
-from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.known import NotFound, find, find_temporary, read_clusters
-from trivet_deploy.local.launcher.lifecycle import stop, wipe
-from trivet_deploy.local.launcher.status import OK, gather, status_table
+from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.launcher.known import NotFound, find, find_temporary, read_clusters
+from trivet_deploy.servers.launcher.lifecycle import stop, wipe
+from trivet_deploy.servers.launcher.status import OK, gather, status_table
 from trivet_deploy.tables import Terminal, echo
 
 

@@ -18,11 +18,12 @@ from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import observe
 from trivet_deploy.cli.directory_options import errors_shown, refuse_temporary
 from trivet_deploy.cli.server_options import parse_setting, server_options
-from trivet_deploy.local.launcher import members, renames, settings
-from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.folders import saved_mode
-from trivet_deploy.local.launcher.known import default_cluster_folder, displaced_folder, folder_of, usual_folder
-from trivet_deploy.local.launcher.lifecycle import (
+from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher import members, renames, settings
+from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.launcher.folders import saved_mode
+from trivet_deploy.servers.launcher.known import default_cluster_folder, displaced_folder, folder_of, usual_folder
+from trivet_deploy.servers.launcher.lifecycle import (
     Cluster,
     LaunchError,
     Missing,
@@ -33,7 +34,7 @@ from trivet_deploy.local.launcher.lifecycle import (
     watch,
     wipe,
 )
-from trivet_deploy.local.launcher.plan import (
+from trivet_deploy.servers.launcher.plan import (
     AUTHORITY,
     CERTIFICATE_FOLDER,
     TLS_PORT_OFFSET,
@@ -46,7 +47,7 @@ from trivet_deploy.local.launcher.plan import (
     proxy_obstacle,
     sync_obstacle,
 )
-from trivet_deploy.local.launcher.ports import (
+from trivet_deploy.servers.launcher.ports import (
     FIRST_PORT,
     PROXY_PORT,
     choose_ports,
@@ -55,14 +56,13 @@ from trivet_deploy.local.launcher.ports import (
     other_first_port,
     with_proxy,
 )
-from trivet_deploy.local.launcher.reconfiguration import reconfigure
-from trivet_deploy.local.launcher.state import ClusterState
-from trivet_deploy.local.launcher.status import gather, have_password, status_table
-from trivet_deploy.local.launcher.sync_files import adopt_copy
-from trivet_deploy.local.launcher.watching import watched_of
-from trivet_deploy.local.supervisor.port_holders import holder_of
-from trivet_deploy.local.supervisor.processes import ProcessId, age_s, identify
-from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher.reconfiguration import reconfigure
+from trivet_deploy.servers.launcher.state import ClusterState
+from trivet_deploy.servers.launcher.status import gather, have_password, status_table
+from trivet_deploy.servers.launcher.sync_files import adopt_copy
+from trivet_deploy.servers.launcher.watching import watched_of
+from trivet_deploy.servers.supervisor.port_holders import holder_of
+from trivet_deploy.servers.supervisor.processes import ProcessId, age_s, identify
 from trivet_deploy.signals import Interrupted, interrupt_dropped, run_until_signal
 from trivet_deploy.tables import Terminal, echo
 from trivet_node.system.installation import interpreted_notice

@@ -12,7 +12,7 @@ from trivet_deploy.admin.queries.connection import describe, server_connections
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import Watched, observe
 from trivet_deploy.cli.monitor_options import choose_target, find_cluster, target_options
-from trivet_deploy.local.launcher.watching import watched_of
+from trivet_deploy.servers.launcher.watching import watched_of
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import echo
 from trivet_wire.addresses import Address

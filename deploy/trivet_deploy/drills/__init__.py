@@ -8,7 +8,6 @@ targets/     the servers that drills break: of Trivet or Redis, as processes or 
 roles        observes which processes are primaries
 rivals       tries whether two primaries of a shard both take writes
 application/ the user's own application
-frameworks/  a drill of its own: task queues and sessions behind the proxy, and on Redis
 resharding   moves slots during a drill
 progress     shows a drill while it runs
 recording    all operations, events and roles of a drill, as plain data

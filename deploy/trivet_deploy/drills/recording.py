@@ -11,8 +11,8 @@ from typing import Any, Self
 
 import attrs
 
+from trivet_deploy.faults.traffic import Activity, Summary
 from trivet_deploy.histories.operations import Kind, Operation
-from trivet_deploy.testing.faults.traffic import Activity, Summary
 
 # The value of a key: a string, a list, or None if the key does not exist.
 Value = str | list[str] | None

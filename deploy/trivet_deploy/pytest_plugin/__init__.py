@@ -151,7 +151,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     servers = _servers(session.config)
     is_needed = not session.config.option.collectonly and any(map(servers.needs_processes, session.items))
     if is_needed:
-        importlib.import_module("trivet_deploy.local.supervisor.owner").supervisor()
+        importlib.import_module("trivet_deploy.servers.supervisor.owner").supervisor()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -14,7 +14,7 @@ import pytest
 
 # The environment before any conftest.py or test has changed it. replay.py needs it, but is imported too late for that.
 FIRST_ENVIRONMENT = dict(os.environ)
-_CLOCK_MOCKS = "trivet_deploy.testing.embedded.clock_mocks"
+_CLOCK_MOCKS = "trivet_deploy.testing.in_process.embedded.clock_mocks"
 _ANYIO = """\
 anyio runs each of its tests on trio too if trio is installed, and Trivet has installed it.
 If your code is only for asyncio, put this fixture into conftest.py:

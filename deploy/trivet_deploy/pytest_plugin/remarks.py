@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from trivet_deploy.testing.chaos.story import Story
-from trivet_deploy.testing.simulated.findings import Findings
+from trivet_deploy.testing.in_process.simulated.findings import Findings
 
 _ADDRESSES_MAX: Final = 5
 _ADVICE: Final = (

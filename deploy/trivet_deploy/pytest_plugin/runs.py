@@ -18,7 +18,7 @@ from trivet_deploy.pytest_plugin.hints import add_section
 from trivet_deploy.pytest_plugin.replay import replay_command
 from trivet_deploy.testing.chaos.story import Story
 from trivet_deploy.testing.chaos.telling import doubts, tell
-from trivet_deploy.testing.simulated.findings import Findings
+from trivet_deploy.testing.in_process.simulated.findings import Findings
 
 # The failure of a run whose commands have not reached the servers.
 UNTESTED: Final = ("untested",)
@@ -58,7 +58,7 @@ class Run:
     def note(self, item: pytest.Item, call: pytest.CallInfo[None], report: pytest.TestReport) -> None:
         """Take the result of a setup, call or teardown."""
         # Without the module, there is no simulation. Importing it takes half a second.
-        module = sys.modules.get("trivet_deploy.testing.simulated.runner")
+        module = sys.modules.get("trivet_deploy.testing.in_process.simulated.runner")
         if module is not None and (runner := module.SimulatedRunner.current) is not None:
             self.story.unrepeatable = runner.unrepeatable
         self._had_failed = self.failure is not None

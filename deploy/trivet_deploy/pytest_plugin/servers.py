@@ -301,7 +301,7 @@ class Servers:
             self._start(name, arguments)
         if arguments.get("server") == SIMULATED and self._test and not self._test.get_closest_marker("trivet_seeds"):
             # These tests all have the same seed, but must not all get the same uuid4().
-            randomness = importlib.import_module("trivet_deploy.testing.simulated.stand_ins.randomness")
+            randomness = importlib.import_module("trivet_deploy.testing.in_process.simulated.stand_ins.randomness")
             randomness.vary(self._test.nodeid)
         self.used.discard(name)
         self.new_logs(name)

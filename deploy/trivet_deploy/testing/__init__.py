@@ -13,11 +13,8 @@ servers         one server and its process
 addresses/      leads connections for a fixed address to these servers
 contents        carries the data of a group to the one that replaces it
 environment     their ports, files and time
-embedded/       servers that run by the real clock, in a helper process, behind real ports
-simulated/      servers that run in the test's process, in virtual time, whenever the application waits
-in_process/     what these two share
+in_process/     embedded and simulated servers, which share one process
 blocks          faults that last for a `with` block
 ending          the result or exception of a function, for a caller that waits elsewhere
-faults/         how faults are caused
-remote/         the same faults over HTTP, for tests in other languages
+remote/         faults over HTTP, for tests in other languages
 """

@@ -7,15 +7,15 @@ from datetime import timedelta
 from typing import Self
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher.plan import Shape
+from trivet_deploy.faults import refusals
+from trivet_deploy.faults.insight import Insight
+from trivet_deploy.faults.links import Links
+from trivet_deploy.faults.rules import Rule
+from trivet_deploy.servers.launcher.plan import Shape
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.chaos.block import Chaos, run_chaos
 from trivet_deploy.testing.chaos.stage import Setting
 from trivet_deploy.testing.chaos.story import Story
-from trivet_deploy.testing.faults import refusals
-from trivet_deploy.testing.faults.insight import Insight
-from trivet_deploy.testing.faults.links import Links
-from trivet_deploy.testing.faults.rules import Rule
 from trivet_deploy.testing.group import ServerGroup, ServerKind
 from trivet_deploy.testing.reset import CLOCK_SETTING, Baseline, settings_changed
 from trivet_deploy.testing.servers import Node, Server, failing_as
@@ -297,7 +297,7 @@ class BreakableGroup(ServerGroup):
     def _insight(self) -> Insight | None:
         if self.backend.name != "simulated":
             return None
-        from trivet_deploy.testing.simulated.insight import SimulatedInsight  # noqa: PLC0415 (it is slow)
+        from trivet_deploy.testing.in_process.simulated.insight import SimulatedInsight  # noqa: PLC0415 (it is slow)
 
         return SimulatedInsight(self.backend)
 

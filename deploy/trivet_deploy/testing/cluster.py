@@ -10,11 +10,11 @@ from trivet_deploy.admin.cluster.placement import slot_ranges
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_deploy.admin.queries.sync_view import SENTINELS_MIN
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher.plan import ClusterPlan, NodePlan, Shape
+from trivet_deploy.faults.slots import SlotMove
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan, Shape
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
-from trivet_deploy.testing.faults.slots import SlotMove
 from trivet_deploy.testing.group import ServerKind
 from trivet_deploy.testing.nodes_conf import saved_states
 from trivet_deploy.testing.servers import Node, Server, failing_as

@@ -16,14 +16,14 @@ from typing import Literal, TypeVar
 
 from trivet_deploy.calls import call_all
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.backends.backend import Instance
-from trivet_deploy.local.supervisor.owner import supervisor
+from trivet_deploy.faults import clock, disk, links
+from trivet_deploy.faults.rules import LinkFaults
 from trivet_deploy.network import can_listen, free_ports, release_ports, reserve_port
+from trivet_deploy.servers.backends.backend import Instance
+from trivet_deploy.servers.supervisor.owner import supervisor
 from trivet_deploy.signals import interrupt_delayed
 from trivet_deploy.testing.blocks import in_thread
 from trivet_deploy.testing.ending import Ending
-from trivet_deploy.testing.faults import clock, disk, links
-from trivet_deploy.testing.faults.rules import LinkFaults
 from trivet_wire.addresses import BUS_PORT_OFFSET, Address
 from trivet_wire.connection import Argument, Reply
 

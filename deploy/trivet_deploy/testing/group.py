@@ -16,10 +16,12 @@ import attrs
 from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.admin.queries.sync_view import MODE_SETTING, SYNC, sync_problem
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.backends.backend import Backend, Instance, ServerSpec
-from trivet_deploy.local.backends.redis import RedisBackend
-from trivet_deploy.local.backends.trivet import TrivetBackend
-from trivet_deploy.local.launcher.plan import (
+from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults
+from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
+from trivet_deploy.servers.backends.redis import RedisBackend
+from trivet_deploy.servers.backends.trivet import TrivetBackend
+from trivet_deploy.servers.launcher.plan import (
     PLANNED_SETTINGS,
     ClusterPlan,
     NodePlan,
@@ -35,11 +37,9 @@ from trivet_deploy.local.launcher.plan import (
     sync_obstacle,
     upstream_lines,
 )
-from trivet_deploy.local.supervisor.processes import ProcessId
-from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.environment import Environment
-from trivet_deploy.testing.faults.rules import CLIENTS, Delays, LinkFaults
 from trivet_deploy.testing.servers import Node, Server, failing_as
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import config_lines, setting_lines
@@ -579,12 +579,12 @@ def _backend_of(server: ServerKind, seed: int | None) -> Backend:
     if isinstance(server, Backend):
         return server
     if server == "embedded":
-        from trivet_deploy.testing.embedded.backend import EmbeddedBackend  # noqa: PLC0415
+        from trivet_deploy.testing.in_process.embedded.backend import EmbeddedBackend  # noqa: PLC0415
 
         return EmbeddedBackend()
     if server == "simulated":
         # This imports the node and the sentinel, which takes half a second.
-        from trivet_deploy.testing.simulated.runner import SimulatedBackend  # noqa: PLC0415
+        from trivet_deploy.testing.in_process.simulated.runner import SimulatedBackend  # noqa: PLC0415
 
         return SimulatedBackend(seed or 0)
     return TrivetBackend() if server == TrivetBackend.name else RedisBackend(os.fspath(server))

@@ -1,8 +1,8 @@
 """Lends a group to the command of `trivet run` or the application of a drill.
 
 The command finds the servers by environment variables. One of them leads the `trivet` commands that it runs back to
-this process, which describes the servers, and kills, pauses, resumes and restarts them. local/launcher/temporary.py is
-the other side, and explains the messages.
+this process, which describes the servers, and kills, pauses, resumes and restarts them. servers/launcher/temporary.py
+is the other side, and explains the messages.
 """
 
 import contextlib
@@ -16,10 +16,10 @@ from typing import Final, Self
 import attrs
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher import temporary
-from trivet_deploy.local.launcher.state import ClusterState
-from trivet_deploy.local.supervisor.processes import ProcessId
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher import temporary
+from trivet_deploy.servers.launcher.state import ClusterState
+from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_deploy.signals import start_without_signals
 from trivet_deploy.testing.group import ServerGroup, plan_of, processes_of
 from trivet_deploy.testing.standalone import LocalSentinels

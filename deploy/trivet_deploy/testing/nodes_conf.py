@@ -6,7 +6,7 @@ Nodes that start with it form the cluster at once, without CLUSTER MEET and goss
 from collections.abc import Callable
 
 from trivet_deploy.admin.cluster.placement import slot_ranges
-from trivet_deploy.local.launcher.plan import ClusterPlan
+from trivet_deploy.servers.launcher.plan import ClusterPlan
 from trivet_wire.addresses import BUS_PORT_OFFSET
 
 

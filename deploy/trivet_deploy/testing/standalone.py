@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from trivet_deploy.admin.queries.proxy_view import primary_of
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher.plan import PRIMARY_NAME, Shape
+from trivet_deploy.servers.launcher.plan import PRIMARY_NAME, Shape
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind

@@ -9,7 +9,7 @@ from typing import Any, Final, Self
 import trio
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.testing.faults.insight import Insight, Process
+from trivet_deploy.faults.insight import Insight, Process
 
 # Killed threads end without any time passing, unless they shield themselves.
 _ENDING_S: Final = 0.1

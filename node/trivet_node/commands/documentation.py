@@ -7,7 +7,7 @@ COMMAND DOCS as clients receive them, and:
 - `help`: the syntax of each subcommand, and lines that follow its summary in `CONTAINER HELP`
 - `difference`: how the command differs from that of Redis, for docs/commands.md. It begins with "Only Trivet has it."
   if no version of Redis has the command. Tests derive from this and from `since` which servers they can compare with
-- `samples`: requests that tests and benchmarks run (trivet_deploy/bench/growth/samples.py), or `no_sample`: why not
+- `samples`: requests that tests and benchmarks run (bench/growth/samples.py of the tools), or `no_sample`: why not
 """
 
 import json

@@ -1,7 +1,7 @@
 import pytest
 
 from trivet_deploy import LocalCluster, LocalServer
-from trivet_deploy.testing.simulated.runner import SimulatedRunner
+from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
 
 @pytest.fixture

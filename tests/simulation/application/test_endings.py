@@ -18,8 +18,8 @@ from redis.backoff import ConstantBackoff, NoBackoff
 from redis.retry import Retry
 
 from trivet_deploy import LocalServer
-from trivet_deploy.testing.simulated import real
-from trivet_deploy.testing.simulated.endless import EndlessWait
+from trivet_deploy.testing.in_process.simulated import real
+from trivet_deploy.testing.in_process.simulated.endless import EndlessWait
 
 
 def patient(server, **options):

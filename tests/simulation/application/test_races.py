@@ -12,9 +12,9 @@ import time
 import pytest
 
 from trivet_deploy import LocalServer
-from trivet_deploy.testing.simulated import real
-from trivet_deploy.testing.simulated.outside import Outside
-from trivet_deploy.testing.simulated.stand_ins import clocks
+from trivet_deploy.testing.in_process.simulated import real
+from trivet_deploy.testing.in_process.simulated.outside import Outside
+from trivet_deploy.testing.in_process.simulated.stand_ins import clocks
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="it needs the states of threads, or waitid()")
 

@@ -26,7 +26,7 @@ import rq
 import trio
 
 from trivet_deploy import LocalServer, LocalServerError
-from trivet_deploy.testing.simulated.runner import SimulatedRunner
+from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
 APPLICATION = """
 import dataclasses, threading, time

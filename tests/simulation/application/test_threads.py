@@ -16,8 +16,8 @@ import redis
 import trio
 
 from trivet_deploy import LocalServer
-from trivet_deploy.testing.simulated import real
-from trivet_deploy.testing.simulated.runner import SimulatedRunner
+from trivet_deploy.testing.in_process.simulated import real
+from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
 MODULE_LOCK = threading.Lock()
 

@@ -18,8 +18,8 @@ import trio
 import trivet_client
 import trivet_client.sync
 from trivet_deploy import LocalServer
-from trivet_deploy.testing.simulated.endless import EndlessWait
-from trivet_deploy.testing.simulated.runner import SimulatedRunner
+from trivet_deploy.testing.in_process.simulated.endless import EndlessWait
+from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
 
 class Stopwatch:

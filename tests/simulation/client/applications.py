@@ -5,7 +5,7 @@ import random
 import anyio
 
 from trivet_deploy import LocalCluster, LocalSentinels
-from trivet_deploy.testing.faults.rules import Rule
+from trivet_deploy.faults.rules import Rule
 from trivet_wire import errors
 
 

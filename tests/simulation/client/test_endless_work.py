@@ -4,8 +4,8 @@ import pytest
 
 from tests.simulation.client.applications import connect
 from trivet_client import ClientError
-from trivet_deploy.simulation.servers import SimulatedNode
-from trivet_deploy.testing.simulated.runner import SimulatedRunner
+from trivet_deploy.servers.simulated_host.servers import SimulatedNode
+from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 

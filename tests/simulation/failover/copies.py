@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, pipeline
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.reply_parsing import as_dict
 
 ALONE = Deployment(mode="async", appendfsync="always")

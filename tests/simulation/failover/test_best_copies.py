@@ -5,7 +5,7 @@ import pytest
 
 from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
 from tests.simulation.operating import KEY, demand, promoted_at
-from trivet_deploy.selftest.system import GROUP
+from trivet_deploy.internal.selftest.system import GROUP
 
 pytestmark = [pytest.mark.long, pytest.mark.sweep(6), pytest.mark.variants]
 

@@ -1,7 +1,7 @@
 """Failovers in a cluster without sentinels."""
 
 from tests.simulation.operating import KEY, MESSAGES_MS, between, demand, logged_at, promoted_at
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.reply_parsing import as_dict
 
 

@@ -18,7 +18,7 @@ from tests.simulation.operating import (
     send,
 )
 from trivet_deploy.admin.queries.sentinel_view import pairs
-from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
 pytestmark = pytest.mark.long
 

@@ -7,9 +7,9 @@ import pytest
 
 from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
 from tests.simulation.operating import KEY, demand, logged_at, promoted_at
-from trivet_deploy.selftest.seeds.idle_shard import ABSENCES, check_idle_shard
-from trivet_deploy.simulation.machine import BrokenRule
-from trivet_deploy.simulation.network import Pipe
+from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES, check_idle_shard
+from trivet_deploy.servers.simulated_host.machine import BrokenRule
+from trivet_deploy.servers.simulated_host.network import Pipe
 from trivet_wire.pushes import WRITE_PREFIX
 
 pytestmark = pytest.mark.long

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, run_until_info
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.disk import HOME
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.disk import HOME
 from trivet_node.server.state import CHECK_LOADING
 
 pytestmark = pytest.mark.long

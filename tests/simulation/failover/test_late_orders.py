@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from tests.simulation.operating import KEY, demand, logged_at, promoted_at, run_until_logged
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 
 pytestmark = pytest.mark.long
 

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from tests.simulation.operating import KEY, between, logged_at, pipeline, promoted_at, send
-from trivet_deploy.selftest.seeds.heavy_work import WORKS, check_heavy_work
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS, check_heavy_work
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 
 # Shorter than `busy-reply-threshold`, after which sentinels kill a script.
 FOUR_SECONDS = """

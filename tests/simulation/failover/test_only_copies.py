@@ -7,8 +7,8 @@ import pytest
 
 from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
 from tests.simulation.operating import KEY, Counter, demand, logged_at, pipeline, promoted_at
-from trivet_deploy.selftest.system import GROUP
-from trivet_deploy.simulation.servers import BUS_PORT
+from trivet_deploy.internal.selftest.system import GROUP
+from trivet_deploy.servers.simulated_host.servers import BUS_PORT
 from trivet_wire.connection import encode_request
 
 pytestmark = [pytest.mark.long, pytest.mark.sweep(6), pytest.mark.variants]

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, between, configure, demand, logged_at, promoted_at
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.connection import encode_request
 
 pytestmark = pytest.mark.long

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 pytestmark = [pytest.mark.sweep(2), pytest.mark.variants]
 

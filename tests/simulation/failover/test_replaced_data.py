@@ -8,9 +8,9 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, demand, pipeline
-from trivet_deploy.selftest.load import Load
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.machine import BrokenRule
+from trivet_deploy.internal.selftest.load import Load
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_node.keyspace.databases import new_staging_keyspace
 from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_wire.connection import encode_request

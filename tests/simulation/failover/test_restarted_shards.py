@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at, pipeline
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 
 def with_snapshots(simulate, replicas=1):

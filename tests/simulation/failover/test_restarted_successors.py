@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, demand, logged_at, promoted_at, run_until_logged, send
-from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
 # A node that restarts has only the snapshot of its first synchronization.
 FORGETFUL = Deployment(mode="async", appendfsync="", settings={"save": "3600 1"})

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, Counter, between, demand, pipeline, promoted_at
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 CLUSTER = Deployment(shards=3, sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"})
 WRITERS = 5

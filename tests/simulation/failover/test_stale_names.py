@@ -2,8 +2,8 @@
 
 import pytest
 
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.sockets import Interface
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.sockets import Interface
 
 # One key of each shard.
 KEYS = ("b", "c", "a")

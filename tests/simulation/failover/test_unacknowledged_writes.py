@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, run_until_info
 from trivet_deploy.admin.queries import replaced_files
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.addresses import Address
 
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("shards", [0, 1], ids=["sentinels", "cluster"])]

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, demand, logged_at, promoted_at, run_until_logged
-from trivet_deploy.selftest.system import GROUP, Deployment, System
+from trivet_deploy.internal.selftest.system import GROUP, Deployment, System
 
 pytestmark = pytest.mark.long
 

@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
 
 def quorum_at(system, sentinel):

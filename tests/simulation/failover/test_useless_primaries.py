@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from tests.simulation.operating import KEY, Counter, configure, demand
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 pytestmark = pytest.mark.long
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from trivet_deploy.selftest.system import GROUP, Deployment
+from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
 # One key of each shard.
 KEYS = ("b", "c", "a")

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import logged_at, send
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 WRITERS = 20
 WRITES = 50

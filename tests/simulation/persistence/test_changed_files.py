@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from trivet_deploy.cli.group import trivet
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.connection import encode_request
 
 pytestmark = pytest.mark.long

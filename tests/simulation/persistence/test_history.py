@@ -8,8 +8,8 @@ import itertools
 import pytest
 
 from tests.support.scripted_node import ScriptedWorld
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.disk import SimulatedDisk
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
 from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.persistence.aof_history import decode_alive, decode_generation, generation_names
 from trivet_node.persistence.aof_manifest import decode_manifest

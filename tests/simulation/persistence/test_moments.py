@@ -17,9 +17,9 @@ from tests.support.moments import (
     restored_data,
     with_history,
 )
-from trivet_deploy.admin.moments import files, journal
-from trivet_deploy.admin.moments.files import HistoryError
-from trivet_deploy.admin.moments.history import Moment, open_history
+from trivet_deploy.admin.undo import files, journal
+from trivet_deploy.admin.undo.files import HistoryError
+from trivet_deploy.admin.undo.history import Moment, open_history
 from trivet_deploy.cli import history as command
 from trivet_wire.addresses import Address
 from trivet_wire.host.disk import temporary_path

@@ -12,11 +12,11 @@ import attrs
 import pytest
 
 from tests.support.moments import Reports, data_in_memory, history_of, library, now_ms, restored_data, with_history
-from trivet_deploy.admin.moments import history as history_module
-from trivet_deploy.admin.moments import journal, shards
-from trivet_deploy.admin.moments.files import HistoryError
-from trivet_deploy.admin.moments.history import Moment
-from trivet_deploy.selftest.system import GROUP
+from trivet_deploy.admin.undo import history as history_module
+from trivet_deploy.admin.undo import journal, shards
+from trivet_deploy.admin.undo.files import HistoryError
+from trivet_deploy.admin.undo.history import Moment
+from trivet_deploy.internal.selftest.system import GROUP
 from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.slots import key_slot

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.connection import encode_request
 
 pytestmark = [pytest.mark.long, pytest.mark.variants]

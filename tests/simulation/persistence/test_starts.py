@@ -6,7 +6,7 @@ import errno
 import pytest
 
 from tests.support.scripted_node import ScriptedWorld, StartFailed
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.connection import encode_request
 
 BASE = "appendonlydir/appendonly.aof.1.base.rdb"

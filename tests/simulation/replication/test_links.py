@@ -17,8 +17,8 @@ from tests.simulation.operating import (
     run_until_info,
     run_until_logged,
 )
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.disk import SimulatedDisk
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
 from trivet_node.shell.received_snapshot import ReceivedSnapshot
 from trivet_wire.connection import encode_request
 

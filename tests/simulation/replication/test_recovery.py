@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at, pipeline
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 UNSYNCED = Deployment(mode="async", sentinels=0, appendfsync="no", settings={"repl-ping-replica-period": 60})
 COUNT = f"{{{KEY}}}count"

@@ -3,8 +3,8 @@
 import shlex
 
 from tests.simulation.operating import demand
-from trivet_deploy.selftest.operator import primary_of
-from trivet_deploy.simulation.servers import NODE_PORT
+from trivet_deploy.internal.selftest.operator import primary_of
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 from trivet_wire.slots import key_slot
 
 CREATE = "FT.CREATE books PREFIX 1 book: SCHEMA year NUMERIC SORTABLE shelf TAG"

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 
 from tests.simulation.failover_rules import voting_cluster
 from tests.support.plain_search import plain_search
-from trivet_deploy.selftest.operator import Operator, primary_of
-from trivet_deploy.selftest.system import Deployment, System
-from trivet_deploy.simulation.clients import NoReply
+from trivet_deploy.internal.selftest.operator import Operator, primary_of
+from trivet_deploy.internal.selftest.system import Deployment, System
+from trivet_deploy.servers.simulated_host.clients import NoReply
 from trivet_node.search.definitions import parse_create
 from trivet_wire.connection import ErrorReply
 from trivet_wire.host.tasks import TooSlowError

@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.operating import pipeline
 from tests.simulation.search.library import BY_YEAR, YEARS
-from trivet_deploy.simulation.servers import NODE_PORT
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 
 AGGREGATE = "FT.AGGREGATE {} * LOAD 1 @year WITHCURSOR COUNT 5"
 

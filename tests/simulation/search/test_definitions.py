@@ -5,9 +5,9 @@ import pytest
 from tests.simulation.failover_rules import voting_cluster
 from tests.simulation.operating import configure, demand, pipeline
 from tests.simulation.search.library import ALL, BY_YEAR, CREATE, EVERYTHING, SLOT, Library
-from trivet_deploy.selftest.operator import Operator
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.servers import NODE_PORT
+from trivet_deploy.internal.selftest.operator import Operator
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 from trivet_node.cluster import messages, sending
 
 SHELVES = "FT.CREATE shelves PREFIX 1 book: SCHEMA shelf TAG"

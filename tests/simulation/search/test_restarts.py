@@ -7,7 +7,7 @@ import pytest
 from tests.simulation.failover_rules import voting_cluster
 from tests.simulation.operating import pipeline
 from tests.simulation.search.library import Library
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 
 # Many times more than a query indexes before it lets its client wait.
 DOCUMENTS = 3000

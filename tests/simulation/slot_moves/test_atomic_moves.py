@@ -4,7 +4,7 @@ import pytest
 
 from tests.simulation.operating import MESSAGES_MS, TICK_MS, configure, demand, logged_at, pipeline, run_until_logged
 from tests.support.documented_rules import documented_rules
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.cluster.slot_migration import CLAIM_MS
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.slots import key_slot

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.simulation.operating import KEY, TICK_MS, configure, demand, logged_at, pipeline
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.servers import NODE_PORT
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 from trivet_wire.slots import SLOT_COUNT, key_slot
 
 pytestmark = pytest.mark.long

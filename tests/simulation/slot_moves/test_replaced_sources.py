@@ -5,9 +5,9 @@ from itertools import pairwise
 import pytest
 
 from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at
-from trivet_deploy.selftest.rules import served
-from trivet_deploy.selftest.system import Deployment
-from trivet_deploy.simulation.servers import BUS_PORT
+from trivet_deploy.internal.selftest.rules import served
+from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.servers.simulated_host.servers import BUS_PORT
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long

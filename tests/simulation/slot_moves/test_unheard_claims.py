@@ -3,9 +3,9 @@
 import pytest
 
 from tests.simulation.operating import KEY, demand
-from trivet_deploy.selftest.excuses import Reason
-from trivet_deploy.selftest.rules import served, watch_rules
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.excuses import Reason
+from trivet_deploy.internal.selftest.rules import served, watch_rules
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.slots import key_slot
 
 pytestmark = pytest.mark.long

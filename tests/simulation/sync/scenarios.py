@@ -6,8 +6,8 @@ Each scenario gets a whole system, waits for each step, and ends with the read t
 from collections.abc import Callable
 
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, SLOT, Stage, leads
-from trivet_deploy.selftest.system import DOWN_AFTER_MS
-from trivet_deploy.simulation.servers import NODE_PORT, SimulatedSentinel
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS
+from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedSentinel
 
 
 def write_that_the_replica_lacks(stage: Stage) -> None:

@@ -3,10 +3,10 @@
 from collections.abc import Callable
 
 from trivet_deploy.histories.operations import Kind, Operation
-from trivet_deploy.selftest.load import Load
-from trivet_deploy.selftest.system import DOWN_AFTER_MS, HEALED_LIMIT_MS, Deployment, System
-from trivet_deploy.simulation.machine import BrokenRule
-from trivet_deploy.simulation.servers import SimulatedNode, SimulatedServer
+from trivet_deploy.internal.selftest.load import Load
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, HEALED_LIMIT_MS, Deployment, System
+from trivet_deploy.servers.simulated_host.machine import BrokenRule
+from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
 from trivet_node.server.synchronous.machine.in_sync_set import State
 from trivet_wire.slots import key_slot
 

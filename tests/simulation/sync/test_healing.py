@@ -1,8 +1,8 @@
 """Rare orders of events after which a shard must become whole again."""
 
 from tests.simulation.sync.stage import REPLY_MS, Stage
-from trivet_deploy.selftest.operator import Operator
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.operator import Operator
+from trivet_deploy.internal.selftest.system import Deployment
 
 
 def test_a_primary_knows_the_node_that_has_just_replaced_its_replica(simulate) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, Stage, leads
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.shell.in_sync import state_file_name
 from trivet_wire.host.disk import temporary_path
 

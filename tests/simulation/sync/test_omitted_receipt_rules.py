@@ -8,8 +8,8 @@ import itertools
 import pytest
 
 from tests.simulation.mends import Mend, returning
-from trivet_deploy.selftest.seeds.plan import plan_without_work
-from trivet_deploy.selftest.seeds.run import run_plan
+from trivet_deploy.internal.selftest.seeds.plan import plan_without_work
+from trivet_deploy.internal.selftest.seeds.run import run_plan
 from trivet_node.receipts.sessions import Session
 from trivet_node.server.execution import receipts
 

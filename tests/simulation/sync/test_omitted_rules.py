@@ -9,7 +9,7 @@ import pytest
 from tests.simulation.mends import returning
 from tests.simulation.sync import scenarios
 from tests.simulation.sync.stage import Stage, cluster
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.server import output
 from trivet_node.server.persistence import aof
 from trivet_node.server.slot_migration import slot_ledger

@@ -6,7 +6,7 @@ test_omitted_rules.py has the other rules.
 import pytest
 
 from tests.simulation.sync.stage import REACTION_MS, REPLY_MS, Stage, cluster, leads
-from trivet_deploy.selftest.system import Deployment
+from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.cluster import election
 from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_wire.connection import encode_request

@@ -6,9 +6,9 @@ import socket
 import psutil
 import pytest
 
-from trivet_deploy.local.launcher import ports
-from trivet_deploy.local.supervisor import processes
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher import ports
+from trivet_deploy.servers.supervisor import processes
 
 
 class _Kernel:

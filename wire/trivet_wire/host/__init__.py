@@ -13,5 +13,5 @@
     steps.py      named steps of protocols
 
 Drivers reach the outside world only through these, so the same drivers run on two hosts: the real one in
-trivet_wire/process/, and the simulated one in trivet_deploy/simulation/.
+trivet_wire/process/, and the simulated one in trivet_deploy/servers/simulated_host/.
 """

@@ -18,7 +18,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.admin.moments.journal import Change
+from trivet_deploy.admin.undo.journal import Change
 from trivet_deploy.tables import key_text
 from trivet_node.persistence.aof_marks import Flush
 from trivet_wire.slots import key_slot

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, time, timedelta
 from decimal import Decimal
 from typing import Final
 
-from trivet_deploy.admin.moments.files import format_time
+from trivet_deploy.admin.undo.files import format_time
 from trivet_wire.units import MS_PER_S
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)

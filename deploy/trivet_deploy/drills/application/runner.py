@@ -24,9 +24,9 @@ from trivet_deploy.drills.application.watcher import OWN_NAME, Watcher
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord, Probe
 from trivet_deploy.drills.targets.target import Target
+from trivet_deploy.faults.traffic import Layout
 from trivet_deploy.network import LOOPBACK, free_port, release_ports
 from trivet_deploy.testing.breakable import relay_of
-from trivet_deploy.testing.faults.traffic import Layout
 from trivet_deploy.testing.group import plan_of
 from trivet_deploy.testing.servers import LocalServerError
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import trio
 
-from trivet_deploy.local.foreground import shell_status
+from trivet_deploy.servers.foreground import shell_status
 from trivet_deploy.testing.lending import inherited_variables
 
 # A background process kills the group when the drill closes the standard input. After SIGTERM, the shell waits for the

@@ -30,8 +30,8 @@ from trivet_deploy.drills.checkers.application import (
 from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, Gap, Sample, TrafficRecord, Wait
-from trivet_deploy.testing.faults.links import Links
-from trivet_deploy.testing.faults.traffic import NEVER, Activity, ActivityId, Layout, Summary, Work
+from trivet_deploy.faults.links import Links
+from trivet_deploy.faults.traffic import NEVER, Activity, ActivityId, Layout, Summary, Work
 
 # The drill's own clients have this name, by which the relay tells them from the application.
 OWN_NAME: Final = "trivet-drill"

@@ -14,7 +14,7 @@ import attrs
 
 from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording, TrafficRecord, Wait
-from trivet_deploy.testing.faults.traffic import NEVER, Activity, ActivityId, Summary, Work
+from trivet_deploy.faults.traffic import NEVER, Activity, ActivityId, Summary, Work
 
 # The exit statuses of a command that the drill's signals have ended.
 _STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)

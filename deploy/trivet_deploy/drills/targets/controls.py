@@ -24,10 +24,10 @@ import attrs
 import psutil
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.known import known_clusters
-from trivet_deploy.local.supervisor.processes import ProcessId
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.launcher.known import known_clusters
+from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_wire.addresses import Address
 from trivet_wire.process.linux import CONTAINER_PROC
 

@@ -7,8 +7,8 @@ import attrs
 
 from trivet_deploy.drills.targets.target import Ability, GroupTarget, Target
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.backends.backend import Backend
-from trivet_deploy.testing.faults import clock, disk, links
+from trivet_deploy.faults import clock, disk, links
+from trivet_deploy.servers.backends.backend import Backend
 from trivet_deploy.testing.layout import CLUSTER, WITH_SENTINELS, Layout
 
 # Of fewer voters, no majority is left when one has failed.
@@ -75,7 +75,7 @@ class TargetKind:
 
 def _docker(layout: Layout) -> Backend:
     try:
-        from trivet_deploy.local.backends.docker import DockerBackend  # noqa: PLC0415 (the Docker SDK is optional)
+        from trivet_deploy.servers.backends.docker import DockerBackend  # noqa: PLC0415 (the Docker SDK is optional)
     except ImportError as error:
         raise LocalServerError("the Docker SDK is missing: pip install 'trivet[docker]'") from error
     return DockerBackend({**layout.settings, "replication-mode": "sync"} if layout.sync else layout.settings)

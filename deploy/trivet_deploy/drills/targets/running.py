@@ -27,7 +27,7 @@ from trivet_deploy.drills.targets.safety import health_problems, own_groups
 from trivet_deploy.drills.targets.survey import System, connected, ready_sample, run_ids
 from trivet_deploy.drills.targets.target import Ability, Process, Target
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher import temporary
+from trivet_deploy.servers.launcher import temporary
 from trivet_deploy.signals import interrupt_delayed, run_until_signal
 from trivet_wire.failures import unwrap_group
 from trivet_wire.reply_parsing import info_fields

@@ -10,11 +10,11 @@ import attrs
 from trivet_client import BaseClient, Client, ClusterClient, OptionArguments, Options, SentinelClient
 from trivet_deploy.admin.cluster.placement import slot_ranges
 from trivet_deploy.drills.recording import shard_of
-from trivet_deploy.local.launcher.plan import PRIMARY_NAME
+from trivet_deploy.faults import links
+from trivet_deploy.faults.rules import CLIENTS
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
 from trivet_deploy.testing.breakable import BreakableGroup
-from trivet_deploy.testing.faults import links
-from trivet_deploy.testing.faults.rules import CLIENTS
 from trivet_deploy.testing.group import plan_of
 from trivet_deploy.testing.lending import Lender
 from trivet_wire.addresses import Address

@@ -35,7 +35,7 @@ _PYTHON = r"(?:\S*/)?python[\d.]*(?:\s|$)"
 # With these options, Python does not run inherited/sitecustomize.py.
 _ISOLATED = _PYTHON + r"(?:-[XW] \S+ |-[^cm\s]\S* )*-[bBdiOPqsuv]*[IES]"
 # The helper of embedded servers and the writer of a node's snapshots connect to nothing.
-_HELPERS = ("trivet_deploy.testing.embedded", "trivet_node.shell.snapshot_process")
+_HELPERS = ("trivet_deploy.testing.in_process.embedded", "trivet_node.shell.snapshot_process")
 
 
 class _State:

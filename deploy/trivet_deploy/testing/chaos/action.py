@@ -4,10 +4,10 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from trivet_deploy.faults.exchanges import Exchange, Verdict
 from trivet_deploy.testing.chaos.draw import Draw, Moment
 from trivet_deploy.testing.chaos.record import Request
 from trivet_deploy.testing.chaos.stage import Stage
-from trivet_deploy.testing.faults.exchanges import Exchange, Verdict
 from trivet_wire.connection import ErrorReply, Reply
 
 _POLL_INTERVAL_S: Final = 0.05

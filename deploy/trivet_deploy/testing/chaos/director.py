@@ -14,6 +14,8 @@ from functools import partial
 from typing import Final
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.exchanges import Exchange, Verdict
+from trivet_deploy.faults.rules import LinkFaults
 from trivet_deploy.testing.chaos.action import Action
 from trivet_deploy.testing.chaos.draw import OF_CONNECTIONS, OF_DATA, OF_WORKERS, Draw, Kind, Moment
 from trivet_deploy.testing.chaos.on_data import DataAction
@@ -21,8 +23,6 @@ from trivet_deploy.testing.chaos.on_servers import ServerAction
 from trivet_deploy.testing.chaos.on_workers import WorkerAction
 from trivet_deploy.testing.chaos.record import Recorder, Request
 from trivet_deploy.testing.chaos.stage import Stage
-from trivet_deploy.testing.faults.exchanges import Exchange, Verdict
-from trivet_deploy.testing.faults.rules import LinkFaults
 from trivet_deploy.testing.servers import failing_as
 
 # A command that comes later than this is no retry.

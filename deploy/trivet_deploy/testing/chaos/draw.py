@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher.plan import Shape
+from trivet_deploy.servers.launcher.plan import Shape
 
 
 class Kind(StrEnum):

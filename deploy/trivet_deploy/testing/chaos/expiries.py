@@ -5,9 +5,9 @@ from typing import Final
 
 import attrs
 
+from trivet_deploy.faults.insight import ExpiryTimes
 from trivet_deploy.testing.chaos.story import Attempt, Event, Story
 from trivet_deploy.testing.chaos.words import command_text, database_text
-from trivet_deploy.testing.faults.insight import ExpiryTimes
 from trivet_wire.units import MS_PER_S
 
 # If the time of day and the story's time have drifted further apart, the time of day has jumped.

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from typing import Final, cast
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.exchanges import Verdict
 from trivet_deploy.testing.chaos.action import Action
 from trivet_deploy.testing.chaos.draw import Kind, Moment
 from trivet_deploy.testing.chaos.stage import Cluster, Sentinels, role_of
 from trivet_deploy.testing.chaos.words import command_text
-from trivet_deploy.testing.faults.exchanges import Verdict
 from trivet_deploy.testing.servers import Server
 from trivet_wire.units import MS_PER_S
 

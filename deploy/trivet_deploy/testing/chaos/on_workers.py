@@ -3,10 +3,10 @@
 import contextlib
 from typing import Final
 
+from trivet_deploy.faults.exchanges import Verdict
 from trivet_deploy.testing.chaos.action import Action
 from trivet_deploy.testing.chaos.draw import Moment
 from trivet_deploy.testing.chaos.words import name_text
-from trivet_deploy.testing.faults.exchanges import Verdict
 from trivet_deploy.testing.workers import Worker
 from trivet_wire.connection import ErrorReply
 from trivet_wire.units import MS_PER_S

@@ -11,12 +11,12 @@ from typing import Final
 
 import attrs
 
+from trivet_deploy.faults.conversation import has_run
+from trivet_deploy.faults.exchanges import REPLY_MAX_BYTES, Exchange
+from trivet_deploy.faults.insight import Effect, Process, Sender
 from trivet_deploy.testing.chaos.stage import Stage, Write
 from trivet_deploy.testing.chaos.story import Attempt, Outcome
 from trivet_deploy.testing.chaos.words import command_text, database_text, error_text, name_text, reply_text
-from trivet_deploy.testing.faults.conversation import has_run
-from trivet_deploy.testing.faults.exchanges import REPLY_MAX_BYTES, Exchange
-from trivet_deploy.testing.faults.insight import Effect, Process, Sender
 from trivet_deploy.testing.workers import Worker
 from trivet_wire.replies import encode_command
 

@@ -7,16 +7,16 @@ from typing import Final, Protocol
 
 import attrs
 
-from trivet_deploy.local.backends.backend import Backend
-from trivet_deploy.local.launcher.plan import Shape
+from trivet_deploy.faults.exchanges import Exchange
+from trivet_deploy.faults.insight import Insight
+from trivet_deploy.faults.rules import LinkFaults
+from trivet_deploy.servers.backends.backend import Backend
+from trivet_deploy.servers.launcher.plan import Shape
 from trivet_deploy.testing.chaos.draw import Abilities, Kind
 from trivet_deploy.testing.chaos.expiries import Expiries
 from trivet_deploy.testing.chaos.polls import Polls
 from trivet_deploy.testing.chaos.story import Attempt, Event, RoleSeen, Story
 from trivet_deploy.testing.environment import Environment
-from trivet_deploy.testing.faults.exchanges import Exchange
-from trivet_deploy.testing.faults.insight import Insight
-from trivet_deploy.testing.faults.rules import LinkFaults
 from trivet_deploy.testing.servers import Node, Server
 from trivet_deploy.testing.workers import Worker
 from trivet_wire.connection import ErrorReply

@@ -1,5 +1,7 @@
 """Servers that share one process: the real nodes and sentinels, on the simulated host.
 
+embedded/       servers that run by the real clock, in a helper process, behind real ports
+simulated/      servers that run in the test's process, in virtual time, whenever the application waits
 backend         the back end and the environment of a group, for embedded and for simulated servers
 runner          what both have in common: a world, and a way to act in it
 clients         the connections of the application, from its real sockets into the world

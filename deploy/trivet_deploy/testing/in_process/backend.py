@@ -11,9 +11,9 @@ from typing import Final, TypeVar
 import attrs
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.backends.backend import Backend, Instance, ServerSpec
-from trivet_deploy.simulation.disk import HOME, Storage
-from trivet_deploy.simulation.process import SimulatedHost
+from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
+from trivet_deploy.servers.simulated_host.disk import HOME, Storage
+from trivet_deploy.servers.simulated_host.process import SimulatedHost
 from trivet_deploy.testing.environment import Aspect, Environment
 from trivet_deploy.testing.in_process.answers import Answers
 from trivet_deploy.testing.in_process.fingerprints import fingerprint

@@ -11,11 +11,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from trivet_deploy.faults.conversation import Conversation
+from trivet_deploy.faults.rules import CLIENTS
+from trivet_deploy.faults.tap import Tap
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.simulation.sockets import Socket
-from trivet_deploy.testing.faults.conversation import Conversation
-from trivet_deploy.testing.faults.rules import CLIENTS
-from trivet_deploy.testing.faults.tap import Tap
+from trivet_deploy.servers.simulated_host.sockets import Socket
 from trivet_deploy.testing.in_process.loopback import InProcessLinks, Loopback, LoopbackInterface
 from trivet_wire.host.sockets import WRITABLE
 

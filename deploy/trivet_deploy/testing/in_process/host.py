@@ -11,9 +11,9 @@ from typing import BinaryIO, Final, Protocol, cast
 
 from greenlet import greenlet
 
-from trivet_deploy.simulation.jobs import SimulatedJob
-from trivet_deploy.simulation.process import Owner, SimulatedHost
-from trivet_deploy.simulation.tasks import Killed
+from trivet_deploy.servers.simulated_host.jobs import SimulatedJob
+from trivet_deploy.servers.simulated_host.process import Owner, SimulatedHost
+from trivet_deploy.servers.simulated_host.tasks import Killed
 from trivet_node.server.memory import eviction
 from trivet_node.server.state import Server
 from trivet_node.shell.other_tasks import OtherTasks

@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
+from trivet_deploy.faults.exchanges import Exchange, Verdict
+from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults, Rule, link_delays_s, rules_of_clients
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.simulation.network import Network, Pipe, Signal
-from trivet_deploy.simulation.scheduler import Scheduler, Timer
-from trivet_deploy.simulation.sockets import Endpoint, Interface, Listener, Socket
-from trivet_deploy.testing.faults.exchanges import Exchange, Verdict
-from trivet_deploy.testing.faults.rules import CLIENTS, Delays, LinkFaults, Rule, link_delays_s, rules_of_clients
+from trivet_deploy.servers.simulated_host.network import Network, Pipe, Signal
+from trivet_deploy.servers.simulated_host.scheduler import Scheduler, Timer
+from trivet_deploy.servers.simulated_host.sockets import Endpoint, Interface, Listener, Socket
 from trivet_wire.units import US_PER_S
 
 _FIRST_SOURCE_PORT: Final = 32768

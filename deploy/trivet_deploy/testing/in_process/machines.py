@@ -6,11 +6,11 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from trivet_deploy.local.backends.backend import ServerSpec
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.simulation.machine import World
-from trivet_deploy.simulation.process import SimulatedHost
-from trivet_deploy.simulation.servers import SimulatedNode, SimulatedSentinel, SimulatedServer
+from trivet_deploy.servers.backends.backend import ServerSpec
+from trivet_deploy.servers.simulated_host.machine import World
+from trivet_deploy.servers.simulated_host.process import SimulatedHost
+from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_deploy.testing.in_process.host import GroupHost, GroupProcess
 from trivet_node.commands.table import COMMANDS
 from trivet_node.config.loading import load_config

@@ -8,8 +8,8 @@ import selectors
 from collections.abc import Callable
 
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.simulation.scheduler import Scheduler
-from trivet_deploy.simulation.sockets import Endpoint, Interface, Listener, Socket
+from trivet_deploy.servers.simulated_host.scheduler import Scheduler
+from trivet_deploy.servers.simulated_host.sockets import Endpoint, Interface, Listener, Socket
 from trivet_deploy.testing.in_process.clients import ClientConnection
 from trivet_deploy.testing.in_process.loopback import Loopback, LoopbackInterface
 from trivet_wire.host.sockets import READABLE, WRITABLE

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final, TypeVar
 
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.simulation.machine import Machine, World
-from trivet_deploy.simulation.process import SimulatedHost
+from trivet_deploy.servers.simulated_host.machine import Machine, World
+from trivet_deploy.servers.simulated_host.process import SimulatedHost
 from trivet_deploy.testing.ending import Ending
 from trivet_deploy.testing.in_process.clients import ClientSockets
 from trivet_deploy.testing.in_process.loopback import Loopback, LoopbackInterface

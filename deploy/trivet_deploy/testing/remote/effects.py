@@ -13,10 +13,10 @@ from typing import Any, Final
 import attrs
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults import refusals
+from trivet_deploy.faults.rules import Delays
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
-from trivet_deploy.testing.faults import refusals
-from trivet_deploy.testing.faults.rules import Delays
 from trivet_deploy.testing.remote.table import RequestError
 from trivet_deploy.testing.standalone import LocalSentinels
 

@@ -16,9 +16,9 @@ from typing import Final
 import attrs
 import psutil
 
+from trivet_deploy.faults.ends import End
+from trivet_deploy.faults.replies import Replies
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.testing.faults.ends import End
-from trivet_deploy.testing.faults.replies import Replies
 from trivet_wire.addresses import Address
 from trivet_wire.process import linux
 

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Literal
 import attrs
 import msgspec
 
-from trivet_deploy.testing.faults.refusals import ERRORS
+from trivet_deploy.faults.refusals import ERRORS
 
 URL_VARIABLE: Final = "TRIVET_FAULTS_URL"
 TOKEN_VARIABLE: Final = "TRIVET_FAULTS_TOKEN"

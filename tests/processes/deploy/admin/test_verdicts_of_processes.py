@@ -18,9 +18,9 @@ from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.monitor import open_monitor
 from trivet_deploy.cli.monitor_options import choose_target
-from trivet_deploy.local.launcher.plan import AUTHORITY, CERTIFICATE, CERTIFICATE_FOLDER, KEY
-from trivet_deploy.local.supervisor.processes import identify
-from trivet_deploy.testing.faults import disk
+from trivet_deploy.faults import disk
+from trivet_deploy.servers.launcher.plan import AUTHORITY, CERTIFICATE, CERTIFICATE_FOLDER, KEY
+from trivet_deploy.servers.supervisor.processes import identify
 
 pytestmark = pytest.mark.long
 needs_full_disks = pytest.mark.skipif(not disk.is_available(), reason="only Linux can limit the files of a process")

@@ -9,23 +9,23 @@ import pytest
 from rich.console import Console
 
 from tests.support.processes import ServerProcess, call, wait_until
-from trivet_deploy.bench import datasets
-from trivet_deploy.bench.cases import CHANNEL, MEMBER_COUNT, Case, standard_cases
-from trivet_deploy.bench.datasets import data, fill, template
-from trivet_deploy.bench.delays import WORKS, Work, measure_delays
-from trivet_deploy.bench.embedded import bench_embedded
-from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.hit_rates import measure_hit_rates
-from trivet_deploy.bench.measure import Sample, measure, prepare
-from trivet_deploy.bench.memory import KINDS, Kind, measure_growth
-from trivet_deploy.bench.proxy import HAPROXY, bench_proxy
-from trivet_deploy.bench.proxy_crowd import bench_crowd
-from trivet_deploy.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
-from trivet_deploy.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
-from trivet_deploy.bench.sandbox import CALLS, bench_sandbox, result_script_for, script_for
-from trivet_deploy.bench.servers import Server, node_command, redis_server_command, require_compiled, running
-from trivet_deploy.bench.subscribers import Subscribers
-from trivet_deploy.bench.summary import mean_ratio, summarize
+from trivet_deploy.internal.bench import datasets
+from trivet_deploy.internal.bench.cases import CHANNEL, MEMBER_COUNT, Case, standard_cases
+from trivet_deploy.internal.bench.datasets import data, fill, template
+from trivet_deploy.internal.bench.delays import WORKS, Work, measure_delays
+from trivet_deploy.internal.bench.embedded import bench_embedded
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.hit_rates import measure_hit_rates
+from trivet_deploy.internal.bench.measure import Sample, measure, prepare
+from trivet_deploy.internal.bench.memory import KINDS, Kind, measure_growth
+from trivet_deploy.internal.bench.proxy import HAPROXY, bench_proxy
+from trivet_deploy.internal.bench.proxy_crowd import bench_crowd
+from trivet_deploy.internal.bench.receipts import WITH, WITHOUT, measure_abandoned, measure_speed
+from trivet_deploy.internal.bench.replication import ASYNC, SYNC, measure_replication, replication_cases
+from trivet_deploy.internal.bench.sandbox import CALLS, bench_sandbox, result_script_for, script_for
+from trivet_deploy.internal.bench.servers import Server, node_command, redis_server_command, require_compiled, running
+from trivet_deploy.internal.bench.subscribers import Subscribers
+from trivet_deploy.internal.bench.summary import mean_ratio, summarize
 
 pytestmark = pytest.mark.release
 

@@ -11,14 +11,14 @@ from rich.console import Console
 
 from tests.support.commands import run_trivet
 from tests.support.samples import commands_of
-from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.growth.case import Case
-from trivet_deploy.bench.growth.run import Part, all_parts, confirmed, measure_parts
-from trivet_deploy.bench.growth.scenes import VALUE_SCENES
-from trivet_deploy.bench.growth.timing import Script
-from trivet_deploy.bench.growth.verdict import Row
-from trivet_deploy.bench.servers import node_command
-from trivet_deploy.bench.tables import growth_table
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.growth.case import Case
+from trivet_deploy.internal.bench.growth.run import Part, all_parts, confirmed, measure_parts
+from trivet_deploy.internal.bench.growth.scenes import VALUE_SCENES
+from trivet_deploy.internal.bench.growth.timing import Script
+from trivet_deploy.internal.bench.growth.verdict import Row
+from trivet_deploy.internal.bench.servers import node_command
+from trivet_deploy.internal.bench.tables import growth_table
 from trivet_node.commands import documentation
 
 NODE = {"node": node_command(sys.executable)}

@@ -9,10 +9,10 @@ from rich.console import Console
 from docs.tools import performance_page
 from tests.support.tools import newer_server
 from trivet_deploy import LocalCluster
-from trivet_deploy.bench.large.command import LargeOptions, bench_large
-from trivet_deploy.bench.large.figures import Figures
-from trivet_deploy.bench.large.real import measure_failover
-from trivet_deploy.bench.servers import Server
+from trivet_deploy.internal.bench.large.command import LargeOptions, bench_large
+from trivet_deploy.internal.bench.large.figures import Figures
+from trivet_deploy.internal.bench.large.real import measure_failover
+from trivet_deploy.internal.bench.servers import Server
 
 pytestmark = pytest.mark.release
 

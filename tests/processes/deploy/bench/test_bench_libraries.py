@@ -10,12 +10,12 @@ import pytest
 from rich.console import Console
 
 from tests.support.commands import run_trivet
-from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.libraries.loads import HANDSHAKES, LIBRARIES, require_libraries
-from trivet_deploy.bench.libraries.process import started
-from trivet_deploy.bench.libraries.run import bench_libraries, compare
-from trivet_deploy.bench.servers import node_command, running
-from trivet_deploy.bench.summary import Spread
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.libraries.loads import HANDSHAKES, LIBRARIES, require_libraries
+from trivet_deploy.internal.bench.libraries.process import started
+from trivet_deploy.internal.bench.libraries.run import bench_libraries, compare
+from trivet_deploy.internal.bench.servers import node_command, running
+from trivet_deploy.internal.bench.summary import Spread
 
 pytestmark = pytest.mark.release
 
@@ -73,7 +73,7 @@ def test_the_libraries_outside_the_training_are_reported_apart(monkeypatch):
     def measure_load(load, *_):
         return compare(load.name, {"node": [10], "peer": [5 if load.is_held_out else 10]})
 
-    monkeypatch.setattr("trivet_deploy.bench.libraries.run.measure_load", measure_load)
+    monkeypatch.setattr("trivet_deploy.internal.bench.libraries.run.measure_load", measure_load)
     console = Console(file=io.StringIO(), width=120)
     figures = bench_libraries({"node": [], "peer": []}, 1, 1, "", console)
     assert figures["held_out"] == ["rq", "dramatiq", "django-cacheops"]

@@ -7,10 +7,10 @@ import attrs
 import pytest
 
 from tests.support.commands import run_trivet
-from trivet_deploy.bench.growth.case import Case
-from trivet_deploy.bench.growth.peaks import LIMIT_BYTES, Effort, measure_peaks
-from trivet_deploy.bench.growth.run import all_parts
-from trivet_deploy.bench.servers import node_command
+from trivet_deploy.internal.bench.growth.case import Case
+from trivet_deploy.internal.bench.growth.peaks import LIMIT_BYTES, Effort, measure_peaks
+from trivet_deploy.internal.bench.growth.run import all_parts
+from trivet_deploy.internal.bench.servers import node_command
 
 
 @pytest.mark.long

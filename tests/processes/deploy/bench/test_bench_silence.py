@@ -7,10 +7,10 @@ import attrs
 import pytest
 from rich.console import Console
 
-from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.growth.case import Case
-from trivet_deploy.bench.growth.silence import LIMIT_MS, bench_silence, large_parts, measure_silences
-from trivet_deploy.bench.servers import node_command
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.growth.case import Case
+from trivet_deploy.internal.bench.growth.silence import LIMIT_MS, bench_silence, large_parts, measure_silences
+from trivet_deploy.internal.bench.servers import node_command
 
 NODE = node_command(sys.executable)
 

@@ -7,12 +7,12 @@ import tomllib
 import pytest
 
 from tests.support.tools import ROOT
-from trivet_deploy.bench.cases import held_out_cases, leading_cases, standard_cases
-from trivet_deploy.bench.errors import BenchError
-from trivet_deploy.bench.libraries.loads import LIBRARIES
-from trivet_deploy.bench.replication import replication_cases
-from trivet_deploy.bench.servers import node_command, running
-from trivet_deploy.bench.training.lessons import LESSONS, School
+from trivet_deploy.internal.bench.cases import held_out_cases, leading_cases, standard_cases
+from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.libraries.loads import LIBRARIES
+from trivet_deploy.internal.bench.replication import replication_cases
+from trivet_deploy.internal.bench.servers import node_command, running
+from trivet_deploy.internal.bench.training.lessons import LESSONS, School
 
 
 @pytest.mark.release

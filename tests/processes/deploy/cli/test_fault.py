@@ -17,7 +17,7 @@ from tests.support.manual import ROOT, environment_with, examples, run_block
 from tests.support.processes import HOST, TRIVET, call, wait_until
 from tests.support.remote_faults import FaultsClient
 from trivet_deploy.cli.group import trivet
-from trivet_deploy.testing.faults import clock, disk
+from trivet_deploy.faults import clock, disk
 from trivet_wire.connection import ErrorReply
 
 # On a busy machine, no failover may happen that a test has not asked for.

@@ -19,7 +19,7 @@ from tests.support.commands import run_trivet
 from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, TRIVET, wait_until
 from trivet_deploy.cli.group import trivet
-from trivet_deploy.local.launcher.temporary import NO_OWNER, VARIABLE
+from trivet_deploy.servers.launcher.temporary import NO_OWNER, VARIABLE
 
 pytestmark = pytest.mark.long
 

@@ -9,7 +9,7 @@ import pytest
 from tests.support.processes import require_redis_server, wait_until
 from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_deploy.calls import call_all
-from trivet_deploy.testing.faults import clock
+from trivet_deploy.faults import clock
 from trivet_deploy.testing.group import ServerGroup
 from trivet_wire.addresses import Address
 

@@ -8,9 +8,9 @@ from click.testing import CliRunner
 from tests.support.processes import require_redis_server, run_program, start_trivet_node
 from tests.support.tools import install_extra_apart
 from trivet_deploy.cli.drill import drill
-from trivet_deploy.drills.frameworks import ledger
-from trivet_deploy.drills.frameworks.drill import Result
-from trivet_deploy.drills.frameworks.ledger import Entry
+from trivet_deploy.internal.frameworks import ledger
+from trivet_deploy.internal.frameworks.drill import Result
+from trivet_deploy.internal.frameworks.ledger import Entry
 
 NAMES = ["celery", "rq", "dramatiq", "huey", "django", "celery-results", "arq"]
 
@@ -77,7 +77,7 @@ def test_a_restart_of_the_proxy_excuses_only_errors():
 # The middle one of three jobs cannot read its session in one of its two requests.
 FAILING_READ = """
 import sys, pytest, redis
-from trivet_deploy.drills.frameworks.programs import servers, with_django
+from trivet_deploy.internal.frameworks.programs import servers, with_django
 
 server, name = redis.Redis.from_url(servers.URL), sys.argv[1]
 view = getattr(with_django, name)

@@ -23,7 +23,7 @@ from trivet_deploy.drills.targets.controls import Fingerprint, _run, find_up_ser
 from trivet_deploy.drills.targets.running import NotRestored, RunningTarget
 from trivet_deploy.drills.targets.survey import survey
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher.known import find
+from trivet_deploy.servers.launcher.known import find
 from trivet_wire.addresses import Address
 
 PASSWORD = "p@ss word"

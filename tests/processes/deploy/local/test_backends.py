@@ -8,8 +8,8 @@ import redis
 from tests.support.processes import call, require_redis_server, wait_until
 from tests.support.tools import newer_server
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError
-from trivet_deploy.local.supervisor.owner import supervisor
-from trivet_deploy.local.supervisor.programs import COMMAND, Program
+from trivet_deploy.servers.supervisor.owner import supervisor
+from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 
 pytestmark = pytest.mark.long
 

@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 
 from tests.support.processes import wait_until
-from trivet_deploy.local.supervisor.processes import identify, running_since
+from trivet_deploy.servers.supervisor.processes import identify, running_since
 
 # Starts programs as its arguments say, prints their process IDs, and runs until its input ends.
 STARTER = """
 import json, sys
 from pathlib import Path
-from trivet_deploy.local.supervisor.fork import start_all
-from trivet_deploy.local.supervisor.programs import Program
+from trivet_deploy.servers.supervisor.fork import start_all
+from trivet_deploy.servers.supervisor.programs import Program
 names, entry, log_folder, die_with_parent = json.loads(sys.argv[1])
 secret = open("/dev/null")
 programs = [Program(name, entry, (name,), Path(log_folder, name)) for name in names]

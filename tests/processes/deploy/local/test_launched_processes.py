@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.processes import wait_until
-from trivet_deploy.local.supervisor.processes import ProcessId, age_s, how_it_ended, identify, log_tail, stop_all
+from trivet_deploy.servers.supervisor.processes import ProcessId, age_s, how_it_ended, identify, log_tail, stop_all
 
 # Prints a line when it ignores SIGTERM, then sleeps.
 IGNORES_SIGTERM = """
@@ -60,7 +60,7 @@ def test_an_ended_child_counts_as_ended_before_it_is_reaped(sleeper: subprocess.
 def test_processes_that_ignore_sigterm_or_are_paused_are_ended_too(
     sleeper: subprocess.Popen[bytes], time_limit, monkeypatch
 ) -> None:
-    monkeypatch.setattr("trivet_deploy.local.supervisor.processes.PATIENCE_S", 1.0)
+    monkeypatch.setattr("trivet_deploy.servers.supervisor.processes.PATIENCE_S", 1.0)
     with subprocess.Popen([sys.executable, "-c", IGNORES_SIGTERM], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()

@@ -6,10 +6,10 @@ import socket
 import pytest
 
 from tests.support.processes import HOST, free_port, free_ports
-from trivet_deploy.local.launcher.plan import PlanError, Shape
-from trivet_deploy.local.launcher.ports import choose_ports
-from trivet_deploy.local.supervisor.port_holders import holder_of
 from trivet_deploy.network import release_ports, reserve_ports
+from trivet_deploy.servers.launcher.plan import PlanError, Shape
+from trivet_deploy.servers.launcher.ports import choose_ports
+from trivet_deploy.servers.supervisor.port_holders import holder_of
 
 
 @pytest.mark.parametrize(("port", "sentinel_port"), [(0, 0), (7000, 0), (0, 26379), (0, None), (7000, 26379)])

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from tests.support.processes import KEEPS_ENVIRONMENT, call, free_port, processes_with, wait_until
-from trivet_deploy.local.supervisor.processes import identify, kill_all
+from trivet_deploy.servers.supervisor.processes import identify, kill_all
 
 pytestmark = pytest.mark.long
 
@@ -50,7 +50,7 @@ SYSTEMS = {
 }
 SIGNAL_WHILE_FORMING = """
 import trio
-from trivet_deploy.local.launcher import lifecycle
+from trivet_deploy.servers.launcher import lifecycle
 async def form(*_):
     signal.raise_signal(signal.SIGINT)
     await trio.sleep_forever()
@@ -59,7 +59,7 @@ lifecycle.form = form
 # Trio cancels its system tasks after the main task has ended.
 SECOND_SIGNAL_WHILE_TRIO_ENDS = """
 import trio
-from trivet_deploy.local.launcher import lifecycle
+from trivet_deploy.servers.launcher import lifecycle
 async def signal_twice():
     signal.raise_signal(signal.SIGTERM)
     try:
@@ -72,13 +72,13 @@ async def form(*_):
 lifecycle.form = form
 """
 SIGNALS_WHILE_STARTING_AND_KILLING = """
-from trivet_deploy.local.launcher import lifecycle
+from trivet_deploy.servers.launcher import lifecycle
 interrupt_each(lifecycle, "start_all")
 interrupt_each(lifecycle, "kill_all")
 """
 SIGNALS_WHEN_READY_AND_WHILE_STOPPING = """
 import importlib
-from trivet_deploy.local.launcher import lifecycle
+from trivet_deploy.servers.launcher import lifecycle
 interrupt_each(importlib.import_module("trivet_deploy.cli.up"), "_show_events")
 interrupt_each(lifecycle, "stop_all")
 """

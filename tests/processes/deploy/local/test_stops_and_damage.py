@@ -12,9 +12,9 @@ from tests.support.commands import run_trivet
 from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, call, free_ports, wait_until
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.supervisor import processes
-from trivet_deploy.local.supervisor.processes import identify, kill_all, stop_all
+from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.supervisor import processes
+from trivet_deploy.servers.supervisor.processes import identify, kill_all, stop_all
 from trivet_deploy.testing.standalone import LocalServer
 from trivet_wire.connection import encode_request
 

@@ -17,10 +17,10 @@ import redis
 from tests.support.commands import STARTING_COMMANDS, run_trivet
 from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, TRIVET, call, free_ports, wait_until
-from trivet_deploy.local.launcher import state as state_file
-from trivet_deploy.local.launcher.known import known_clusters
-from trivet_deploy.local.launcher.status import ServerStatus, status_table
-from trivet_deploy.local.supervisor.processes import running_since
+from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.launcher.known import known_clusters
+from trivet_deploy.servers.launcher.status import ServerStatus, status_table
+from trivet_deploy.servers.supervisor.processes import running_since
 from trivet_deploy.tables import Terminal
 
 pytestmark = pytest.mark.long
@@ -428,7 +428,7 @@ def test_an_impossible_folder_is_named(tmp_path: Path) -> None:
 def test_another_program_on_the_default_port_moves_a_new_cluster(tmp_path: Path) -> None:
     """On macOS, AirPlay has port 7000. Here a free port takes the place of 7000."""
     port = free_ports(2)
-    program = f"from trivet_deploy.local.launcher import ports; ports.FIRST_PORT = {port}"
+    program = f"from trivet_deploy.servers.launcher import ports; ports.FIRST_PORT = {port}"
     trivet = [sys.executable, "-c", f"{program}; from trivet_deploy import cli; cli.main()"]
     up = [*trivet, "up", "--detach", "--primaries", "1", "--replicas", "0", "--sentinels", "0"]
     try:

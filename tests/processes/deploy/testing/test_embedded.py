@@ -25,8 +25,8 @@ from redis.retry import Retry
 
 from tests.support.processes import call, start_server, wait_until
 from trivet_deploy import LocalCluster, LocalServer, LocalServerError, embedded
-from trivet_deploy.testing.embedded import time_of_day
-from trivet_deploy.testing.embedded.process.runner import ThreadBackend
+from trivet_deploy.testing.in_process.embedded import time_of_day
+from trivet_deploy.testing.in_process.embedded.process.runner import ThreadBackend
 from trivet_node.server.state import Server
 from trivet_wire.process import linux
 

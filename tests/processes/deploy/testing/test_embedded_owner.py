@@ -19,7 +19,7 @@ from pyfakefs.fake_filesystem_unittest import Patcher
 
 from tests.support.processes import call, wait_until
 from trivet_deploy import LocalCluster, embedded
-from trivet_deploy.testing.embedded import time_of_day
+from trivet_deploy.testing.in_process.embedded import time_of_day
 from trivet_wire.connection import encode_request
 from trivet_wire.process.open_files import raise_open_files_limit
 

@@ -18,7 +18,7 @@ from tests.support.forms import IN_PROCESS
 from tests.support.processes import call, start_server, wait_until
 from tests.support.programs import require
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, Node
-from trivet_deploy.testing.faults import disk
+from trivet_deploy.faults import disk
 
 PASSWORD = "two words"
 # No test here needs a failover, and a loaded machine must not cause one.

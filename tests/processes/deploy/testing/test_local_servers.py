@@ -21,8 +21,8 @@ from tests.support.forms import always_on_processes
 from tests.support.processes import require_redis_server, wait_until
 from tests.support.tools import conda_program
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError
-from trivet_deploy.local.supervisor.owner import supervisor
-from trivet_deploy.local.supervisor.processes import identify
+from trivet_deploy.servers.supervisor.owner import supervisor
+from trivet_deploy.servers.supervisor.processes import identify
 
 # By default, redis-py before version 8 gives up before a replica has replaced a failed primary.
 PATIENT = Retry(ConstantBackoff(0.1), 200)
@@ -42,7 +42,7 @@ INTERRUPTED = """
 import signal
 import redis
 from trivet_deploy import LocalServer
-from trivet_deploy.local.supervisor.owner import Supervisor, supervisor
+from trivet_deploy.servers.supervisor.owner import Supervisor, supervisor
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 receive = Supervisor._receive

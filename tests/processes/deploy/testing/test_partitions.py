@@ -9,7 +9,7 @@ import redis
 from tests.support.forms import FORMS, always_on_processes
 from tests.support.processes import wait_until
 from trivet_deploy import LocalCluster, LocalSentinels, Node
-from trivet_deploy.testing.faults import links
+from trivet_deploy.faults import links
 
 pytestmark = pytest.mark.long
 

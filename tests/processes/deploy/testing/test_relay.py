@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from tests.support.processes import HOST
-from trivet_deploy.testing.faults.ends import End
+from trivet_deploy.faults.ends import End
 from trivet_wire.host.sockets import set_reset_on_close
 
 

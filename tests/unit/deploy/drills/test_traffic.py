@@ -18,8 +18,8 @@ from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.tables import verdict
 from trivet_deploy.drills.report.terminal import print_findings
+from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Activity, Layout, Summary, Traffic, Watch, Work
 from trivet_deploy.tables import Terminal
-from trivet_deploy.testing.faults.traffic import ACTIVITIES_MAX, Activity, Layout, Summary, Traffic, Watch, Work
 from trivet_wire.replies import encode_command
 
 OLD, NEW, OTHER, SENTINEL, PROXY = range(7001, 7006)

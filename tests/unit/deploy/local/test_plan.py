@@ -7,7 +7,7 @@ import attrs
 import pytest
 
 from trivet_deploy.admin.cluster.placement import slot_ranges
-from trivet_deploy.local.launcher.plan import (
+from trivet_deploy.servers.launcher.plan import (
     PlanError,
     Shape,
     consecutive_ports,

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from trivet_deploy.testing.faults.conversation import Conversation
-from trivet_deploy.testing.faults.rules import Rule
+from trivet_deploy.faults.conversation import Conversation
+from trivet_deploy.faults.rules import Rule
 from trivet_wire.replies import encode_command
 
 GET, PING = encode_command([b"GET", b"k"]), encode_command([b"PING"])

@@ -2,8 +2,8 @@
 
 import pytest
 
-from trivet_deploy.simulation import scheduler as plain
-from trivet_deploy.testing.simulated.quiet import SkippingScheduler
+from trivet_deploy.servers.simulated_host import scheduler as plain
+from trivet_deploy.testing.in_process.simulated.quiet import SkippingScheduler
 
 
 def test_only_a_step_with_a_call_needs_a_greenlet(monkeypatch):

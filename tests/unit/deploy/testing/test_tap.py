@@ -2,9 +2,9 @@
 
 import pytest
 
-from trivet_deploy.testing.faults.conversation import Conversation
-from trivet_deploy.testing.faults.exchanges import Verdict
-from trivet_deploy.testing.faults.tap import Tap
+from trivet_deploy.faults.conversation import Conversation
+from trivet_deploy.faults.exchanges import Verdict
+from trivet_deploy.faults.tap import Tap
 from trivet_wire.replies import encode_command
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.node import TestNode
 from tests.support.samples import DATA_SAMPLES, ROWS, commands_of, sender
-from trivet_deploy.bench.growth.samples import cases_by_place
+from trivet_deploy.internal.bench.growth.samples import cases_by_place
 from trivet_node.command import MAY_REPLICATE, WRITE
 from trivet_node.commands.documentation import load
 from trivet_node.config.settings import Config

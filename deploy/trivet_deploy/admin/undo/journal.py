@@ -1,0 +1,451 @@
+"""What the files of one node tell: its states, its commands, and the times that they lack.
+
+One pass over the files divides them into spans, in each of which the node has one role and one set of slots. It keeps
+no commands, only a few offsets from which later passes can begin. The node's persistence/aof_marks.py has the format.
+
+Times are Unix milliseconds, and ranges include both ends. In a journal they never fall: after the clock was set back,
+commands keep the greatest time so far.
+"""
+
+import functools
+import zlib
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator
+from operator import attrgetter, itemgetter
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import attrs
+
+from trivet_deploy.admin.undo.files import NodeFiles, OpenFile, Progress
+from trivet_node.cluster.slots import ALL_SLOTS, slots_of_ranges
+from trivet_node.command import keys_with_flags, look_up
+from trivet_node.commands.table import COMMANDS
+from trivet_node.persistence import aof_marks
+from trivet_node.persistence.aof_marks import MARK_PREFIXES, Begin, End, Flush, Gap, MarkDecoder, NodeState, Time
+from trivet_node.persistence.aof_reader import CHECKSUM_MARK
+from trivet_node.persistence.aux_fields import annotated_point, is_history_annotation, is_offset_annotation
+from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
+
+FOREVER_MS: Final = 2**62
+# The greatest error of a clock that counts as inexactness, and not as a fault.
+CLOCK_ERROR_MS: Final = 1000
+_PIECE_BYTES: Final = 256 * 1024
+_SAMPLE_EVERY_MS: Final = 100
+# The default of repl-timeout: a replica can take a dead link for a quiet one for this long.
+_SILENCE_MAX_MS: Final = 60_000
+_FIRST_BYTES: Final = (-1, ord("*"), ord("#"))
+_NO_CHANGES: Final = frozenset((b"ping", b"cluster", b"publish", b"spublish"))
+_COMMANDS: Final = {command.name.encode(): command for command in COMMANDS}
+_WAS_OFF: Final = "the history was off"
+
+
+class Position(NamedTuple):
+    """The first byte of a command, or of its transaction."""
+
+    path: Path
+    offset: int
+
+
+class Change(NamedTuple):
+    """A command that has changed data. `flush` tells who has sent a flush, and `state` is that of the node."""
+
+    at_ms: int
+    database: int
+    arguments: list[bytes]
+    position: Position
+    flush: Flush | None
+    state: NodeState
+
+    @property
+    def shard(self) -> str:
+        """The ID of the shard; empty outside a cluster."""
+        return self.state.shard_id
+
+    def keys(self) -> list[bytes]:
+        """Return the keys that the command writes."""
+        command = look_up(_COMMANDS, self.arguments)
+        if command is None or not command.accepts(self.arguments):
+            return []
+        return [key for key, flags in keys_with_flags(command, self.arguments) if "RO" not in flags]
+
+
+class Hole(NamedTuple):
+    """Times whose data a node's files do not tell. `is_damage`: the commands that they have may be wrong, too."""
+
+    from_ms: int
+    until_ms: int
+    reason: str
+    is_damage: bool = False
+
+
+@attrs.define
+class Interruption:
+    """A primary has stopped, or a replica has lost its link, at this offset of the replication stream.
+
+    The times are a hole if other files show that the stream went further.
+    """
+
+    replication_id: str
+    offset: int
+    from_ms: int
+    until_ms: int = FOREVER_MS
+
+
+class Checkpoint(NamedTuple):
+    """An offset between two commands, with the time and the selected database there."""
+
+    at_ms: int
+    offset: int
+    database: int
+
+
+@attrs.define(eq=False)
+class Span:
+    """A part of a file in which the node has one state. It lasts from its first checkpoint to the offset `end`."""
+
+    file: OpenFile
+    state: NodeState
+    checkpoints: list[Checkpoint]
+    end: int
+    # Whether it begins with the promotion of a running replica.
+    is_promotion: bool
+    has_commands: bool = False
+
+    @property
+    def from_ms(self) -> int:
+        return self.checkpoints[0].at_ms
+
+    @property
+    def slots(self) -> int:
+        return self.state.slots if self.state.node_id else ALL_SLOTS
+
+    def offset_after(self, at_ms: int) -> int:
+        """Return where the commands after a time begin. No time is inside a transaction."""
+        marks = MarkDecoder()
+        for begin, _, words in _requests(self.file, self._checkpoint_before(at_ms + 1).offset, self.end):
+            mark = marks.decode(words[0]) if words[0].startswith(MARK_PREFIXES) else None
+            if isinstance(mark, Time) and mark.at_ms > at_ms:
+                return begin
+        return self.end
+
+    def offset_beyond(self, stream_offset: int, from_ms: int) -> int:
+        """Return where a replica's commands since a time go beyond an offset of the replication stream.
+
+        The replica notes its offset after each burst, so this counts back from there. The file lacks the stream's
+        messages, which can make the result too early, but not too late.
+        """
+        burst: list[tuple[int, int]] = []
+        for begin, end, words in _requests(self.file, self._checkpoint_before(from_ms).offset, self.end):
+            if not words[0].startswith(b"#"):
+                # The file selects its databases by itself.
+                burst.append((begin, 0 if words[0].lower() == b"select" else end - begin))
+            elif is_offset_annotation(words[0]):
+                new_bytes, first = _annotated_offset(words[0]) - stream_offset, begin
+                if new_bytes > 0:
+                    while burst and burst[-1][1] <= new_bytes:
+                        first, size_bytes = burst.pop()
+                        new_bytes -= size_bytes
+                    return first
+                burst.clear()
+        return burst[0][0] if burst else self.end
+
+    def changes(self, from_ms: int, until_ms: int, progress: Progress | None = None) -> Iterator[Change]:
+        """Yield the commands between two times, under their original names."""
+        at_ms, start, database = self._checkpoint_before(from_ms)
+        marks = MarkDecoder()
+        flushes: list[Flush] = []
+        transaction: int | None = None
+        originals = aof_marks.decode_aliases(self.state.aliases)
+        for begin, _, words in _requests(self.file, start, self.end, progress):
+            name = words[0].lower()
+            if name in originals:
+                name = originals[name]
+                words[0] = name.upper()
+            if name.startswith(MARK_PREFIXES):
+                mark = marks.decode(words[0])
+                if isinstance(mark, Flush):
+                    flushes.append(mark)
+                if (at_ms := max(at_ms, marks.last_ms)) > until_ms:
+                    return
+            elif name == b"select":
+                database = int(words[1])
+            elif name in (b"multi", b"exec"):
+                transaction = begin if name == b"multi" else None
+            elif name not in _NO_CHANGES and not name.startswith(b"#"):
+                flush = _take_flush(flushes, words) if flushes else None
+                if at_ms >= from_ms:
+                    position = Position(self.file.path, begin if transaction is None else transaction)
+                    yield Change(at_ms, database, words, position, flush, self.state)
+
+    def _checkpoint_before(self, at_ms: int) -> Checkpoint:
+        return self.checkpoints[max(0, bisect_left(self.checkpoints, at_ms, key=itemgetter(0)) - 1)]
+
+
+def _annotated_offset(word: bytes) -> int:
+    return int(word.partition(b"=")[2])
+
+
+def _take_flush(flushes: list[Flush], words: list[bytes]) -> Flush | None:
+    """The marks of all flushes in a transaction stand before it, in their order."""
+    name = flushes[0].command.encode().split()
+    return flushes.pop(0) if [word.upper() for word in words[: len(name)]] == name else None
+
+
+def span_at(spans: list[Span], at_ms: int) -> Span | None:
+    """Return the last span that has begun by a time."""
+    count = bisect_right(spans, at_ms, key=attrgetter("from_ms"))
+    return spans[count - 1] if count else None
+
+
+@attrs.define(eq=False)
+class Journal:
+    directory: Path
+    spans: list[Span] = attrs.Factory(list)
+    # The last time at which the node is known to have run.
+    until_ms: int = 0
+    holes: list[Hole] = attrs.Factory(list)
+    interruptions: list[Interruption] = attrs.Factory(list)
+    # For each replication ID: some times with the offset that the node had reached then, always including the last.
+    offsets: defaultdict[str, list[tuple[int, int]]] = attrs.Factory(lambda: defaultdict(list))
+    # For each replication ID: the IDs that it continues, each up to an offset.
+    ancestors: defaultdict[str, dict[str, int]] = attrs.Factory(lambda: defaultdict(dict))
+    # When each atomic move to this node has begun, and its slots.
+    imports: list[tuple[int, int]] = attrs.Factory(list)
+
+    def offset_at(self, replication_id: str, at_ms: int) -> int:
+        """Return an offset that the node had reached by a time, or 0."""
+        samples = self.offsets.get(replication_id, [])
+        count = bisect_right(samples, at_ms, key=itemgetter(0))
+        return samples[count - 1][1] if count else 0
+
+    def spans_between(self, from_ms: int, until_ms: int) -> list[Span]:
+        begin = attrgetter("from_ms")
+        first = max(0, bisect_left(self.spans, from_ms, key=begin) - 1)
+        return self.spans[first : bisect_right(self.spans, until_ms, key=begin)]
+
+
+def read_journal(files: NodeFiles, progress: Progress) -> Journal:
+    """Raises HistoryError and OSError. Damage is no error, but a hole."""
+    scan = _Scan(Journal(files.directory))
+    for file in files.increments:
+        scan.read(file, progress)
+        alive = files.alive
+        if alive is not None and alive.increment == file.increment and alive.size_bytes <= file.size_bytes:
+            scan.note_alive(alive.at_ms)
+    return scan.finish()
+
+
+def _requests(
+    file: OpenFile, start: int, end: int, progress: Progress | None = None
+) -> Iterator[tuple[int, int, list[bytes]]]:
+    """Yield the complete commands and annotations, each after its two offsets. Raises ProtocolError."""
+    parser = RequestParser(bulk_max=ANY_BULK_LEN)
+    begin = start
+    for piece in iter(functools.partial(file.reader(start, end, progress), _PIECE_BYTES), b""):
+        parser.feed(piece)
+        while True:
+            if parser.next_byte() not in _FIRST_BYTES:
+                raise ProtocolError("expected a command")
+            if (words := parser.next()) is None:
+                break
+            after = start + parser.consumed()
+            yield begin, after, words
+            begin = after
+
+
+def _has_checksum(file: OpenFile, size_bytes: int, line: bytes) -> bool:
+    checksum = 0
+    for piece in iter(functools.partial(file.reader(0, size_bytes), _PIECE_BYTES), b""):
+        checksum = zlib.crc32(piece, checksum)
+    return line == CHECKSUM_MARK + b"%08x" % checksum
+
+
+class _Scan:
+    """Fills a journal from the files for commands, in their order."""
+
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
+        self._now_ms = self._clock_ms = self._command_ms = 0
+        # The number of the file that continues the last one.
+        self._next_increment: int | None = None
+        self._damaged: set[OpenFile] = set()
+        # None from an End or a Begin until the next state.
+        self._span: Span | None = None
+        # The hole that the next Begin ends.
+        self._hole: Hole | None = None
+        # Those of a primary last until it serves again.
+        self._stops: list[Interruption] = []
+        self._database = 0
+        # The stream of the last line with a point. The commands in a primary's file add to the offset.
+        self._replication_id = ""
+        self._offset = 0
+        self._counts_commands = False
+        self._reached: dict[str, int] = {}
+
+    def read(self, file: OpenFile, progress: Progress) -> None:
+        if file.increment != self._next_increment:
+            self._open_hole(self._now_ms, "the files of that time are gone")
+        self._next_increment, self._span, self._database = None, None, 0
+        if self._damaged.intersection(file.earlier):
+            return
+        first_span = len(self._journal.spans)
+        try:
+            end, checksum = self._read_requests(file, progress)
+        except (ProtocolError, ValueError, IndexError):
+            self._note_damage(file, self._now_ms, "is damaged")
+            return
+        spans = self._journal.spans[first_span:]
+        if spans and checksum is not None and not _has_checksum(file, *checksum):
+            self._note_damage(file, spans[0].from_ms, "does not match its checksum")
+        elif end == file.size_bytes and file.increment is not None:
+            # Only the last file may end inside a command, while the node writes it or after a crash.
+            self._next_increment = file.increment + 1
+
+    def note_alive(self, at_ms: int) -> None:
+        self._journal.until_ms = max(self._journal.until_ms, at_ms)
+
+    def finish(self) -> Journal:
+        self._sample()
+        self.note_alive(self._now_ms)
+        self._note_stop()
+        self._close_hole(FOREVER_MS)
+        return self._journal
+
+    def _read_requests(self, file: OpenFile, progress: Progress) -> tuple[int, tuple[int, bytes] | None]:
+        """Return where the complete transactions end, and the last line with a checksum after its offset."""
+        marks = MarkDecoder()
+        checksum: tuple[int, bytes] | None = None
+        is_in_transaction = False
+        complete = 0
+        for begin, end, words in _requests(file, 0, file.size_bytes, progress):
+            name = words[0].lower()
+            if not name.startswith(b"#"):
+                is_in_transaction = name == b"multi" or (is_in_transaction and name != b"exec")
+                self._note_command(name, words)
+                if is_in_transaction:
+                    continue
+                self._offset += (end - complete) * self._counts_commands
+            elif name.startswith(CHECKSUM_MARK):
+                checksum = begin, name
+            elif name.startswith(MARK_PREFIXES):
+                self._note_mark(marks.decode(words[0]), file, end)
+            elif is_history_annotation(name):
+                self._note_point(words)
+            complete = end
+            if self._span is not None:
+                self._span.end = end
+        return complete, checksum
+
+    def _note_command(self, name: bytes, words: list[bytes]) -> None:
+        if name == b"select":
+            self._database = int(words[1])
+        elif name == b"cluster" and words[2].upper() == b"ESTABLISH":
+            bounds = [int(word) for word in words[5:]]
+            slots = slots_of_ranges(list(zip(bounds[::2], bounds[1::2], strict=True)))
+            self._journal.imports.append((self._now_ms, slots))
+        if self._span is None:
+            self._open_hole(self._journal.until_ms + 1, _WAS_OFF)
+            return
+        self._span.has_commands = True
+        self._command_ms = self._now_ms
+
+    def _note_mark(self, mark: object, file: OpenFile, offset: int) -> None:
+        self._sample()
+        if isinstance(mark, Time):
+            self._note_time(mark.at_ms, offset)
+        elif isinstance(mark, NodeState):
+            self._note_state(mark, file, offset)
+        elif isinstance(mark, Gap):
+            self._journal.holes.append(Hole(mark.since_ms, self._now_ms, mark.reason))
+        elif isinstance(mark, Begin):
+            self._note_begin(mark)
+        elif isinstance(mark, End):
+            self._span = None
+            self.note_alive(self._now_ms)
+            if mark.cause == aof_marks.SETTING:
+                self._open_hole(self._now_ms, _WAS_OFF)
+
+    def _note_time(self, at_ms: int, offset: int) -> None:
+        if at_ms < self._clock_ms - CLOCK_ERROR_MS:
+            self._journal.holes.append(Hole(at_ms, self._now_ms, "the clock was set back, so that time came twice"))
+        # The new time may be that of a restart, so only the previous one shows that the process has run.
+        self.note_alive(self._now_ms)
+        self._clock_ms, self._now_ms = at_ms, max(at_ms, self._now_ms)
+        if self._span is not None and offset - self._span.checkpoints[-1].offset >= _PIECE_BYTES:
+            self._span.checkpoints.append(Checkpoint(self._now_ms, offset, self._database))
+
+    def _note_begin(self, mark: Begin) -> None:
+        self._span = None
+        if mark.cause == aof_marks.START:
+            self.note_alive(mark.alive_ms)
+            self._note_stop()
+        elif mark.cause != aof_marks.REWRITE:
+            reason = _WAS_OFF if mark.cause == aof_marks.SETTING else "the node was copying its primary's data"
+            self._open_hole(self._journal.until_ms + 1, reason)
+        self._close_hole(self._now_ms - 1)
+
+    def _note_state(self, state: NodeState, file: OpenFile, offset: int) -> None:
+        journal = self._journal
+        before = None if self._span is None else self._span.state
+        is_promotion = before is not None and state.is_primary and not before.is_primary
+        while self._stops and (is_promotion or state.is_serving):
+            self._stops.pop().until_ms = self._now_ms - 1
+        if before is not None and before.is_linked and not state.is_linked:
+            self._interrupt_link(before, self._now_ms)
+        if state.previous_end > 0:
+            journal.ancestors[state.replication_id][state.previous_id] = state.previous_end - 1
+        self._span = Span(file, state, [Checkpoint(self._now_ms, offset, self._database)], offset, is_promotion)
+        journal.spans.append(self._span)
+
+    def _note_point(self, words: list[bytes]) -> None:
+        self._sample()
+        if is_offset_annotation(words[0]):
+            self._offset = _annotated_offset(words[0])
+            return
+        line = b" ".join(words)
+        point, after_command = annotated_point(line, 0, 0), annotated_point(line, 1, 0)
+        self._replication_id = "" if point is None else point.replication_id.decode()
+        if point is not None and after_command is not None:
+            self._offset, self._counts_commands = point.offset, not after_command.has_more
+            self._journal.ancestors[self._replication_id] |= {name.decode(): end - 1 for name, end in point.earlier_ids}
+
+    def _sample(self) -> None:
+        if self._replication_id and self._offset != self._reached.get(self._replication_id):
+            self._reached[self._replication_id] = self._offset
+            samples = self._journal.offsets[self._replication_id]
+            if len(samples) > 1 and self._now_ms - samples[-2][0] < _SAMPLE_EVERY_MS:
+                samples.pop()
+            samples.append((self._now_ms, self._offset))
+
+    def _note_stop(self) -> None:
+        """Note that the process has ended, or that its files do."""
+        journal = self._journal
+        if not journal.spans:
+            return
+        state = journal.spans[-1].state
+        if state.is_primary and state.replication_id in self._reached:
+            stop = Interruption(state.replication_id, self._reached[state.replication_id], journal.until_ms)
+            self._stops.append(stop)
+            journal.interruptions.append(stop)
+        elif state.is_linked and self._now_ms > journal.until_ms:
+            self._interrupt_link(state, journal.until_ms)
+
+    def _interrupt_link(self, state: NodeState, noticed_ms: int) -> None:
+        from_ms = max(self._command_ms + 1, noticed_ms - _SILENCE_MAX_MS)
+        offset = self._reached.get(state.replication_id, 0)
+        self._journal.interruptions.append(Interruption(state.replication_id, offset, from_ms, self._now_ms - 1))
+
+    def _note_damage(self, file: OpenFile, from_ms: int, problem: str) -> None:
+        self._damaged.add(file)
+        self._close_hole(self._now_ms)
+        self._open_hole(from_ms, f"{file.path.name} {problem}", is_damage=True)
+
+    def _open_hole(self, from_ms: int, reason: str, *, is_damage: bool = False) -> None:
+        self._hole = self._hole or Hole(from_ms, FOREVER_MS, reason, is_damage)
+
+    def _close_hole(self, until_ms: int) -> None:
+        if self._hole is not None:
+            self._journal.holes.append(self._hole._replace(until_ms=until_ms))
+        self._hole = None

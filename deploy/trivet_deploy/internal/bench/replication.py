@@ -1,0 +1,92 @@
+"""The cost of synchronous replication. Each primary has one replica, and all have `appendfsync everysec`."""
+
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from trivet_deploy.internal.bench.cases import Case
+from trivet_deploy.internal.bench.measure import Sample, measure
+from trivet_deploy.internal.bench.servers import Server, node_command, running, wait_for
+from trivet_deploy.network import free_port
+from trivet_deploy.servers.supervisor.owner import supervisor
+from trivet_deploy.servers.supervisor.programs import COMMAND, Program
+
+SYNC: Final = "node, sync"
+ASYNC: Final = "node, async"
+_SET: Final = ("SET", "key:__rand_int__", "x" * 32)
+_GET: Final = ("GET", "key:__rand_int__")
+_SENTINELS: Final = 3
+_CLIENTS: Final = 50
+
+
+def replication_cases(scale: float) -> list[Case]:
+    """Return the cases. Peers run those with `after`, and the asynchronous node the others."""
+    many, few = int(600_000 * scale), int(60_000 * scale)
+    return [
+        Case("SET", _SET, _CLIENTS, 16, many, ""),
+        Case("GET", _GET, _CLIENTS, 16, 2 * many, ""),
+        Case("SET", _SET, _CLIENTS, 1, few, ""),
+        Case("GET", _GET, _CLIENTS, 1, few, ""),
+        Case("SET, WAIT", _SET, _CLIENTS, 1, few, "", after=("WAIT", "1", "0")),
+    ]
+
+
+def measure_replication(cases: list[Case], python: str, peers: dict[str, list[str]], rounds: int) -> list[Sample]:
+    """Measure the cases in interleaved rounds. `peers` are command lines by name. Raises BenchError."""
+    samples = []
+    with tempfile.TemporaryDirectory(prefix="trivet-bench-") as path, ExitStack() as stack:
+        folder = Path(path)
+        sync = stack.enter_context(synchronous_primary(python, folder))
+        commands = {ASYNC: node_command(python), **peers}
+        plain, *others = (stack.enter_context(_pair(name, command, folder)) for name, command in commands.items())
+        for server in (sync, plain):
+            # This creates the keys that GET reads.
+            measure(attrs.evolve(cases[0], words=_SET, pipeline=16, after=None), server, 0)
+        for round_number in range(rounds):
+            for case in cases:
+                runs = [(case, sync), (case, plain)]
+                if case.after:
+                    runs = [(attrs.evolve(case, after=()), sync), *[(case, peer) for peer in others]]
+                first = round_number % len(runs)
+                samples += [measure(each, server, round_number) for each, server in runs[first:] + runs[:first]]
+    return samples
+
+
+@contextmanager
+def synchronous_primary(python: str, folder: Path) -> Iterator[Server]:
+    """Run a primary with a replica in its in-sync set, and their sentinels. Raises BenchError."""
+    with ExitStack() as stack:
+        primary = stack.enter_context(_pair(SYNC, [*node_command(python), "--replication-mode", "sync"], folder))
+        for _ in range(_SENTINELS):
+            stack.enter_context(_sentinel(python, primary, folder))
+        wait_for(lambda: primary.info("replication").get("sync_members") == "2", "synchronous replication")
+        yield primary
+
+
+@contextmanager
+def _pair(name: str, command: list[str], folder: Path) -> Iterator[Server]:
+    command = [*command, "--repl-diskless-sync-delay", "0", "--auto-aof-rewrite-percentage", "0"]
+    with (
+        running(name, command, folder, "everysec") as primary,
+        running(f"replica of {name}", command, folder, "everysec") as replica,
+    ):
+        replica.call("REPLICAOF", "127.0.0.1", primary.port)
+        yield attrs.evolve(primary, replica=replica)
+
+
+@contextmanager
+def _sentinel(python: str, primary: Server, folder: Path) -> Iterator[None]:
+    port = free_port()
+    path = folder / f"sentinel-{port}.conf"
+    path.write_text(f"port {port}\nbind 127.0.0.1\nsentinel monitor bench 127.0.0.1 {primary.port} 2\n")
+    command = (python, "-m", "trivet_sentinel", str(path))
+    process = supervisor().spawn(Program("sentinel", COMMAND, command, path.with_suffix(".log"), Path.cwd()))
+    try:
+        yield
+    finally:
+        process.kill()
+        process.wait()

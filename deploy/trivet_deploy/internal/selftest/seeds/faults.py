@@ -1,0 +1,235 @@
+"""The faults of processes, networks, disks and clocks. Each returns whether it was possible."""
+
+import errno
+from functools import partial
+from typing import Final
+
+from trivet_deploy.internal.selftest.seeds.promise import LOST_FILES
+from trivet_deploy.internal.selftest.seeds.strike import Strike
+from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS
+from trivet_deploy.servers.simulated_host.machine import Machine
+from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
+
+_AOF_DIRECTORY: Final = "appendonlydir"
+_STATE_FILE: Final = "appendonlydir-appendonly.aof.in-sync"
+_CLOCK_STEPS_MS: Final = (500, 30_000, 3_600_000)
+# The time in which what a process has just sent gets to the others.
+_SOON_MS: Final = 30
+
+
+# Processes.
+
+
+def kill(strike: Strike) -> bool:
+    victim = strike.victim
+    if not victim.is_up:
+        return False
+    victim.kill()
+    return strike.may_last_for_ever("is killed", victim.start)
+
+
+def terminate(strike: Strike) -> bool:
+    victim = strike.victim
+    strike.scene.promise.terminated.add(victim.host)
+    victim.terminate()
+    return victim.is_up and strike.lasts("gets SIGTERM", victim.start)
+
+
+def pause(strike: Strike) -> bool:
+    victim = strike.victim
+    victim.pause()
+    return victim.is_up and strike.may_last_for_ever("is paused", victim.resume)
+
+
+def slow_scripts(strike: Strike) -> bool:
+    """Scripts take so long that the node serves its peers inside them, and other faults strike there."""
+    for node in strike.system.nodes:
+        node.script_ms = strike.random.choice((5, 40, 150))
+        strike.tell(f"needs {node.script_ms} ms for each step of a script", node)
+    return True
+
+
+def slow_work(strike: Strike) -> bool:
+    """Writes, the replication stream and loading take time, so that other faults strike in the middle of them."""
+    for node in strike.system.nodes:
+        change_ms = strike.random.choice((2, 10, 30))
+        node.slow_down(change_ms)
+        strike.tell(f"needs {change_ms} ms for each change of its data", node)
+    return True
+
+
+def stop_sentinels(strike: Strike) -> bool:
+    random, sentinels = strike.random, strike.system.sentinels
+    for each in random.sample(sentinels, random.randint(min(2, len(sentinels)), len(sentinels))):
+        if random.random() < 0.6:
+            each.pause()
+            strike.lasts("is paused", each.resume, each)
+        else:
+            each.kill()
+            strike.lasts("is killed", each.start, each)
+    return len(sentinels) != 0
+
+
+# The network.
+
+
+def isolate(strike: Strike) -> bool:
+    """Clients may still reach the victim, which makes it more dangerous."""
+    system, victim = strike.system, strike.victim
+    far = system.servers if strike.random.random() < 0.7 else system.others(victim)
+    return strike.may_last_for_ever("is cut off", system.world.cut([victim], far))
+
+
+def partition(strike: Strike) -> bool:
+    random, system, victim = strike.random, strike.system, strike.victim
+    others = system.others(victim)
+    if len(others) < 2:
+        return False
+    some = random.sample(others, random.randint(1, len(others) - 1))
+    strangers = [node for node in system.nodes if node not in system.shard_of(strike.node)]
+    choices: list[list[list[Machine]]] = [[[victim], [*far]] for far in (some, system.sentinels, strangers) if far]
+    choices += [[[strike.node], [*(strike.peers or others)]], [system.others(*some), some], [[victim], others]]
+    near, far = random.sample(random.choice(choices), 2)
+    both_ways = random.random() < 0.5
+    text = f"nothing passes {'between' if both_ways else 'from'} {near} {'and' if both_ways else 'to'} {far}"
+    return strike.lasts(text, system.world.cut(near, far, both_ways=both_ways))
+
+
+def abandon(strike: Strike) -> bool:
+    """The victim tells others what the rest of its shard does not learn, and then it dies."""
+    random, system = strike.random, strike.system
+    if strike.victim is not strike.node:
+        return False
+    for peer in strike.peers:
+        if random.random() < 0.25 and peer.is_up:
+            peer.kill()
+            strike.lasts("is killed", peer.start, peer, random.randint(_SOON_MS, 300))
+        else:
+            far = random.choice(([strike.node], system.nodes))
+            duration_ms = random.randint(DOWN_AFTER_MS, 3 * DOWN_AFTER_MS)
+            strike.lasts(f"is cut off from {far}", system.world.cut([peer], far), peer, duration_ms)
+    strike.later(random.uniform(0, random.choice((_SOON_MS, 10 * _SOON_MS))), partial(kill, strike))
+    return True
+
+
+def reset_connections(strike: Strike) -> bool:
+    connections = strike.victim.interface.connections()
+    broken = strike.random.sample(connections, strike.random.choice((len(connections), len(connections) // 2)))
+    for each in broken:
+        each.reset()
+    strike.tell(f"loses {len(broken)} connections")
+    return True
+
+
+# Disks.
+
+
+def power_failure(strike: Strike) -> bool:
+    system, victim = strike.system, strike.victim
+    is_harmless = system.shape.appendfsync == "always" or not isinstance(victim, SimulatedNode)
+    is_allowed = is_harmless or (system.mode == "async" and not strike.scene.promise.has_switched)
+    if not (is_allowed or strike.scene.promise.allow_damage(strike.node, also_only_copy=True)):
+        return False
+    victim.lose_power(loses_all_unsynced=strike.random.random() < 0.5)
+    return strike.may_last_for_ever("loses power", victim.start)
+
+
+def shard_power_failure(strike: Strike) -> bool:
+    """This goes beyond the promise, unless each write is synced. The shard must heal all the same."""
+    scene = strike.scene
+    if scene.operator.running or not scene.struck.isdisjoint({*LOST_FILES, "slot move", "key move"}):
+        return False
+    if strike.system.shape.appendfsync != "always" and scene.promise.has_removed_member(strike.node):
+        # The shard would rightly wait for that member, until an operator accepts the loss.
+        return False
+    if scene.promise.holds and strike.system.shape.appendfsync != "always":
+        scene.load.void_promise()
+        scene.load.renew_promise()
+    for node in strike.system.shard_of(strike.node):
+        node.lose_power()
+        strike.lasts("loses power", node.start, node)
+    return True
+
+
+def lost_files(strike: Strike) -> bool:
+    scene, node = strike.scene, strike.node
+    if "shard power failure" in scene.struck or not scene.promise.allow_damage(node):
+        return False
+    what = strike.random.choice(("disk", "disk", "data", "newer data", "state file"))
+    node.kill()
+    if what == "disk" and not scene.operator.running:
+        wipe(strike, node)
+        take_back(strike)
+    else:
+        node.storage.remove(_STATE_FILE if what == "state file" else _AOF_DIRECTORY)
+        for path, data in scene.backups.get(node, {}).items() if what == "newer data" else ():
+            if path.startswith(f"{_AOF_DIRECTORY}/"):
+                node.storage.put(path, data)
+    return strike.lasts(f"is killed, and loses its {what}", node.start, node)
+
+
+def wipe(strike: Strike, node: SimulatedNode) -> None:
+    node.kill()
+    node.storage.wipe()
+    strike.scene.load.conditions.note_lost_files(node)
+    strike.scene.load.losses.note_lost_files(node)
+
+
+def take_back(strike: Strike) -> None:
+    if strike.system.shape.shards:
+        strike.scene.operator.start(strike.scene.operator.form())
+
+
+def lost_sentinel_file(strike: Strike) -> bool:
+    scene = strike.scene
+    if scene.promise.has_lost_sentinel or not strike.system.sentinels or scene.promise.has_switched:
+        return False
+    if "taken address" in scene.struck:
+        return False
+    scene.promise.has_lost_sentinel = True
+    sentinel = strike.random.choice(strike.system.sentinels)
+    sentinel.kill()
+    sentinel.storage.wipe()
+    if strike.random.random() < 0.5:
+        scene.operator.start(scene.operator.replace_voter(sentinel, sentinel.state.my_id))
+    return strike.lasts("is killed, and loses its disk", sentinel.start, sentinel)
+
+
+def bad_disk(strike: Strike) -> bool:
+    victim = strike.victim
+    name, value = strike.random.choice(
+        (("write_error", errno.ENOSPC), ("write_error", errno.EIO), ("sync_error", errno.EIO), ("sync_ms", 300))
+    )
+    # A crash after a failed sync counts as a power failure.
+    may_lose_writes = name == "sync_error" and victim is strike.node and strike.system.mode == "sync"
+    if may_lose_writes and not strike.scene.promise.allow_damage(strike.node):
+        return False
+    setattr(victim.storage, name, value)
+    return strike.lasts(f"has a disk with {name} {value}", partial(repair_disk, victim, name))
+
+
+def repair_disk(server: SimulatedServer, name: str) -> None:
+    setattr(server.storage, name, 0)
+    if server.exit_status is not None:
+        server.start()
+
+
+# Clocks.
+
+
+def clock_step(strike: Strike) -> bool:
+    _step_clock(strike, strike.victim)
+    return True
+
+
+def different_clocks(strike: Strike) -> bool:
+    for server in strike.system.servers:
+        _step_clock(strike, server)
+    return True
+
+
+def _step_clock(strike: Strike, server: SimulatedServer) -> None:
+    random, clock = strike.random, server.clock
+    clock.offset_ms += random.choice((-1, 1)) * random.choice(_CLOCK_STEPS_MS)
+    clock.set_rate(random.uniform(0.995, 1.005))
+    strike.tell(f"has a clock that is {abs(clock.offset_ms)} ms {'behind' if clock.offset_ms < 0 else 'ahead'}", server)

@@ -1,0 +1,1 @@
+"""What a deployment is, for all tools: its settings, a sample of its state, and its health."""

@@ -1,0 +1,120 @@
+"""The folder of each server in a cluster's folder, and its configuration file."""
+
+import os
+import secrets
+from collections.abc import Callable
+from pathlib import Path
+
+from trivet_deploy.admin.queries.sync_view import ASYNC, MODE_SETTING
+from trivet_deploy.servers.launcher import state as state_file
+from trivet_deploy.servers.launcher.plan import (
+    ClusterPlan,
+    NodePlan,
+    ProxyPlan,
+    ServerPlan,
+    node_config,
+    proxy_config,
+    sentinel_config,
+)
+from trivet_wire.config_text import config_line, config_lines, file_text, lines_of, to_bytes, words_of
+from trivet_wire.process.files import replace_file, temporary_path
+
+_SECRET = "cluster-secret"
+
+
+def config_path(folder: Path, server: ServerPlan) -> Path:
+    if isinstance(server, ProxyPlan):
+        return folder / server.name / "proxy.conf"
+    return folder / server.name / ("redis.conf" if isinstance(server, NodePlan) else "sentinel.conf")
+
+
+def nodes_conf_path(folder: Path, node: NodePlan, plan: ClusterPlan) -> Path:
+    given = {name.lower(): value for name, value in plan.options.settings}
+    name = (_saved_settings(folder, node) | given).get("cluster-config-file", "nodes.conf")
+    return data_directory(folder, node) / name
+
+
+def data_directory(folder: Path, server: ServerPlan) -> Path:
+    """Return the directory that the user has set, else the server's folder, also after `folder` was moved or copied."""
+    own = folder / server.name
+    named = Path(_saved_settings(folder, server).get("dir", own))
+    is_former = named.name == server.name and (not named.exists() or state_file.is_other_cluster(named.parent, folder))
+    return own if is_former else named
+
+
+def write_configuration(folder: Path, server: ServerPlan, plan: ClusterPlan) -> None:
+    """Write a server's file if it is missing. Else only correct `dir`, because servers save their state there."""
+    path = config_path(folder, server)
+    if path.exists():
+        directory = str(data_directory(folder, server))
+        text = edited(path, lambda words: ["dir", directory] if words[0] == "dir" else words)
+        if to_bytes(text) != path.read_bytes():
+            replace_file(path, [to_bytes(text)])
+        return
+    if isinstance(server, NodePlan):
+        text = node_config(server, plan, path.parent) + config_lines(*_inherited_settings(folder, plan).items())
+        text += _mode_line(saved_mode(folder, plan))
+    elif isinstance(server, ProxyPlan):
+        text = proxy_config(server, path.parent)
+    else:
+        text = sentinel_config(server, plan, path.parent)
+    path.parent.mkdir(exist_ok=True)
+    write_private(path, text, durably=False)
+
+
+def saved_mode(folder: Path, plan: ClusterPlan) -> str:
+    """Return the replication mode in the nodes' files. Only they have it, because CONFIG REWRITE can change it."""
+    modes = (_saved_settings(folder, node).get(MODE_SETTING) for node in plan.nodes)
+    return next(filter(None, modes), ASYNC)
+
+
+def save_mode(folder: Path, plan: ClusterPlan, mode: str) -> None:
+    """Write the replication mode to the files of all nodes."""
+    for path in (config_path(folder, node) for node in plan.nodes):
+        text = edited(path, lambda words: [] if words[0].lower() == MODE_SETTING else words)
+        replace_file(path, [to_bytes(_mode_line(mode) + text)])
+
+
+def _mode_line(mode: str) -> str:
+    # Earlier releases do not know the setting.
+    return "" if mode == ASYNC else config_lines((MODE_SETTING, mode))
+
+
+def write_private(path: Path, text: str, durably: bool = True) -> None:
+    """Write a new file that no other user can read."""
+    temporary_path(path, os.getpid()).touch(mode=0o600)
+    replace_file(path, [to_bytes(text)], durably=durably)
+
+
+def edited(path: Path, edit: Callable[[list[str]], list[str]]) -> str:
+    """Return the text of a configuration file after `edit` has replaced the words of each directive. [] deletes one."""
+    lines = []
+    for line in lines_of(file_text(path.read_bytes())):
+        words = words_of(line)
+        if not words or words[0].startswith("#") or (changed := edit(words)) == words:
+            lines.append(line)
+        elif changed:
+            lines.append(config_line(*changed))
+    return "\n".join(lines)
+
+
+def _inherited_settings(folder: Path, plan: ClusterPlan) -> dict[str, str]:
+    """Return the secret of the bus and the limits of the history: those of the other nodes, or new ones for the first.
+
+    They are in the file and not on the command line, so that CONFIG REWRITE can save other values. A cluster of an
+    earlier release has no history, and gets none.
+    """
+    for node in plan.nodes:
+        if saved := _saved_settings(folder, node):
+            return {name: value for name, value in saved.items() if name.startswith((_SECRET, "aof-history-"))}
+    secret = {_SECRET: secrets.token_hex(32)} if plan.shape.is_cluster and plan.options.password else {}
+    return secret | ({"aof-history-seconds": "3600"} if plan.shape.persistent else {})
+
+
+def _saved_settings(folder: Path, server: ServerPlan) -> dict[str, str]:
+    """Return the settings with one value in a server's file. Empty if it is missing."""
+    try:
+        lines = lines_of(file_text(config_path(folder, server).read_bytes()))
+    except FileNotFoundError:
+        return {}
+    return {words[0].lower(): words[1] for words in map(words_of, lines) if words and len(words) == 2}

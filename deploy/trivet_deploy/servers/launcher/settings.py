@@ -1,0 +1,150 @@
+"""The settings of `trivet up --set`. They are in the nodes' configuration files, so the last change stands.
+
+    Options.settings            are given, and not in the files yet. Releases before 0.5 have left them there for ever
+    ClusterPlan.saved_settings  have been written. They say what a node gets whose file is lost, and nothing else
+
+A setting replaces the lines that it outdates, and stands at the end of the file.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from trivet_deploy.servers.launcher.folders import config_path, edited, write_private
+from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan, ServerPlan, Setting, default_settings
+from trivet_node.config.loading import ConfigError, load_config
+from trivet_node.config.settings import SETTINGS
+from trivet_wire.config_text import Line, config_line, config_lines, file_text, lines_of, setting_lines, words_of
+from trivet_wire.newer_options import OLDER_NAMES
+
+# A file can have several lines of these, for different commands, users, files or classes of clients.
+_ONE_FOR_EACH_SUBJECT: Final = ("rename-command", "user", "include", "client-output-buffer-limit")
+
+# What a line decides: a setting by its main name, or a directive with its first argument.
+_Subject = tuple[str, ...]
+_Words = list[str]
+
+
+def save_given(folder: Path, plan: ClusterPlan, new: Collection[NodePlan]) -> ClusterPlan:
+    """Write the given settings to the files of all nodes, and return the plan after that. Raises OSError.
+
+    The `new` nodes have just got a file. They also get the earlier settings, with the values that other nodes have now.
+    """
+    given, earlier = _lines(plan.options.settings), _lines(plan.saved_settings)
+    existing = [node for node in plan.own_nodes if config_path(folder, node).exists()]
+    if model := next((node for node in plan.nodes if node in existing and node not in new), None):
+        inherited = _saved(folder, model, _subjects(earlier))
+    else:
+        inherited = earlier
+    for node in existing:
+        if node in new:
+            _replace(folder, node, _subjects(earlier), inherited, durably=False)
+        defaults = [words for words in _lines(default_settings(plan)) if not _saved(folder, node, _subjects([words]))]
+        lines = [words for words in defaults if _subject(words) not in _subjects(given)] + given
+        _replace(folder, node, _subjects(lines), lines, durably=node not in new)
+    options = attrs.evolve(plan.options, settings=())
+    return attrs.evolve(plan, options=options, saved_settings=merged(plan.saved_settings, plan.options.settings))
+
+
+def merged(earlier: Sequence[Setting], later: Sequence[Setting]) -> tuple[Setting, ...]:
+    """Return the `later` settings, after those `earlier` ones that they do not replace."""
+    replaced = _subjects(_lines(later))
+    return (*(pair for pair in earlier if replaced.isdisjoint(_subjects(_lines([pair])))), *later)
+
+
+def prepare_undo(folder: Path, plan: ClusterPlan, settings: Iterable[Setting]) -> Callable[[], None]:
+    """Return a function that takes back what save_given() will write for `settings`. Both raise OSError."""
+    subjects = _subjects(_lines(settings))
+    before = {node: _saved(folder, node, subjects) for node in plan.own_nodes if config_path(folder, node).exists()}
+
+    def undo() -> None:
+        for node in plan.own_nodes if subjects else ():
+            if node in before:
+                _replace(folder, node, subjects, before[node])
+            else:
+                config_path(folder, node).unlink(missing_ok=True)
+
+    return undo
+
+
+def would_change(folder: Path, plan: ClusterPlan, settings: Iterable[Setting]) -> bool:
+    """Return whether `settings` differ from those with which a node would start."""
+    wanted, waiting = _lines(settings), _lines(plan.options.settings)
+    subjects = _subjects(wanted)
+    overriding = [words for words in waiting if _subject(words) in subjects]
+    nodes = [node for node in plan.nodes if config_path(folder, node).exists()]
+    saved = [overriding + _saved(folder, node, subjects - _subjects(waiting)) for node in nodes]
+    return any(_meaning(lines) != _meaning(wanted) for lines in saved)
+
+
+def current(folder: Path, plan: ClusterPlan, name: str) -> list[Setting]:
+    """Return the value of a setting with one word in each node's file, and then any value that is still to be saved."""
+    lines = [words for node in plan.nodes for words in _saved(folder, node, {(name,)})]
+    return [(name, words[-1]) for words in (*lines, *_lines(plan.options.settings)) if _subject(words) == (name,)]
+
+
+def set_by_user(folder: Path, plan: ClusterPlan, server: ServerPlan) -> set[str]:
+    """Return the names of the settings in a server's file that `--set` has written."""
+    lines = _saved(folder, server, _subjects(_lines(plan.saved_settings))) if isinstance(server, NodePlan) else []
+    return {_subject(words)[0] for words in lines}
+
+
+def save_password(folder: Path, plan: ClusterPlan) -> ClusterPlan:
+    """Replace other passwords that CONFIG REWRITE has saved, and return the plan after that. Raises OSError."""
+    subjects, line = {("requirepass",)}, ["requirepass", plan.options.password]
+    for node in plan.own_nodes:
+        if _saved(folder, node, subjects) not in ([], [line]):
+            _replace(folder, node, subjects, [line])
+    return attrs.evolve(plan, has_saved_password=True)
+
+
+def rewritten_password(folder: Path, plan: ClusterPlan) -> str:
+    """Return the password that all nodes have saved since save_password(), else that of the plan."""
+    saved = [value for _, value in current(folder, plan, "requirepass")] if plan.has_saved_password else []
+    return saved[0] if len(saved) == len(plan.nodes) and len(set(saved)) == 1 else plan.options.password
+
+
+def _lines(settings: Iterable[Setting]) -> list[_Words]:
+    return [words_of(setting_lines({name: value})) or [""] for name, value in settings]
+
+
+def _subject(words: Sequence[str]) -> _Subject:
+    name = OLDER_NAMES.get(words[0].lower(), words[0].lower())
+    if name in _ONE_FOR_EACH_SUBJECT and len(words) > 1:
+        return name, words[1] if name in ("user", "include") else words[1].lower()
+    return (SETTINGS[name].name if name in SETTINGS else name,)
+
+
+def _subjects(lines: Iterable[Sequence[str]]) -> set[_Subject]:
+    return set(map(_subject, lines))
+
+
+def _saved(folder: Path, node: NodePlan, subjects: Collection[_Subject]) -> list[_Words]:
+    """Return the lines about some subjects in a node's file; none if it is missing."""
+    try:
+        text = file_text(config_path(folder, node).read_bytes()) if subjects else ""
+    except FileNotFoundError:
+        return []
+    return [words for words in map(words_of, lines_of(text)) if words and _subject(words) in subjects]
+
+
+def _replace(
+    folder: Path, node: NodePlan, subjects: Collection[_Subject], lines: Sequence[Line], *, durably: bool = True
+) -> None:
+    if subjects:
+        path = config_path(folder, node)
+        rest = edited(path, lambda words: [] if _subject(words) in subjects else words)
+        write_private(path, rest.rstrip("\n") + "\n" + config_lines(*lines), durably)
+
+
+def _meaning(lines: Sequence[_Words]) -> object:
+    """Return what is equal for lines with the same effect, such as `maxmemory 1kb` and `maxmemory 1024`."""
+    directives = sorted((_subject(words), words[2:]) for words in lines if _subject(words)[0] not in SETTINGS)
+    options = [f"--{config_line(*words)}" for words in lines if _subject(words)[0] in SETTINGS]
+    try:
+        config = load_config(options, lambda _: [])
+    except ConfigError:
+        return lines
+    return directives, [getattr(config, row.attribute) for row in SETTINGS.values()]

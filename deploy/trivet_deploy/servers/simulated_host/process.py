@@ -1,0 +1,316 @@
+"""The Host of one simulated process, from its start to its end."""
+
+import contextlib
+import math
+import socket
+import ssl
+import sys
+import traceback
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from random import Random
+from typing import BinaryIO, Final, NoReturn, Protocol, TypeVar, cast
+
+from greenlet import greenlet
+
+from trivet_deploy.servers.simulated_host.clock import MachineClock
+from trivet_deploy.servers.simulated_host.disk import SimulatedDisk, Storage
+from trivet_deploy.servers.simulated_host.jobs import SimulatedJob
+from trivet_deploy.servers.simulated_host.scheduler import Timer
+from trivet_deploy.servers.simulated_host.sockets import Interface, Poller, Socket
+from trivet_deploy.servers.simulated_host.tasks import CancelScope, Event, Killed, Nursery, Task, Tasks
+from trivet_wire.host.host import Host, Waitable
+from trivet_wire.host.jobs import Program
+from trivet_wire.host.sockets import BROKEN, READABLE, WRITABLE, ListenError
+from trivet_wire.units import MS_PER_S, US_PER_MS, US_PER_S
+
+T = TypeVar("T")
+
+# Every wait takes some time, so that a loop which waits for the clock ends.
+_SHORTEST_WAIT_US: Final = 20
+# A process that reads the exact clock so often without a wait has worked for a millisecond.
+_READINGS_PER_MS: Final = 200
+_MEANWHILE_S: Final = 0.05
+
+
+class Owner(Protocol):
+    """The machine of a process."""
+
+    interface: Interface
+    storage: Storage
+    clock: MachineClock
+    boot_id: str
+    job_piece_ms: float
+    job_s: tuple[float, float]
+
+    def logged(self, level: str, message: str) -> None: ...
+
+    def failed(self, message: str, error: BaseException | None) -> None:
+        """The process has shown a fault of its program."""
+
+    def crashed(self, error: BaseException) -> None:
+        """An exception has ended the process."""
+
+    def reached(self, step: str) -> None: ...
+
+    def entered(self) -> None:
+        """The process runs from now on, in place of another."""
+
+    def job_entered(self) -> None:
+        """A child of the process runs from now on."""
+
+    def rested(self) -> None:
+        """All tasks of the process wait."""
+
+    def working_ms(self) -> float:
+        """Return how much time passes before the process has read the time of day."""
+
+    def exited(self, status: int) -> None: ...
+
+
+class SimulatedHost(Host):
+    def __init__(self, owner: Owner, pid: int, random: Random) -> None:
+        super().__init__(SimulatedDisk(owner.storage, pid, self._spend_on_disk), pid)
+        self.is_paused = False
+        self._owner = owner
+        self._random = random
+        self._clock = owner.clock
+        self._scheduler = owner.interface.network.scheduler
+        self._tasks = Tasks(self._request_turn, self._call_later, self.monotonic_s, self._task_ended)
+        # From the request of a turn until its end, which a block can delay.
+        self._has_turn = False
+        self._is_executing = False
+        self._blocked: greenlet | None = None
+        self._readings = 0
+        self._works_beside = False
+
+    # What the machine does with the process.
+
+    @property
+    def is_alive(self) -> bool:
+        return not self._tasks.is_killed
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the process is in the middle of some work, so that its state may be incomplete."""
+        return self._blocked is not None or self._is_executing
+
+    def start_task(self, coroutine: Awaitable[object]) -> None:
+        """If the task returns a number, the process exits with this status."""
+        self._tasks.start(coroutine)
+
+    def resume(self) -> None:
+        self.is_paused = False
+        self.wake()
+        self._request_turn()
+
+    def kill(self) -> None:
+        self._tasks.is_killed = True
+        self.resume()
+
+    def wake(self) -> None:
+        """Let a blocked process check whether it can go on."""
+        stack, self._blocked = self._blocked, None
+        if stack is not None:
+            self._scheduler.resume(stack)
+
+    def _request_turn(self) -> None:
+        if not self._has_turn and not self.is_paused:
+            self._has_turn = True
+            self._scheduler.call_soon(self._take_turn)
+
+    def _take_turn(self) -> None:
+        tasks = self._tasks
+        self._enter()
+        while tasks.awake and not self.is_paused and not tasks.is_killed:
+            self._readings = 0
+            tasks.step()
+        if tasks.is_killed:
+            tasks.close()
+        self._is_executing = self._has_turn = False
+        if not tasks.is_killed:
+            self._owner.rested()
+
+    def _enter(self) -> None:
+        self._is_executing = True
+        self._owner.entered()
+
+    def _task_ended(self, outcome: object) -> None:
+        if not self.is_alive:
+            return
+        if isinstance(outcome, SystemExit) and isinstance(outcome.code, int):
+            self._owner.exited(outcome.code)
+        elif isinstance(outcome, BaseException):
+            self._owner.crashed(outcome)
+        elif isinstance(outcome, int):
+            self._owner.exited(outcome)
+
+    def _call_later(self, seconds: float, action: Callable[[], object]) -> Timer:
+        delay_us = math.ceil(seconds * US_PER_S / self._clock.rate) if seconds > 0 else 0
+        return self._scheduler.call_later(delay_us + _SHORTEST_WAIT_US, action)
+
+    def _block_until(self, condition: Callable[[], object]) -> None:
+        """Block until a condition holds and the process is not paused. Raises Killed."""
+        while self.is_alive and (self.is_paused or not condition()):
+            self._is_executing = False
+            self._scheduler.suspend(lambda stack: setattr(self, "_blocked", stack))
+            self._enter()
+        if not self.is_alive:
+            raise Killed
+
+    def _spend_on_disk(self, duration_ms: float) -> None:
+        if not self.is_alive:
+            raise Killed
+        if duration_ms and not self._works_beside:
+            self.block(duration_ms / MS_PER_S)
+
+    @contextlib.contextmanager
+    def _beside(self) -> Iterator[None]:
+        """A thread or a child process works on the disk. The time for that has passed already."""
+        self._works_beside = True
+        try:
+            yield
+        finally:
+            self._works_beside = False
+
+    # The process.
+
+    def log(self, level: str, message: str) -> None:
+        if self.is_alive:
+            self._owner.logged(level, message)
+
+    def log_exception(self, message: str) -> None:
+        if self.is_alive:
+            self._owner.logged("warning", f"{message}\n{traceback.format_exc()}")
+            self._owner.failed(message, sys.exception())
+
+    def random_bytes(self, count: int) -> bytes:
+        return self._random.randbytes(count)
+
+    def boot_id(self) -> str:
+        return self._owner.boot_id
+
+    def exit_now(self, status: int) -> NoReturn:
+        self._task_ended(status)
+        raise Killed
+
+    def reach(self, step: str) -> None:
+        if self.is_alive:
+            self._owner.reached(step)
+        self._block_until(lambda: True)
+
+    def start_job(self, program: Program, arguments: list[str], output: BinaryIO | None) -> SimulatedJob:
+        def work(data: BinaryIO, result: BinaryIO) -> None:
+            self._owner.job_entered()
+            with self._beside():
+                program(self.disk, arguments, data, result)
+
+        time_s = self._random.uniform(*self._owner.job_s) + self._owner.storage.sync_ms / MS_PER_S
+        job = SimulatedJob(self._tasks, self.pid, work, output, time_s)
+        job.piece_s = self._owner.job_piece_ms / MS_PER_S
+        return job
+
+    # Time.
+
+    def unix_us(self) -> int:
+        if self._is_executing and (working_ms := self._owner.working_ms()):
+            self.block(working_ms / MS_PER_S)
+        return self._clock.unix_us()
+
+    def monotonic_ms(self) -> int:
+        return self._clock.monotonic_us() // US_PER_MS
+
+    def monotonic_s(self) -> float:
+        self._readings += 1
+        if self._readings % _READINGS_PER_MS == 0 and self._is_executing:
+            self.block(1 / MS_PER_S)
+        return self._clock.monotonic_us() / US_PER_S
+
+    def block(self, seconds: float) -> None:
+        timer = self._call_later(seconds, self.wake)
+        self._block_until(lambda: timer.action is None)
+
+    # Tasks.
+
+    async def sleep(self, seconds: float) -> None:
+        await self._tasks.sleep(seconds)
+
+    def event(self) -> Event:
+        return Event(self._tasks)
+
+    def cancel_scope(self, seconds: float = math.inf) -> CancelScope:
+        return CancelScope(self._tasks, seconds)
+
+    def open_nursery(self) -> Nursery:
+        return Nursery(self._tasks)
+
+    async def wait_for_disk(self, work: Callable[[], T]) -> T:
+        await self._tasks.sleep((self._owner.storage.sync_ms + self._random.random()) / MS_PER_S, is_shielded=True)
+        with self._beside():
+            return work()
+
+    # Sockets.
+
+    def listen(self, addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
+        """The machine has one address, so `addresses` do not matter."""
+        return [cast(socket.socket, self._owner.interface.listen(port))] if port else []
+
+    def listen_on_path(self, name: str, permissions: int, backlog: int) -> socket.socket:
+        raise ListenError(f"unix:{name}: a simulated machine has no unix sockets")
+
+    @contextlib.contextmanager
+    def _connecting(self, name: str, port: int, tls: ssl.SSLContext | None) -> Iterator[socket.socket]:
+        if not self.is_alive:
+            raise Killed
+        if tls is not None:
+            raise OSError("a simulated machine has no TLS")
+        sock = self._owner.interface.connect((name, port))
+        try:
+            yield cast(socket.socket, sock)
+            sock.check_connected()
+        except BaseException:
+            sock.close()
+            raise
+
+    async def connect(self, name: str, port: int, tls: ssl.SSLContext | None, source: str = "") -> socket.socket:
+        with self._connecting(name, port, tls) as sock:
+            await self.wait_writable(sock)
+        return sock
+
+    def connect_blocking(
+        self, name: str, port: int, tls: ssl.SSLContext | None, timeout_s: float, meanwhile: Callable[[], None]
+    ) -> socket.socket:
+        with self._connecting(name, port, tls) as sock:
+            self.block_until_ready(sock, WRITABLE, timeout_s, meanwhile)
+        return sock
+
+    def block_until_ready(
+        self, sock: socket.socket, events: int, timeout_s: float, meanwhile: Callable[[], None]
+    ) -> None:
+        watched = cast(Socket, sock)
+        end_s = self.monotonic_s() + timeout_s
+        watched.waiters.append(self)
+        try:
+            while not self._block_briefly(lambda: watched.events() & (events | BROKEN)):
+                meanwhile()
+                if self.monotonic_s() >= end_s:
+                    raise TimeoutError
+        finally:
+            watched.waiters.remove(self)
+
+    def _block_briefly(self, condition: Callable[[], int]) -> int:
+        timer = self._call_later(_MEANWHILE_S, self.wake)
+        self._block_until(lambda: condition() or timer.action is None)
+        timer.cancel()
+        return condition()
+
+    def open_poller(self) -> Poller:
+        return Poller(self._owner.interface)
+
+    async def wait_readable(self, source: Waitable) -> None:
+        await self._wait_for_events(cast("Socket | Poller", source), READABLE)
+
+    async def wait_writable(self, sock: socket.socket) -> None:
+        await self._wait_for_events(cast(Socket, sock), WRITABLE)
+
+    def _wait_for_events(self, source: Socket | Poller, events: int) -> Awaitable[None]:
+        return self._tasks.wait_for(lambda: source.events() & events, cast("list[Task]", source.waiters))
