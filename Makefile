@@ -4,7 +4,7 @@
 PYTHON ?= $(shell command -v python3.11 || command -v python3)
 VENV := .venv
 
-.PHONY: demo up compiled tuned drills test test-all test-release soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
+.PHONY: demo up compiled tuned drills test test-all test-release test-nightly soak crashes fuzz bench wheel image lint format docs picture screenshots clean help
 # Several targets install into the same environment.
 .NOTPARALLEL:
 
@@ -14,9 +14,10 @@ help:
 	@echo "make compiled  only compile Trivet, and install it into .venv-compiled"
 	@echo "make tuned     the same with a profile from a training: faster, and takes about 25 minutes"
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drills.md"
-	@echo "make test      run the quick tests, in about four minutes on two processors"
-	@echo "make test-all  also run lint and the long, compiled and container tests, as CI does"
-	@echo "make test-release  also run the variants: Kubernetes, older releases, installers, all seeds"
+	@echo "make test      run the quick tests, in about three minutes; AREA=proxy runs those of an area"
+	@echo "make test-all  also run lint and the long, compiled and container tests; RESUME=1 continues a run"
+	@echo "make test-release  also run the variants: Kubernetes, older releases, installers"
+	@echo "make test-nightly  run all tests with all their cases and seeds, for hours"
 	@echo "make wheel     compile Trivet into build/wheels, in four to eight minutes"
 	@echo "make soak      put a compiled node under mixed load for ten minutes, then check it"
 	@echo "make crashes   kill a compiled node 200 times while clients write, and look for lost writes"
@@ -56,17 +57,22 @@ drills: $(VENV)/test-installed
 screenshots: $(VENV)/installed
 	$(VENV)/bin/python docs/tools/screenshots.py live-page drill-report
 
-test: $(VENV)/quick-installed
-	$(VENV)/bin/python tests/run.py
+RUN = $(VENV)/bin/python tests/run.py $(if $(AREA),--area '$(AREA)') $(if $(filter-out 0,$(RESUME)),--resume)
+
+test: $(VENV)/$(if $(AREA),test,quick)-installed
+	$(RUN) $(if $(AREA),area,quick)
 
 test-all: test $(VENV)/test-installed
-	$(VENV)/bin/python tests/run.py --only long
+	$(RUN) long
 
 test-release: test-all
-	$(VENV)/bin/python tests/run.py --only release
+	$(RUN) release
+
+test-nightly: $(VENV)/test-installed
+	$(RUN) nightly
 
 lint soak crashes fuzz bench: $(VENV)/test-installed
-	$(VENV)/bin/python tests/run.py --only $@
+	$(VENV)/bin/python tests/run.py $@
 
 wheel: $(VENV)/installed
 	deploy/wheels.sh $(VENV)/bin/python

@@ -4,7 +4,7 @@ import fcntl
 import functools
 import gc
 import time
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
@@ -32,28 +32,33 @@ _FIRST_FOLDERS: Final = (
     "processes/deploy/",
     "processes/",
 )
+# The tests of these directories need not declare their outside programs one by one.
+_BESIDE_REDIS: Final = ("differential/", "docker/", "interop/", "operation/")
+_WITH_WHOLE_PATH: Final = ("docker/", "installation/", "kubernetes/", "machines/")
 _SHOWN_LOGS: Final = 9
 _SHOWN_LINES: Final = 20
 _CPU_S: Final = pytest.StashKey[float]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    stages = [stage.value for stage in tiers.Stage]
-    parser.addoption("--stage", choices=stages, help="run the tests of one stage of tests/tiers.py")
+    parser.addoption("--stage", choices=tiers.STAGES, help="run the tests of one stage of tests/tiers.py")
+    parser.addoption("--area", help="run the tests with this word in their path or name; without --stage, up to `long`")
+    parser.addoption("--resume", action="store_true", help="omit the files that passed in the last run of --stage")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "release: an expensive variant, which only `make test-release` runs")
-    config.addinivalue_line("markers", "variants: after its first case, the long ones get the marker `release`")
-    config.addinivalue_line("markers", "sample(n): of its long cases, all but each nth get the marker `release`")
-    config.addinivalue_line("markers", "other_python: the release tier repeats this file on a newer Python")
-    config.addinivalue_line("markers", "heavy: this file of the release tier saturates the machine, so it runs alone")
-    config.addinivalue_line("markers", "benchmark: it uses the fixture `time_limit`")
+    for tier in tiers.TIERS[1:]:
+        config.addinivalue_line("markers", f"{tier}(but_first, but_every): the test runs in the {tier} tier")
+    config.addinivalue_line("markers", "alone: no other test runs meanwhile, and the image is built before")
+    config.addinivalue_line("markers", "interpreted: it replaces functions or tests only interpreted code")
     # With the default of 700 objects, the garbage collector takes 7% of the time.
     gc.set_threshold(10_000, 5, 5)
     config.pluginmanager.register(programs.PLUGIN)
     if not hasattr(config, "workerinput"):
-        config.pluginmanager.register(timing.Times(config.getoption("stage", None)))
+        stage = config.getoption("stage", None)
+        config.pluginmanager.register(timing.Times(stage))
+        if stage and not config.option.collectonly and not config.option.area:
+            config.pluginmanager.register(timing.PassedTests(stage, resumes=config.option.resume))
 
 
 @functools.cache
@@ -62,10 +67,12 @@ def _name_of(path: Path) -> str:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not import a file that has no tests for the stage."""
-    stage = config.getoption("stage", None)
-    if stage and collection_path.suffix == ".py" and stage not in tiers.possible_stages(_name_of(collection_path)):
-        return True
+    """Do not import a file that has no tests for the stage or the area."""
+    stage, area = config.getoption("stage", None), config.getoption("area", None)
+    if collection_path.match("test_*.py"):
+        path = _name_of(collection_path)
+        if (stage and stage not in tiers.possible_stages(path)) or (area and not tiers.is_in_area(area, path)):
+            return True
     return None
 
 
@@ -81,38 +88,36 @@ def pytest_make_collect_report(collector: pytest.Collector):
         return (yield)
 
 
-# `-m` selects tests in the same hook.
+def _is_chosen(item: pytest.Item, stage: str | None, area: str | None) -> bool:
+    path = _name_of(item.path)
+    traits = {*(marker.name for marker in item.iter_markers()), *item.fixturenames}
+    if area and not tiers.is_in_area(area, path, item.originalname):
+        return False
+    if stage:
+        return stage in tiers.stages_of(path, item.tier, traits)
+    return not area or (item.tier in ("quick", "long") and "alone" not in traits)
+
+
+# `-k` removes cases in the same hook, which must not change the tiers of the others.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Mark each test with its tier, keep those of the stage, and put the folders with slow files first."""
-    stage = config.getoption("stage", None)
-    ranks, cases, long_cases, varied = {}, Counter(), Counter(), set()
+    """Give each test its tier, keep the chosen tests, and put the folders with slow files first."""
+    stage, area = config.getoption("stage", None), config.getoption("area", None)
+    ranks, cases = {}, defaultdict(tiers.Cases)
     for item in items:
         path = _name_of(item.path)
-        given = {marker.name for marker in item.iter_markers()}
-        markers = given | tiers.file_markers(path)
-        if "time_limit" in item.fixturenames:
-            markers.add("benchmark")
-        if "variants" in markers and "release" not in markers:
-            if (path, item.originalname) in varied and "long" in markers:
-                markers.add("release")
-            varied.add((path, item.originalname))
-        if "release" in markers:
-            markers.add("long")
-        if "sweep" in markers and "long" not in markers:
-            if cases[path, item.originalname] % item.get_closest_marker("sweep").args[0]:
-                markers.add("long")
-            cases[path, item.originalname] += 1
-        if "sample" in markers and "long" in markers and "release" not in markers:
-            if long_cases[path, item.originalname] % item.get_closest_marker("sample").args[0]:
-                markers.add("release")
-            long_cases[path, item.originalname] += 1
-        for name in markers - given:
-            item.add_marker(name)
-        if "long" in markers and path.startswith(tiers.BESIDE_REDIS):
+        item.tier = cases[path, item.originalname].next_tier(item.iter_markers())
+        if item.tier != "quick" and path.startswith(_BESIDE_REDIS):
             item.add_marker(pytest.mark.needs("redis-server"))
-        if not stage or stage in tiers.stages_of(path, markers):
+        if path.startswith(_WITH_WHOLE_PATH):
+            item.add_marker("whole_path")
+        if _is_chosen(item, stage, area):
             ranks[item] = next(rank for rank, folder in enumerate((*_FIRST_FOLDERS, "")) if path.startswith(folder))
+    if stage and config.option.resume:
+        # The tests of a file can share servers, so a file is repeated whole.
+        passed = timing.PassedTests.of(stage)
+        unfinished = {item.path for item in ranks if item.nodeid not in passed}
+        ranks = {item: rank for item, rank in ranks.items() if item.path in unfinished}
     config.hook.pytest_deselected(items=[item for item in items if item not in ranks])
     items[:] = sorted(ranks, key=ranks.__getitem__)
 
@@ -154,13 +159,13 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
 
 @pytest.fixture
 def time_limit(pytestconfig: pytest.Config) -> Callable[[float], AbstractContextManager[None]]:
-    """`with time_limit(seconds):` asserts a speed in `--stage benchmarks`, which has the machine for itself."""
+    """`with time_limit(seconds):` asserts a speed in the stages whose tests run alone."""
 
     @contextmanager
     def limit(seconds: float) -> Iterator[None]:
         started_s = time.monotonic()
         yield
-        if pytestconfig.getoption("stage", None) == tiers.Stage.BENCHMARKS:
+        if (pytestconfig.getoption("stage", None) or "").endswith("-alone"):
             assert time.monotonic() - started_s < seconds
 
     return limit

@@ -1,21 +1,19 @@
-"""Runs the checks and tests. tests/tiers.py says which tests belong to which tier.
+"""Runs the checks and tests. docs/development.md describes the tiers and their stages.
 
-    python3 tests/run.py                the quick tests, interpreted (`make test`)
-    python3 tests/run.py --all          then lint, the site, long, compiled and container tests (`make test-all`)
-    python3 tests/run.py --only PART    one part; `long` is what --all adds, `release` what `make test-release` adds
-    ... --stage NAME                    of the tests, only this stage; the option can be repeated
+    python3 tests/run.py              the quick tier (`make test`)
+    python3 tests/run.py PART...      tiers or single stages, such as `long`, `lint` or `release-alone`
+    ... --area proxy                  only the tests of an area
+    ... --resume                      only the stages that have failed or not run
 
-It uses the Python of .venv, which has Trivet interpreted and editable. Another Python first creates .venv. While the
-long interpreted tests run, it compiles Trivet in the background, and installs the wheel in .venv-compiled, for the
-compiled tests, the soak test and the benchmarks.
-
-The summary has the time of each step, and of each tier against its budget. build/times also has each file and test.
+It uses the Python of .venv, which has Trivet interpreted and editable. Another Python first creates .venv. If a stage
+needs the compiled build, Trivet is compiled into .venv-compiled while the other stages run.
 
 If a program is missing, such as Docker, the tests that need it are skipped, and the summary names them. With CI=true
 that is a failure. tests/support/tools.py unpacks Redis 7.0 into the clone if the machine has none or another one.
 """
 
 import argparse
+import itertools
 import os
 import subprocess
 import sys
@@ -25,7 +23,7 @@ import tomllib
 import venv
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import IO, NamedTuple, Never
 
@@ -35,11 +33,10 @@ sys.path.insert(0, str(ROOT))
 
 from tests import timing  # noqa: E402
 from tests.support import promtool, tools  # noqa: E402
-from tests.tiers import BUDGETS_CPU_S, Stage  # noqa: E402
+from tests.tiers import STAGES, is_in_area  # noqa: E402
 
 BIN = Path(sys.executable).parent
 COMPILED = ROOT / ".venv-compiled"
-OTHER_ENVIRONMENT = ROOT / ".venv-other-python"
 WHEELS = ROOT / "build/wheels"
 COMPILE = ROOT / "deploy/compiled.sh"
 IN_CI = os.environ.get("CI") == "true"
@@ -55,8 +52,20 @@ PROCESSORS = min(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os
 BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 # If pytest finds its plugins itself, it rewrites the assertions in all modules of their packages, Trivet's included.
 PLUGINS = ("--disable-plugin-autoload", "-pxdist", "-ptimeout", "-ptrio", "-panyio", "-phypothesispytest")
-# Many long tests wait for servers: two workers for each processor keep it busy.
-IN_PARALLEL = (*BY_FILE, f"--numprocesses={2 * PROCESSORS}")
+PYTEST = ("-m", "pytest", "-q", *PLUGINS, "--durations=10")
+# The stages of each tier.
+TIERS = {
+    "quick": ("quick",),
+    "long": ("lint", "long-interpreted", "site", "long-compiled", "long-alone", "endurance"),
+    "release": ("release-interpreted", "release-compiled", "release-alone"),
+    "nightly": ("nightly-interpreted", "nightly-compiled", "nightly-alone"),
+}
+# These belong to no tier. `area` runs the quick and long tests of an area in one call, and builds nothing.
+FURTHER_STAGES = ("area", "fuzz", "soak", "crashes", "bench")
+NEEDING_BUILD = ("-compiled", "-alone", "endurance", "soak", "crashes", "bench")
+# On two processors of 2 GHz.
+BUDGETS_S = {"quick": 3 * 60, "long": 30 * 60, "release": 75 * 60}
+NO_TESTS_STATUS = 5
 
 
 class Result(NamedTuple):
@@ -73,16 +82,14 @@ class Run:
 
     def __init__(self, environment: dict[str, str], background_output: IO[str] | None = None) -> None:
         self.environment = environment
-        self.stages = set(Stage)
         self.results: list[Result] = []
         self.not_run: list[str] = []
-        self._tiers_cpu_s: dict[str, float] = {}
         self._output = background_output
         self._process: subprocess.Popen[bytes] | None = None
         self._is_stopped = False
         self._started_s, self._started_cpu_s = time.monotonic(), timing.machine_cpu_s()
 
-    def step(self, name: str, *command: str | Path | int, **extra: str) -> bool:
+    def step(self, name: str, *command: str | Path | int, harmless_status: int = 0, **extra: str) -> bool:
         """Run one command in the project's folder. Return whether it succeeded."""
         if self._is_stopped:
             return False
@@ -91,7 +98,7 @@ class Run:
         arguments = list(map(str, command))
         output = {"stdout": self._output, "stderr": self._output}
         with subprocess.Popen(arguments, cwd=ROOT, env=self.environment | extra, **output) as self._process:
-            has_passed = self._process.wait() == 0
+            has_passed = self._process.wait() in (0, harmless_status)
         cpu_s = timing.machine_cpu_s() - started_cpu_s
         self.results.append(Result(name, has_passed, time.monotonic() - started_s, cpu_s))
         return has_passed
@@ -116,13 +123,6 @@ class Run:
         self.results += [each._replace(name=each.name + IN_BACKGROUND) for each in other.results]
         self.not_run += other.not_run
 
-    @contextmanager
-    def tier(self, name: str) -> Iterator[None]:
-        """Count the body of the `with` against the budget of a tier."""
-        started_cpu_s = timing.machine_cpu_s()
-        yield
-        self._tiers_cpu_s[name] = timing.machine_cpu_s() - started_cpu_s
-
     def stop(self) -> None:
         """End the step that another thread runs, and start no further one."""
         self._is_stopped = True
@@ -132,11 +132,6 @@ class Run:
     def has_passed(self, name: str) -> bool:
         """Return whether a step has run successfully."""
         return any(each.name.removesuffix(IN_BACKGROUND) == name and each.has_passed for each in self.results)
-
-    def expect(self, name: str) -> None:
-        """Fail the run if it has had no step of this name."""
-        if all(each.name != name for each in self.results):
-            self.results.append(Result(f"{name} (this part has not run it)", False, 0, 0))
 
     def missing(self, what: str) -> None:
         """Record a check that cannot run on this machine."""
@@ -150,162 +145,141 @@ class Run:
         print("\n=== summary\n        elapsed  CPU of the machine")
         for row in rows:
             print(f"{'ok    ' if row.has_passed else 'FAILED'} {row.elapsed_s:6.1f} s  {row.cpu_s:6.1f} s  {row.name}")
-        for name, used_s in self._tiers_cpu_s.items():
-            budget_s = BUDGETS_CPU_S[name]
-            print(f"{name} tier: {used_s:.0f} s of CPU, {used_s / budget_s:.0%} of its budget of {budget_s} s")
-            # This is no failure, because a slow or busy machine exceeds any budget.
-            if used_s > budget_s:
-                print("OVER BUDGET: unless this machine is slow or busy, look for expensive tests in build/times")
-        if self.stages != set(Stage):
-            print(f"not run: all stages except {', '.join(sorted(self.stages))}")
-        for what in self.not_run:
+        # This is no failure, because a slow or busy machine exceeds any budget.
+        if part in BUDGETS_S and rows[-1].elapsed_s > BUDGETS_S[part]:
+            print(f"OVER BUDGET of {BUDGETS_S[part]} s: unless this machine is slow or busy, look into build/times")
+        for what in dict.fromkeys(self.not_run):
             print(f"not run: {what}")
         timing.write_table(f"{part}-steps", [(row.elapsed_s, row.cpu_s, row.name) for row in rows])
         return 0 if has_passed else 1
 
 
 def main() -> int:
-    """Run the steps that the command line asks for."""
+    """Run the stages that the command line asks for."""
+    known = [*itertools.chain(*TIERS.values()), *FURTHER_STAGES]
     parser = argparse.ArgumentParser(description="Run Trivet's checks and tests.")
-    parts = parser.add_mutually_exclusive_group()
-    parts.add_argument("--all", action="store_true", help="also run the long, compiled and container tests")
-    parts.add_argument(
-        "--only", choices=("lint", "site", "long", "release", "install", "tests", "soak", "crashes", "fuzz", "bench")
-    )
-    parser.add_argument(
-        "--seconds", type=int, help="duration of the soak test or of fuzzing (default: 600 alone, else 30 and 16)"
-    )
-    parser.add_argument("--stage", action="append", type=Stage, choices=list(Stage), help="omit the other stages")
+    parser.add_argument("parts", nargs="*", default=["quick"], metavar="PART", help="a tier or a stage")
+    limits = parser.add_mutually_exclusive_group()
+    limits.add_argument("--area", help="only the tests that have this word in their path or name")
+    limits.add_argument("--resume", action="store_true", help="omit what has passed in the last run")
+    parser.add_argument("--seconds", type=int, default=600, help="duration of `soak` and `fuzz` (default: 600)")
     options = parser.parse_args()
+    stages = [stage for part in options.parts for stage in TIERS.get(part, [part])]
+    if unknown := set(stages) - set(known):
+        parser.error(f"unknown part {min(unknown)}; choose from {', '.join(dict.fromkeys([*TIERS, *known]))}")
+    if ("area" in stages or options.area) and not (options.area and has_tests(options.area)):
+        parser.error("--area needs a word that occurs in the path or name of a test, such as proxy")
     if sys.prefix == sys.base_prefix:
-        continue_in_environment("test" if options.all or options.only else "quick")
+        continue_in_environment("quick" if stages == ["quick"] else "test")
     # Many container images set this. Each process that a test starts would then compile Trivet again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     run = Run(dict(os.environ))
-    run.stages = set(options.stage or Stage)
-    if options.only == "lint":
-        lint(run)
-    elif options.only == "site":
-        if install_site_builder(run):
-            site(run)
-    elif options.only == "fuzz":
-        run.step("fuzzing", *FUZZ, options.seconds or 600)
-    elif options.only in ("install", "soak", "crashes", "bench"):
-        if install_compiled(run) and options.only != "install":
-            with_compiled_node(run, options.only, options.seconds or 600)
-    elif options.only == "release":
-        find_redis(run)
-        with run.tier("release"):
-            release_tier(run)
+    if options.area:
+        stages = [stage for stage in stages if stage in (*STAGES, "area")]
+    elif options.resume:
+        for stage in [each for each in stages if mark_of(each).exists()]:
+            print(f"not repeated: {stage}, which passed at {mark_of(stage).read_text()}")
+            stages.remove(stage)
     else:
-        find_redis(run)
-        if options.only != "long":
-            with run.tier("quick"):
-                quick_tier(run)
-        if options.all or options.only:
-            with run.tier("long"):
-                long_tier(run, options.seconds, only_tests=options.only == "tests")
-    for stage in options.stage or ():
-        run.expect(f"tests: {stage}")
-    return run.conclude(options.only or ("all" if options.all else "quick"))
+        # Make starts one run for each tier. If this one fails, the later tiers must not count as passed.
+        for stage in known[known.index(stages[0]) :] if options.parts[0] in TIERS else stages:
+            mark_of(stage).unlink(missing_ok=True)
+            timing.PassedTests.path_of(stage).unlink(missing_ok=True)
+    run_stages(run, stages, options)
+    return run.conclude("+".join(options.parts))
 
 
-def quick_tier(run: Run) -> None:
-    """Run `make test`. Each worker collects all tests, so more workers than processors would cost more than gain."""
-    tests(run, Stage.QUICK, *BY_FILE, f"--numprocesses={PROCESSORS}")
+def has_tests(area: str) -> bool:
+    directory = ROOT / "tests"
+    return any(is_in_area(area, path.relative_to(directory).as_posix()) for path in directory.rglob("test_*.py"))
 
 
-def long_tier(run: Run, seconds: int | None = None, only_tests: bool = False) -> None:
-    """Run what `make test-all` adds. `seconds` is for fuzzing and the soak test.
+def mark_of(stage: str) -> Path:
+    """Return the file that exists if a stage has passed."""
+    return timing.DIRECTORY / f"{stage}.passed"
 
-    `only_tests` omits these two, and lint.
-    """
-    with run.in_background(install_compiled_if_possible):
-        # This uses one processor, and the installation in the background another.
-        if not only_tests:
+
+def run_stages(run: Run, stages: list[str], options: argparse.Namespace) -> None:
+    """Run the stages that need no build while Trivet is compiled, and then the others."""
+
+    def run_and_mark(stage: str) -> None:
+        results, not_run = len(run.results), len(run.not_run)
+        run_stage(run, stage, options)
+        has_passed = all(each.has_passed for each in run.results[results:]) and len(run.not_run) == not_run
+        if has_passed and not options.area:
+            timing.DIRECTORY.mkdir(parents=True, exist_ok=True)
+            mark_of(stage).write_text(time.strftime("%Y-%m-%d %H:%M"))
+
+    later = [stage for stage in stages if stage.endswith(NEEDING_BUILD)]
+    with run.in_background(install_compiled) if later else nullcontext():
+        for stage in stages:
+            if stage not in later:
+                run_and_mark(stage)
+    for stage in later:
+        run_and_mark(stage)
+
+
+def run_stage(run: Run, stage: str, options: argparse.Namespace) -> None:
+    if stage.endswith(NEEDING_BUILD) and not run.has_passed(INSTALLATION):
+        run.missing(f"{stage} with a compiled build: there is none")
+        if stage.endswith("-compiled"):
+            tests(run, stage, options, BIN / "python")
+        return
+    match stage:
+        case "lint":
             lint(run)
-        fetch_from_conda(run, *tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, *tools.WORKFLOW_CHECKERS)
-        if promtool.find_promtool() is None:
-            run.missing("tests of the alert rules: apt-get is missing, or could not download promtool")
-        can_build_site = install_site_builder(run)
-        tests(run, Stage.LONG, *IN_PARALLEL)
-        # The compilation ends on one processor, and this uses another.
-        if can_build_site:
+        case "site":
             site(run)
-    compiled_tests(run, Stage.COMPILED)
-    if not run.has_passed(INSTALLATION):
-        return
-    # Nine containers need all processors, so their tests run one after the other.
-    tests(run, Stage.CONTAINERS)
-    if not only_tests:
-        # Each of the two uses one processor.
-        with run.in_background(lambda other: other.step("fuzzing", *FUZZ, seconds or 16)):
-            soak(run, seconds or 30)
+        case "endurance":
+            # Each of the two uses one processor.
+            with run.in_background(lambda other: other.step("fuzzing", *FUZZ, 16)):
+                soak(run, 30)
+        case "fuzz":
+            run.step("fuzzing", *FUZZ, options.seconds)
+        case "soak":
+            soak(run, options.seconds)
+        case "crashes":
+            run.step("crashes", COMPILED / "bin/python", "-m", "tests.crashes")
+        case "bench":
+            benchmarks(run)
+        case _:
+            tests(run, stage, options, COMPILED / "bin/python" if stage.endswith("-compiled") else BIN / "python")
 
 
-def release_tier(run: Run) -> None:
-    """Run what `make test-release` adds."""
-    with run.in_background(install_compiled_if_possible):
-        fetch_from_conda(
-            run, *tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, tools.OTHER_PYTHON, tools.NEWER_COMPOSE
-        )
-        tests(run, Stage.RELEASE_INTERPRETED, *IN_PARALLEL)
-    compiled_tests(run, Stage.RELEASE_COMPILED, TRIVET_PART="1")
-    if Stage.OTHER_PYTHON in run.stages:
-        other_python_tests(run)
-    tests(run, Stage.MACHINES)
-    tests(run, Stage.HEAVY)
-    tests(run, Stage.BENCHMARKS)
-    if not run.has_passed(INSTALLATION):
-        return
-    tests(run, Stage.RELEASE_CONTAINERS)
-    from tests.support.kubernetes import kubernetes_problem  # noqa: PLC0415 (only the Python of .venv has Trivet)
-
-    if problem := kubernetes_problem():
-        run.missing(f"tests with Kubernetes: {problem}")
+def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> None:
+    """Run a stage of pytest."""
+    find_redis(run)
+    if stage not in ("quick", "area"):
+        fetch_programs(run, stage)
+    arguments = [] if stage == "area" else [f"--stage={stage}"]
+    arguments += [f"--area={options.area}"] if options.area else ["--resume"] if options.resume else []
+    if stage.endswith("-alone"):
+        build_image(run)
     else:
-        tests(run, Stage.KUBERNETES)
-
-
-def tests(run: Run, stage: Stage, *options: str, python: Path = BIN / "python", **variables: str) -> None:
-    """Run the tests of a stage. TRIVET_PART shortens those with many repetitions: see tests/support/amount.py."""
-    if stage not in run.stages:
-        return
-    command = (python, "-m", "pytest", "-q", *PLUGINS, "--durations=10", f"--stage={stage}", *options)
-    run.step(f"tests: {stage}", *command, **{"TRIVET_PART": "4", **variables})
-
-
-def compiled_tests(run: Run, stage: Stage, **variables: str) -> None:
-    """Run the tests of compiled modules, and build the image. Without a compiled build, run them interpreted."""
-    if not run.has_passed(INSTALLATION):
-        tests(run, stage, *IN_PARALLEL, **variables)
-        return
-    with run.in_background(build_image):
+        # Many long tests wait for servers, so two workers keep a processor busy. But each worker collects all tests.
+        arguments += [*BY_FILE, f"--numprocesses={PROCESSORS if stage == 'quick' else 2 * PROCESSORS}"]
+    # See tests/support/amount.py.
+    variables = {"TRIVET_PART": "1" if stage in TIERS["nightly"] else "4"}
+    if python.is_relative_to(COMPILED):
         # The simulation must run alike in both builds.
         variables["TRIVET_INTERPRETED_PYTHON"] = sys.executable
-        tests(run, stage, *IN_PARALLEL, python=COMPILED / "bin/python", **variables)
+    may_be_empty = options.resume or (options.area and stage != "area")
+    status = NO_TESTS_STATUS if may_be_empty else 0
+    run.step(f"tests: {stage}", python, *PYTEST, *arguments, harmless_status=status, **variables)
 
 
-def other_python_tests(run: Run) -> None:
-    """Install Trivet for a newer Python, and run the tests that depend on the inner workings of Python."""
-    program = tools.install_from_conda(*tools.OTHER_PYTHON)
-    python = OTHER_ENVIRONMENT / "bin/python"
-    if (
-        program is not None
-        and run.step("environment of another Python", program, "-m", "venv", OTHER_ENVIRONMENT)
-        and run.step("installation for another Python", python, "-m", "pip", *PIP_INSTALL, "--editable", ".[test]")
-    ):
-        tests(run, Stage.OTHER_PYTHON, *IN_PARALLEL, python=python)
-
-
-def with_compiled_node(run: Run, what: str, seconds: int) -> None:
-    """Run the soak test, the kills or the benchmarks. `seconds` is for the soak test."""
-    if what == "soak":
-        soak(run, seconds)
-    elif what == "crashes":
-        run.step("crashes", COMPILED / "bin/python", "-m", "tests.crashes")
-    else:
-        benchmarks(run)
+def fetch_programs(run: Run, stage: str) -> None:
+    """Install what the tests of a stage need now, so that the downloads do not count for their timeouts."""
+    packages = [*tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, *tools.WORKFLOW_CHECKERS]
+    if stage not in TIERS["long"]:
+        packages += [tools.OTHER_PYTHON, tools.NEWER_COMPOSE]
+    for package, version in packages:
+        if tools.install_from_conda(package, version) is None:
+            run.missing(f"tests with {package} {version}: micromamba is missing, or could not install it")
+    if stage.endswith("-interpreted"):
+        install_site_builder(run)
+        if promtool.find_promtool() is None:
+            run.missing("tests of the alert rules: apt-get is missing, or could not download promtool")
 
 
 def benchmarks(run: Run) -> None:
@@ -315,7 +289,7 @@ def benchmarks(run: Run) -> None:
     peers = [f"--peer={program}" for program in ("redis-server", *newer) if program is not None]
     bench = (COMPILED / "bin/trivet", "bench")
     interpreted = ("--quick", "--rounds=3", "--interpreted", f"--python={sys.executable}")
-    tests(run, Stage.BENCHMARKS)
+    run.step("tests of speed", BIN / "python", *PYTEST, "--stage=release-alone", "-m", "not alone")
     run.step("the work of a cache", *bench, "--leading", "--rounds=15", *peers)
     run.step("the same, interpreted", *bench, "--leading", *interpreted, *peers)
     run.step("libraries", *bench, "--libraries", "--rounds=9", *peers)
@@ -379,7 +353,8 @@ def install_site_builder(run: Run) -> bool:
 
 def site(run: Run) -> None:
     """Build the site of the manual, which fails on a broken link, anchor or diagram."""
-    run.step("site", BIN / "python", "-m", "docs.tools.site")
+    if install_site_builder(run):
+        run.step("site", BIN / "python", "-m", "docs.tools.site")
 
 
 def find_redis(run: Run) -> None:
@@ -393,30 +368,17 @@ def find_redis(run: Run) -> None:
     run.environment["PATH"] = f"{tools.UNPACKED}/bin:{tools.MACHINE_PATH}"
 
 
-def fetch_from_conda(run: Run, *packages: tuple[str, str]) -> None:
-    """Install the programs of conda-forge now, so that the downloads do not count for the timeouts of tests."""
-    for package, version in packages:
-        if tools.install_from_conda(package, version) is None:
-            run.missing(f"tests with {package} {version}: micromamba is missing, or could not install it")
-
-
-def install_compiled_if_possible(run: Run) -> None:
-    """Run install_compiled() if there is a C compiler."""
-    if tools.has_c_compiler():
-        install_compiled(run)
-    else:
-        run.missing("compiled tests, and those of containers: there is no C compiler with Python's headers")
-
-
-def install_compiled(run: Run) -> bool:
-    """Compile Trivet, unless the last wheel is up to date, and install it into .venv-compiled. Return its success."""
+def install_compiled(run: Run) -> None:
+    """Compile Trivet, unless the last wheel is up to date, and install it into .venv-compiled."""
+    if not tools.has_c_compiler():
+        run.missing("the compiled build: there is no C compiler with Python's headers")
+        return
     # This takes one processor, so it comes first, while tests still use the others.
     if not (COMPILED / "bin/pip").exists() and run.step("compiled environment", sys.executable, "-m", "venv", COMPILED):
         run.step("packages of the compiled environment", COMPILED / "bin/pip", *PIP_INSTALL, *packages_of("test"))
-    if not run.step("compilation", COMPILE, sys.executable):
-        return False
-    [wheel] = WHEELS.glob("trivet-*.whl")
-    return run.step(INSTALLATION, COMPILED / "bin/pip", *PIP_INSTALL, f"{wheel}[test]")
+    if run.step("compilation", COMPILE, sys.executable):
+        [wheel] = WHEELS.glob("trivet-*.whl")
+        run.step(INSTALLATION, COMPILED / "bin/pip", *PIP_INSTALL, f"{wheel}[test]")
 
 
 def build_image(run: Run) -> None:

@@ -1,9 +1,11 @@
 """No test is dropped: each belongs to a stage, and a make target runs each stage."""
 
+import functools
 import itertools
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections import defaultdict
@@ -13,82 +15,147 @@ from types import SimpleNamespace
 import pytest
 
 from tests import run, tiers, timing
-from tests.tiers import Stage
 
 TESTS = Path(__file__).parent
 FILES = sorted(path.relative_to(TESTS).as_posix() for path in TESTS.rglob("test_*.py"))
-GATE = {Stage.QUICK, Stage.LONG, Stage.COMPILED, Stage.CONTAINERS}
 COLLECT = """
 import json, sys, pytest
 
 class Listing:
     def pytest_collection_finish(self, session):
         with open(sys.argv[1], "w") as file:
-            json.dump({item.nodeid: [marker.name for marker in item.iter_markers()] for item in session.items}, file)
+            json.dump({item.nodeid: [item.tier, traits_of(item)] for item in session.items}, file)
+
+def traits_of(item):
+    return [*item.fixturenames, *(marker.name for marker in item.iter_markers())]
 
 sys.exit(pytest.main(["--collect-only", "-qqq", *sys.argv[2:]], [Listing()]))
 """
 
 
 def collect(directory, *options):
-    """Return the markers of each test that pytest would run, by the test's ID without "tests/"."""
+    """Return the tier and the traits of each test that pytest would run, by the test's ID without "tests/"."""
     command = [sys.executable, "-c", COLLECT, directory / "tests.json", *options]
     environment = os.environ | {"TRIVET_PART": "4", "PYTHONHASHSEED": "0"}
     done = subprocess.run(command, cwd=TESTS.parent, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     listed = json.loads((directory / "tests.json").read_text())
-    return {name.removeprefix("tests/"): set(markers) for name, markers in listed.items()}
+    return {name.removeprefix("tests/"): (tier, set(traits)) for name, (tier, traits) in listed.items()}
 
 
-def test_each_test_has_a_stage_of_its_tier_whatever_its_markers():
-    choices = [set(each) for count in range(5) for each in itertools.combinations(tiers.MARKERS, count)]
-    for path, choice in itertools.product(FILES, choices):
-        markers = choice | tiers.file_markers(path)
-        stages = tiers.stages_of(path, markers)
-        assert stages - {Stage.BENCHMARKS, Stage.OTHER_PYTHON}, (path, markers)
-        assert bool(stages & GATE) == ("release" not in markers), (path, markers)
+@pytest.mark.parametrize(
+    ("markers", "expected"),
+    [
+        ([], "qqqqqqq"),
+        ([pytest.mark.long, pytest.mark.release], "rrrrrrr"),
+        ([pytest.mark.long(but_every=3)], "qllqllq"),
+        ([pytest.mark.release(but_first=2), pytest.mark.long], "llrrrrr"),
+        ([pytest.mark.release(but_first=1), pytest.mark.nightly(but_every=2)], "qnrnrnr"),
+        ([pytest.mark.long(but_first=3), pytest.mark.long(but_first=1)], "qqqllll"),
+        ([pytest.mark.long(but_first=1), pytest.mark.release], "rrrrrrr"),
+    ],
+)
+def test_the_markers_give_each_case_its_tier(markers, expected):
+    cases = tiers.Cases()
+    assert "".join(cases.next_tier(markers)[0] for _ in expected) == expected
+
+
+def test_the_gate_runs_each_of_its_tests_once_and_the_night_runs_all():
+    traits = ("interpreted", "alone", "time_limit")
+    choices = [set(each) for count in range(4) for each in itertools.combinations(traits, count)]
+    for path, tier, choice in itertools.product(("client/", *tiers.COMPILED), tiers.TIERS, choices):
+        stages = tiers.stages_of(path, tier, choice)
+        assert stages.intersection(run.TIERS[tier]) and stages.intersection(run.TIERS["nightly"])
+        assert len(stages.intersection(run.TIERS["quick"] + run.TIERS["long"])) == (tier in ("quick", "long"))
 
 
 @pytest.fixture
-def started(monkeypatch):
-    """The stages that all tiers have started so far, each with its command. Nothing runs."""
-    commands = []
-
-    def step(self, name, *command, **variables):
-        text = " ".join(map(str, command))
-        commands.extend((stage, text) for stage in re.findall(r"--stage=(\S+)", text))
-        self.results.append(run.Result(name, True, 0, 0))
-        return True
-
-    monkeypatch.setattr(run.Run, "step", step)
-    monkeypatch.setattr(run, "install_compiled_if_possible", lambda other: other.step(run.INSTALLATION))
-    for name in ("install_site_builder", "build_image", "promtool.find_promtool", "tools.install_from_conda"):
-        monkeypatch.setattr(f"tests.run.{name}", lambda *_: True)
-    monkeypatch.setattr("tests.support.kubernetes.kubernetes_problem", lambda: None)
-    return commands
-
-
-def test_the_tiers_run_each_stage_once(started):
-    for tier, expected in ((run.quick_tier, [Stage.QUICK]), (run.long_tier, GATE), (run.release_tier, Stage)):
-        tier(run.Run({}))
-        assert sorted(stage for stage, _ in started) == sorted(expected)
-
-
-@pytest.mark.parametrize(("second", "ran", "status"), [("heavy", ["machines", "heavy"], 0), ("quick", ["machines"], 1)])
-def test_chosen_stages_run_alone_and_must_be_in_the_tier(started, monkeypatch, tmp_path, *, second, ran, status):
+def start(monkeypatch, tmp_path):
+    """A function that returns the status of tests/run.py, and the commands of its steps by name. Nothing runs."""
     monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
-    for name in ("find_redis", "continue_in_environment"):
-        monkeypatch.setattr(run, name, lambda _: None)
-    monkeypatch.setattr(sys, "argv", ["run.py", "--only=release", "--stage=machines", f"--stage={second}"])
-    assert run.main() == status
-    assert [stage for stage, _ in started] == ran
+    monkeypatch.setattr(run, "install_compiled", lambda other: other.step(run.INSTALLATION))
+    for name in ("install_site_builder", "build_image", "fetch_programs", "find_redis", "continue_in_environment"):
+        monkeypatch.setattr(run, name, lambda *_: True)
+
+    def start(*arguments, failing=""):
+        commands = {}
+
+        def step(self, name, *command, **variables):
+            assert name.removeprefix("tests: ") not in commands
+            commands[name.removeprefix("tests: ")] = " ".join(map(str, command))
+            self.results.append(run.Result(name, name != failing, 0, 0))
+
+        monkeypatch.setattr(run.Run, "step", step)
+        monkeypatch.setattr(sys, "argv", ["run.py", *arguments])
+        return run.main(), commands
+
+    return start
 
 
-def test_the_stage_of_the_heavy_work_has_no_parallel_workers(started):
-    path = "operation/test_heavy_work.py"
-    [stage] = tiers.stages_of(path, tiers.file_markers(path))
-    run.release_tier(run.Run({}))
-    assert "--numprocesses" not in dict(started)[stage]
+def test_the_tiers_run_each_stage_once(start):
+    status, commands = start(*tiers.TIERS)
+    assert status == 0
+    assert commands.keys() >= {"ruff format", "ruff check", "mypy --strict", "layers", "site", "fuzzing", "soak"}
+    for stage in tiers.STAGES:
+        assert f"--stage={stage}" in commands[stage]
+        assert ("--numprocesses" in commands[stage]) != stage.endswith("-alone")
+        assert commands[stage].startswith(str(run.COMPILED if stage.endswith("-compiled") else run.BIN))
+
+
+@pytest.mark.parametrize(("workflow", "names"), [("ci", ["quick", "long"]), ("nightly", ["nightly"])])
+def test_the_workflows_run_all_stages(workflow, names):
+    [jobs] = re.findall(r"stages: '(.*)'", (run.ROOT / f".github/workflows/{workflow}.yml").read_text())
+    assert sorted(" ".join(json.loads(jobs)).split()) == sorted(stage for name in names for stage in run.TIERS[name])
+
+
+def test_a_run_resumes_with_what_has_failed_or_not_run(start):
+    assert start("long", failing="tests: long-compiled")[0] == 1
+    status, commands = start("long", "release", "--resume", failing="tests: release-alone")
+    assert (status, set(commands)) == (1, {run.INSTALLATION, "long-compiled", *run.TIERS["release"]})
+    assert set(start("long", "release", "--resume")[1]) == {run.INSTALLATION, "release-alone"}
+    assert start("long", "release", "--resume") == (0, {})
+
+
+def test_neither_an_earlier_run_nor_an_area_nor_a_failed_build_counts_as_passed(start):
+    everything = set(start("long")[1])
+    start("quick", failing="tests: quick")
+    start("long", "--area=proxy")
+    assert start("long-compiled", failing=run.INSTALLATION)[0] == 1
+    assert set(start("long", "--resume")[1]) == everything
+
+
+@pytest.mark.parametrize("arguments", [["quik"], ["area"], ["area", "--area=teapot"]])
+def test_an_unknown_stage_or_area_is_refused(start, arguments):
+    with pytest.raises(SystemExit, match="2"):
+        start(*arguments)
+
+
+def test_an_area_is_a_word_in_the_path_or_the_name():
+    assert tiers.is_in_area("proxy", "unit/proxy/test_tunnel.py")
+    assert tiers.is_in_area("proxy", "releases/test_proxies.py")
+    assert tiers.is_in_area("proxy", "client/test_single.py", "test_behind_a_proxy")
+    assert not tiers.is_in_area("proxy", "client/test_single.py", "test_proximity")
+    assert not tiers.is_in_area("proxy", "unit/wire/test_slots.py")
+
+
+@pytest.mark.long
+def test_a_stage_resumes_with_the_files_that_have_not_passed(tmp_path):
+    copy = tmp_path / "tests"
+    shutil.copytree(TESTS / "support", copy / "support")
+    for name in ("conftest.py", "tiers.py", "timing.py"):
+        shutil.copy(TESTS / name, copy)
+    (copy / "test_good.py").write_text("def test_it(): pass")
+    (copy / "test_bad.py").write_text("def test_first(): pass\ndef test_it(): open('mended').close()")
+
+    def summary(*options):
+        command = [sys.executable, *run.PYTEST, "tests", "--stage=quick", *options]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+
+    assert "1 failed, 2 passed in" in summary("-n1")
+    assert "1 failed, 1 passed, 1 deselected in" in summary("--resume")
+    (tmp_path / "mended").touch()
+    assert "\n2 passed in" in summary("--resume", "-n1")
+    assert "\n3 passed in" in summary()
 
 
 def test_a_failed_step_fails_the_run_also_in_the_background(monkeypatch, tmp_path, capsys):
@@ -102,57 +169,45 @@ def test_a_failed_step_fails_the_run_also_in_the_background(monkeypatch, tmp_pat
     assert names == ["name", "good", "bad (in the background)", "in all"]
 
 
-@pytest.mark.parametrize(("share", "is_over"), [(0.5, False), (1.5, True)])
-def test_the_summary_shows_a_tier_against_its_budget(monkeypatch, tmp_path, capsys, share, is_over):
-    cpu_s = 1000
-    monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
-    monkeypatch.setattr("tests.timing.machine_cpu_s", lambda: cpu_s)
-    steps = run.Run({})
-    with steps.tier("quick"):
-        cpu_s += share * tiers.BUDGETS_CPU_S["quick"]
-    assert steps.conclude("quick") == 0
-    output = capsys.readouterr().out
-    assert f" {share:.0%} of its budget" in output
-    assert ("OVER BUDGET" in output) == is_over
-
-
-def test_the_long_tier_checks_lint_and_types(started):
-    steps = run.Run({})
-    run.long_tier(steps)
-    assert all(map(steps.has_passed, ("ruff format", "ruff check", "mypy --strict", "layers")))
+@pytest.mark.parametrize(("budget_s", "is_over"), [(3600, False), (-1, True)])
+def test_the_summary_warns_of_a_tier_over_its_budget(start, monkeypatch, capsys, budget_s, is_over):
+    monkeypatch.setitem(run.BUDGETS_S, "quick", budget_s)
+    assert start()[0] == 0
+    assert ("OVER BUDGET" in capsys.readouterr().out) == is_over
 
 
 def test_a_call_that_runs_no_test_keeps_the_times_of_its_stage(monkeypatch, tmp_path):
     monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
-    times = timing.Times(Stage.QUICK)
+    times = timing.Times("quick")
     times.pytest_runtest_logreport(SimpleNamespace(nodeid="a.py::test", fspath="a.py", duration=2, cpu_s=1))
     times.pytest_terminal_summary(None)
-    timing.Times(Stage.QUICK).pytest_terminal_summary(None)
+    timing.Times("quick").pytest_terminal_summary(None)
     assert (tmp_path / "quick-files.tsv").read_text().splitlines()[1:] == ["2.00\t1.00\ta.py"]
     assert (tmp_path / "quick-tests.tsv").read_text().splitlines()[1:] == ["2.00\t1.00\ta.py::test"]
 
 
-def test_a_file_has_its_own_markers_and_those_of_its_directory():
-    assert "long" in tiers.file_markers("client/test_scans.py")
-    assert "long" in tiers.file_markers("interop/test_snapshots.py")
-    assert "long" not in tiers.file_markers("interop/test_clients.py")
-    assert tiers.file_markers("test_tiers.py") == set()
-    assert all((TESTS / each).is_dir() for each in itertools.chain(tiers.COMPILED, *tiers.DIRECTORIES.values()))
+def test_the_compiled_directories_exist():
+    assert all((TESTS / each).is_dir() for each in tiers.COMPILED)
 
 
-def test_outside_the_unit_tests_only_the_listed_files_are_quick():
-    quick = {path for path in FILES if Stage.QUICK in tiers.stages_of(path, tiers.file_markers(path))}
-    assert {path for path in quick if not path.startswith(("unit/", "test_"))} == tiers.QUICK_FILES
+def test_tests_with_containers_or_whole_machines_run_alone():
+    for path in FILES:
+        if path.startswith(("docker/", "kubernetes/", "machines/")):
+            assert "alone" in tiers.file_markers(path) and "quick" not in tiers.possible_stages(path), path
 
 
 @pytest.mark.release
-def test_the_stages_together_collect_all_tests(tmp_path):
+@pytest.mark.nightly(but_first=1)
+@pytest.mark.parametrize("stages", [["release-alone"], tiers.STAGES], ids=["one", "all"])
+def test_the_stages_together_collect_all_tests(tmp_path, stages):
     """A stage does not import all files, and that must not change the markers or cases of the others."""
-    expected = defaultdict(set)
-    for name, markers in collect(tmp_path).items():
-        for stage in tiers.stages_of(name.partition("::")[0], markers):
+    expected, possible_stages = defaultdict(set), functools.cache(tiers.possible_stages)
+    for name, (tier, traits) in collect(tmp_path).items():
+        path = name.partition("::")[0]
+        for stage in tiers.stages_of(path, tier, traits):
+            assert stage in possible_stages(path), name
             expected[stage].add(name)
-    for stage in Stage:
+    for stage in stages:
         assert set(collect(tmp_path, f"--stage={stage}")) == expected[stage], stage
 
 

@@ -1,7 +1,4 @@
-"""A plugin of pytest that records where the time goes.
-
-It prints the slow files. With `--stage NAME`, it also writes the times of all files and tests to build/times.
-"""
+"""Plugins of pytest that record a run in build/times: where the time has gone, and which tests have passed."""
 
 import os
 from collections import Counter
@@ -70,3 +67,33 @@ class Times:
         if self._stage and rows:
             write_table(f"{self._stage}-files", files)
             write_table(f"{self._stage}-tests", (row for row in rows if "::" in row[2]))
+
+
+class PassedTests:
+    """Notes each passed test of a stage at once, so that even a killed run can resume."""
+
+    def __init__(self, stage: str, *, resumes: bool) -> None:
+        DIRECTORY.mkdir(parents=True, exist_ok=True)
+        self._path = self.path_of(stage)
+        self._failed: set[str] = set()
+        if not resumes:
+            self._path.unlink(missing_ok=True)
+
+    @staticmethod
+    def path_of(stage: str) -> Path:
+        return DIRECTORY / f"{stage}.outcomes"
+
+    @staticmethod
+    def of(stage: str) -> set[str]:
+        """Return the tests of a stage whose latest run has passed, or was skipped."""
+        path = PassedTests.path_of(stage)
+        lines = path.read_text().splitlines() if path.exists() else []
+        outcomes = {name: outcome for outcome, _, name in (line.partition(" ") for line in lines)}
+        return {name for name, outcome in outcomes.items() if outcome == "passed"}
+
+    def pytest_runtest_logreport(self, report) -> None:
+        if report.failed:
+            self._failed.add(report.nodeid)
+        if report.failed or report.when == "teardown":
+            with self._path.open("a") as file:
+                file.write(f"{'failed' if report.nodeid in self._failed else 'passed'} {report.nodeid}\n")

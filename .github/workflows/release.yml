@@ -85,7 +85,7 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install -y redis-server redis-tools faketime
       - run: pip install "$(echo dist/*.whl)[test]"
       - run: tests/installation/first-steps.sh
-      - run: pytest -q -m 'not long' --numprocesses auto --dist loadfile tests/unit tests/client tests/processes
+      - run: pytest -q --stage quick --numprocesses auto --dist loadfile tests/unit tests/client tests/processes
 
   # pyproject.toml says for which versions of Python, and how the wheels are tested. Those for Linux are tuned.
   compiled:

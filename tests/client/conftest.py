@@ -38,7 +38,7 @@ def pytest_itemcollected(item):
         item.add_marker(pytest.mark.release)
     # The blocking client is generated from the async one, so the quick tier runs each test on only one of the two.
     postponed = ("asyncio", "sync")[zlib.crc32(item.originalname.encode()) % 2]
-    if cases.get("shell") == postponed and not any(map(item.get_closest_marker, ("shells", "variants"))):
+    if cases.get("shell") == postponed and not any(map(item.get_closest_marker, ("shells", "release"))):
         item.add_marker(pytest.mark.long)
     run_in_shell(item)
 

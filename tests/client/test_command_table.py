@@ -6,6 +6,8 @@ from tests.support.processes import ServerProcess
 from trivet_client.core.command_table import CommandTable, KeySpec
 from trivet_client.core.known_commands import KNOWN_COMMANDS
 
+pytestmark = pytest.mark.long
+
 COMMANDS = [
     "GET k",
     "get k",

@@ -17,6 +17,8 @@ from tests.support.processes import HOST, call, free_port, wait_until
 from tests.support.servers import STARTERS, running_servers
 from trivet_client import Address, AuthenticationError, ClusterUnavailable, Options
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "s3cr3t/@:?#%+ ü"
 
 

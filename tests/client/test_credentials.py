@@ -9,7 +9,7 @@ import pytest
 from tests.support.client_checks import PATIENCE_S, blocked_clients, eventually
 from trivet_client import ClusterUnavailable, sync
 
-pytestmark = pytest.mark.usefixtures("users")
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("users")]
 
 
 @pytest.fixture
@@ -23,7 +23,6 @@ async def fetch():
     return "first", "s3cr3t"
 
 
-@pytest.mark.long
 async def test_a_function_that_is_slower_than_the_time_to_connect(shell, server):
     calls = []
 

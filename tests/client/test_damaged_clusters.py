@@ -11,7 +11,7 @@ from trivet_client import ClusterUnavailable
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("reset", ["SOFT", "HARD"])
 @pytest.mark.parametrize("server", SERVERS)
 def test_the_node_of_the_url_joins_another_cluster(server, reset, tmp_path):

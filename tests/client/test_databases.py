@@ -8,6 +8,8 @@ from tests.support.clusters import form_cluster
 from tests.support.processes import ServerProcess, start_trivet_node
 from trivet_client import DatabaseRefused
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def cluster_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:

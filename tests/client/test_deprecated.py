@@ -7,6 +7,8 @@ import pytest
 import trivet_client
 from trivet_client import sync
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("package", [trivet_client, sync])
 def test_old_names(package):

@@ -12,6 +12,8 @@ from trivet_client import ServerError
 from trivet_client import django as backends
 from trivet_client.django import Cache, ClusterCache
 
+pytestmark = pytest.mark.long
+
 VALUES = {"text": "grün", "digits": "12", "number": -12, "truth": True, "none": None, "list": [1.5, b"\xff"]}
 
 

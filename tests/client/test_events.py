@@ -11,6 +11,8 @@ from tests.support.scripted_server import UNKNOWN, scripted
 from trivet_client import CallEnded, ConnectionFailed, Retry, TopologyChanged, WrongTypeError
 from trivet_client.telemetry import Spans
 
+pytestmark = pytest.mark.long
+
 
 async def test_a_retry_is_reported_without_secrets(shell, caplog):
     caplog.set_level(logging.DEBUG, "trivet_client")

@@ -1,6 +1,10 @@
 """The end of a process while the client's threads are working."""
 
+import pytest
+
 from tests.support.processes import run_program
+
+pytestmark = pytest.mark.long
 
 # The context stands for OpenSSL, in which a handshake at the exit only rarely crashes the process.
 EXIT_DURING_A_HANDSHAKE = """

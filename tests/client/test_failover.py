@@ -168,14 +168,14 @@ class Failover:
                 await transaction.get("{a}watched")
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("kind", "number"),
     [
         ("trivet", signal.SIGSTOP),
-        pytest.param("trivet", signal.SIGKILL, marks=pytest.mark.long),
-        pytest.param("redis", signal.SIGKILL, marks=pytest.mark.long),
-        pytest.param("redis", signal.SIGSTOP, marks=pytest.mark.long),
+        ("trivet", signal.SIGKILL),
+        ("redis", signal.SIGKILL),
+        ("redis", signal.SIGSTOP),
     ],
 )
 def test_a_primary_dies_or_freezes(kind, number):
@@ -195,7 +195,7 @@ def test_clusters_of_newer_servers(name):
 _ALL_AT_ONCE = "open_slot shake_hands empty_replica"
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("server", "states", "number"),
     [

@@ -3,7 +3,11 @@
 import subprocess
 import sys
 
+import pytest
+
 from cluster_client import generate
+
+pytestmark = pytest.mark.long
 
 ASYNC = '''"""Commands for `async with`: `await c.get(key)`."""
 

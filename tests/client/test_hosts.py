@@ -19,6 +19,8 @@ from tests.support.processes import HOST, free_port, run_program, start_redis_se
 from trivet_client.sync import Client
 from trivet_client.sync.recipes import WorkQueue
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 60
 GUNICORN = "gunicorn application:wsgi --preload --bind fd://{fd} --timeout 120"
 UVICORN = "uvicorn application:asgi --fd {fd} --lifespan off --loop"
@@ -71,8 +73,7 @@ def check_promises(server, request):
         assert (client.exists("lock:{held}"), client.xlen("queue:{jobs}"), client.get("runs")) == (0, 0, b"1")
 
 
-@pytest.mark.variants
-@pytest.mark.long
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("name", WEB_SERVERS)
 def test_web_servers(name, own_redis_server, tmp_path):
     def request(path):
@@ -87,7 +88,6 @@ def test_web_servers(name, own_redis_server, tmp_path):
     assert "Traceback" not in (tmp_path / "host.log").read_text()
 
 
-@pytest.mark.long
 def test_the_prefork_pool_of_celery(own_redis_server, tmp_path):
     def request(name):
         # The results of one Celery object cannot be awaited from several threads.
@@ -140,15 +140,13 @@ GREEN_THREADS = """
 """
 
 
-@pytest.mark.variants
-@pytest.mark.long
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("order", ["patch first", "import first"])
 @pytest.mark.parametrize("patch", PATCHES)
 def test_green_threads(own_redis_server, patch, order):
     assert run_program(GREEN_THREADS.format(patch=patch), *own_redis_server.address, order) == "[0, 1, 2, 3, 4]"
 
 
-@pytest.mark.long
 def test_a_green_thread_replaces_a_late_poller(own_redis_server):
     program = """
         import eventlet; eventlet.monkey_patch()
@@ -222,8 +220,7 @@ def test_retries_end_in_frozen_time(tmp_path):
     assert run_program(RETRY_IN_FROZEN_TIME, tmp_path / "missing.sock") == "unavailable"
 
 
-@pytest.mark.variants
-@pytest.mark.long
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("patch", PATCHES)
 def test_tls_with_a_context_from_before_the_patch(tmp_path, patch):
     program = f"""

@@ -16,7 +16,7 @@ from tests.support.processes import run_program, wait_until
 from trivet_client import Client, ConnectionLost, NearCache, ServerError, recipes, sync
 from trivet_client.sync import recipes as blocking_recipes
 
-pytestmark = pytest.mark.parametrize("shared_server", ["redis"], indirect=True)
+pytestmark = [pytest.mark.long, pytest.mark.parametrize("shared_server", ["redis"], indirect=True)]
 WORDS = (b"%d" % number for number in itertools.count())
 OPTIONS = {"near_cache": NearCache(prefixes=["near"]), "retry_timeout_s": PATIENCE_S}
 RUNNING_LOADS = """
@@ -88,11 +88,7 @@ class Blocking:
         wait_until(lambda: not self.client.exists("lock:{a}"), PATIENCE_S, f"the lock is free after {place}")
 
 
-SCENARIOS = [
-    name if name in ("call", "pipeline") else pytest.param(name, marks=pytest.mark.long)
-    for name in vars(Blocking)
-    if not name.startswith(("_", "check"))
-]
+SCENARIOS = [name for name in vars(Blocking) if not name.startswith(("_", "check"))]
 
 
 @contextmanager
@@ -126,9 +122,9 @@ def bystanders(client, server):
         listening.result()
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-@pytest.mark.parametrize("scenario", [*SCENARIOS, pytest.param("call beside others", marks=pytest.mark.long)])
+@pytest.mark.parametrize("scenario", [*SCENARIOS, "call beside others"])
 def test_a_handler_raises(server, scenario):
     program = Blocking(client := sync.Client(*server.address, **OPTIONS))
     with ExitStack() as stack:
@@ -154,7 +150,7 @@ def test_the_exception_of_a_handler_reaches_the_caller(server):
             assert interruption.place is None
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_handler_uses_the_client(server, scenario):
     def handle():
@@ -278,8 +274,7 @@ class Awaited:
         await cache.get_or_load(next(WORDS), lambda: self.client.incr("loads"))
 
 
-@pytest.mark.variants
-@pytest.mark.long
+@pytest.mark.release(but_first=1)
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("scenario", ["call", "two_callers", "transaction"])
 def test_a_handler_raises_in_a_callback_of_asyncio(server, scenario, background_errors):

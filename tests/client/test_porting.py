@@ -11,6 +11,8 @@ import redis
 from trivet_client import porting
 from trivet_client.sync import Client
 
+pytestmark = pytest.mark.long
+
 HERE = Path(__file__).parent
 _, *PARTS = re.split(r"^\[(\w+)\]$", (HERE / "idioms_of_redis_py.txt").read_text(), flags=re.MULTILINE)
 IDIOMS = {

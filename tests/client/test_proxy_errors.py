@@ -6,6 +6,8 @@ from tests.support.scripted_server import UNKNOWN, scripted
 from tests.support.tunnels import UNKNOWN as OUTCOME_UNKNOWN
 from trivet_client import ConnectionLost
 
+pytestmark = pytest.mark.long
+
 
 async def test_a_write_whose_outcome_the_proxy_does_not_know_may_have_run(shell):
     async def proxy(request):

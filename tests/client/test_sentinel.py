@@ -17,7 +17,9 @@ from tests.support.watching import DOWN_AFTER_MS, FAILOVER_DEADLINE_S, knows_all
 from trivet_client import ClusterUnavailable
 from trivet_wire.addresses import Address
 
-KINDS = ["trivet", pytest.param("redis", marks=pytest.mark.long)]
+pytestmark = pytest.mark.long
+
+KINDS = ["trivet", "redis"]
 
 
 @frozen

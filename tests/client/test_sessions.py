@@ -10,6 +10,8 @@ from trivet_client.core.batch import Batch
 from trivet_client.core.link import WINDOW
 from trivet_client.core.sessions import opening, receipts
 
+pytestmark = pytest.mark.long
+
 ID = b"0123456789abcdef0123456789abcdef"
 OPENED = b"$32\r\n%b\r\n" % ID
 OK, ONE = b"+OK\r\n", b":1\r\n"

@@ -3,9 +3,13 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.client_checks import eventually
 from trivet_client import tasks
 from trivet_client.sync import tasks as blocking_tasks
+
+pytestmark = pytest.mark.long
 
 FORK = """
 import os

@@ -6,6 +6,8 @@ import pytest
 
 from tests.crashes.kills import kill_alone, kill_primary
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 def test_acknowledged_writes_survive_kills(tmp_path: Path, policy: str) -> None:

@@ -6,6 +6,8 @@ from tests.differential.harness.conversations import converse
 from tests.differential.harness.replies import with_sorted_rules
 from tests.support.processes import ServerProcess
 
+pytestmark = pytest.mark.long
+
 # All requests of one line go through one connection. The user `u` is new in each line. These words stand for others.
 _WORDS = {"USER": "ACL SETUSER u on nopass", "LOGIN": "AUTH u x"}
 _CONVERSATIONS = """

@@ -7,6 +7,8 @@ import pytest
 from tests.differential.harness.peers import SocketPeer
 from tests.differential.harness.scenes import assert_same
 
+pytestmark = pytest.mark.long
+
 SCENES: Final = {
     "the client that waits longest is served first": """
         0~ BLPOP k 0

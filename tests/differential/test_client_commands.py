@@ -9,6 +9,8 @@ from tests.differential.harness.conversations import converse_with_each
 from tests.differential.harness.replies import Reply
 from tests.support.processes import ServerProcess
 
+pytestmark = pytest.mark.long
+
 # Sizes, times, IDs, ports and descriptors differ between servers.
 _COMPARED_FIELDS: Final = (
     *("addr", "name", "flags", "db", "sub", "psub", "ssub", "multi", "events", "cmd", "user", "redir", "resp"),

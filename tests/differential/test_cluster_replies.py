@@ -10,6 +10,8 @@ from tests.support.processes import ServerProcess, read_replies, wait_until
 from tests.support.servers import trivet_and_redis
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 _REQUESTS = ("MYID", "INFO", "NODES", "SLOTS", "SHARDS", "LINKS", "COUNT-FAILURE-REPORTS {id}", "REPLICAS {id}")
 
 

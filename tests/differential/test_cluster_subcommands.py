@@ -3,8 +3,12 @@
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.support.processes import ServerProcess
 from tests.support.servers import trivet_and_redis
+
+pytestmark = pytest.mark.long
 
 _REQUESTS: Final = """
 ADDSLOTS

@@ -15,6 +15,8 @@ from tests.support.servers import trivet_and_redis
 from tests.support.value_samples import MAKERS, requests_for, send_requests
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 _OPTIONS: Final = ("--enable-debug-command", "yes", "--enable-protected-configs", "yes")
 _SCRIPT: Final = "\"return redis.call('DEBUG', 'PROTOCOL', 'string')\""
 _PROTOCOL_TYPES: Final = (

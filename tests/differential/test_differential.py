@@ -21,6 +21,8 @@ from tests.differential.harness.sequences import check, generated
 from tests.support.amount import COMPARED_COMMANDS, scaled
 from tests.support.processes import start_trivet_node
 
+pytestmark = pytest.mark.long
+
 # So many sequences have more than 100,000 commands.
 FULL_SEQUENCES: Final = 280
 SEQUENCES: Final = scaled(FULL_SEQUENCES)
@@ -54,7 +56,7 @@ def compare(ours: Peer, real: Peer, seed: int, expired: bool = True) -> int:
     return length
 
 
-@pytest.mark.sample(2)
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("seed", range(SEQUENCES))
 def test_engine_answers_as_redis_does(
     engine: EnginePeer, real: SocketPeer, compared: list[int], seed: int, record_property: RecordProperty

@@ -1,6 +1,10 @@
 """Commands that only look at a key leave its idle time as it is."""
 
+import pytest
+
 from tests.support.processes import ServerProcess
+
+pytestmark = pytest.mark.long
 
 _LOOKS = ("TTL k", "PTTL k", "EXISTS k", "TYPE k", "EXPIRETIME k", "OBJECT ENCODING k", "OBJECT REFCOUNT k")
 

@@ -9,6 +9,8 @@ import pytest
 from tests.differential.harness.conversations import TIMEOUT_S, converse
 from tests.support.processes import ServerProcess
 
+pytestmark = pytest.mark.long
+
 Pair = tuple[ServerProcess, ServerProcess]
 Sections = dict[str, list[str]]
 

@@ -12,6 +12,8 @@ from tests.support.processes import ServerProcess
 from trivet_node.commands.table import COMMANDS
 from trivet_wire.version import REDIS_VERSION
 
+pytestmark = pytest.mark.long
+
 Pair = tuple[ServerProcess, ServerProcess]
 
 _CONTAINERS: Final = [command.name for command in COMMANDS if b"help" in command.subcommands] + ["debug"]

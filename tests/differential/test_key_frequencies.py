@@ -4,7 +4,11 @@ With `lfu-log-factor 0`, every access increments the number that OBJECT FREQ sho
 objects of strings with one character, so the names of the keys are longer.
 """
 
+import pytest
+
 from tests.support.processes import ServerProcess
+
+pytestmark = pytest.mark.long
 
 _KEYS = ("kk", "ll", "ss", "zz", "hh", "xx", "new")
 _DATA = ("SET kk v", "RPUSH ll 1 2 3", "SADD ss a b", "ZADD zz 1 a 2 b", "HSET hh f v g w", "XADD xx 1-1 f v")

@@ -10,6 +10,8 @@ from tests.differential.harness.conversations import converse_with_each
 from tests.support.processes import ServerProcess, wait_until
 from tests.support.servers import caught_up, info, replicate, trivet_and_redis
 
+pytestmark = pytest.mark.long
+
 Pair = tuple[ServerProcess, ServerProcess]
 _SCRIPTS: Final = (
     "return 1",

@@ -8,6 +8,8 @@ import pytest
 from tests.differential.harness.conversations import converse_in_steps, converse_with_each
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server, start_trivet_node
 
+pytestmark = pytest.mark.long
+
 DIALOGUES: Final = {
     "commands": [
         "m: MONITOR",

@@ -17,6 +17,8 @@ from tests.support.processes import start_server
 from tests.support.servers import trivet_and_redis
 from tests.support.tools import newer_server
 
+pytestmark = pytest.mark.long
+
 SEQUENCES: Final = scaled(12)
 REPLICATED_SEQUENCES: Final = scaled(4)
 _OPTIONS: Final = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")

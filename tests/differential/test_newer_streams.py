@@ -15,6 +15,8 @@ from tests.support.amount import scaled
 from tests.support.processes import start_server, start_trivet_node, wait_until
 from tests.support.tools import newer_server
 
+pytestmark = pytest.mark.long
+
 _TIMEOUT_S: Final = 30.0
 _STREAMS: Final = next(family for family in NEWER_FAMILIES if family.name == "streams")
 _LAST: Final = "XREAD BLOCK 0 STREAMS s +"

@@ -1,9 +1,13 @@
 """Odd values that older servers have saved are loaded as by Redis."""
 
+import pytest
+
 from tests.support.old_packs import ziplist, zipmap
 from tests.support.processes import ServerProcess
 from trivet_node.persistence.crc64 import crc64
 from trivet_node.values import listpack
+
+pytestmark = pytest.mark.long
 
 # A stream with one entry, and the length 2.
 _WRONG_LENGTH = bytes.fromhex(

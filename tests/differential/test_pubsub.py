@@ -8,6 +8,8 @@ import pytest
 from tests.differential.harness.peers import SocketPeer
 from tests.differential.harness.scenes import assert_same
 
+pytestmark = pytest.mark.long
+
 SCENES = {
     "a message arrives once for each matching subscription": """
         0 SUBSCRIBE a b a

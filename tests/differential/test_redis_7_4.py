@@ -15,6 +15,8 @@ from tests.support.processes import start_server, start_trivet_node, wait_until
 from tests.support.tools import REPORTED_REDIS, conda_program
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 _STREAM = [
     "FLUSHALL",
     "XADD s 1 f v",

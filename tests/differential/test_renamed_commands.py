@@ -3,9 +3,13 @@
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
+
 from tests.support.processes import ServerProcess, start_trivet_node, wait_until
 from tests.support.servers import replicate, running_servers, trivet_and_redis
 from trivet_wire.config_text import words_of
+
+pytestmark = pytest.mark.long
 
 _OPTIONS: Final = (
     *("--rename-command", "FLUSHALL", ""),

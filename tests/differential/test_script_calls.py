@@ -11,6 +11,8 @@ import pytest
 from tests.differential.harness.peers import EnginePeer, SocketPeer, connected_peers
 from tests.support.processes import start_redis_server
 
+pytestmark = pytest.mark.long
+
 # `gcinfo`, `collectgarbage`, `os.clock` and `math.random` without arguments depend on the process. redis-server 7.0
 # crashes when a script raises a table without text through `error`.
 FUNCTIONS: Final[dict[str, str]] = {

@@ -19,6 +19,8 @@ from tests.support.lua_inputs import (
 )
 from tests.support.processes import start_redis_server
 
+pytestmark = pytest.mark.long
+
 CASES: Final = 250
 # Describes any Lua value completely. Tables are sorted by their keys.
 DESCRIBE: Final = """

@@ -7,6 +7,8 @@ import pytest
 from tests.differential.harness.peers import SocketPeer
 from tests.differential.harness.scenes import assert_same
 
+pytestmark = pytest.mark.long
+
 SCENES: Final[dict[str, str]] = {
     "one effect": """
         0 EVAL "return redis.call('set', KEYS[1], ARGV[1])" 1 a 1

@@ -9,6 +9,8 @@ from tests.differential.harness.peers import EnginePeer, Peer, SocketPeer, conne
 from tests.differential.harness.replies import without_sentences
 from tests.support.processes import ServerProcess, start_redis_server
 
+pytestmark = pytest.mark.long
+
 Words = tuple[bytes | str | int, ...]
 
 

@@ -8,6 +8,8 @@ from tests.differential.harness.conversations import converse
 from tests.differential.harness.replies import with_sorted_rules
 from tests.support.processes import HOST, ServerProcess, require_redis_server, start_redis_sentinel, start_sentinel
 
+pytestmark = pytest.mark.long
+
 Pair = tuple[ServerProcess, ServerProcess]
 # While the tests run, neither sentinel finds the primary down.
 _MONITORING = (f"sentinel monitor m {HOST} 1 2", "sentinel down-after-milliseconds m 3600000")

@@ -10,6 +10,8 @@ from tests.support.processes import HOST, start_redis_sentinel, start_sentinel
 from tests.support.tools import REPORTED_REDIS, conda_program
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 _LINES = (f"sentinel monitor m {HOST} 1 2", "sentinel resolve-hostnames no")
 # The arguments of SENTINEL CONFIG, in this order.
 _CONFIG = """

@@ -8,6 +8,8 @@ from tests.differential.harness.conversations import converse_in_steps
 from tests.support.processes import ServerProcess, wait_until
 from tests.support.servers import trivet_and_redis
 
+pytestmark = pytest.mark.long
+
 # The slot of `a` is 15495, of `b` 3300, of `{.}` 1452.
 DIALOGUES = {
     "messages": [

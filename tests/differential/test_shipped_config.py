@@ -13,6 +13,8 @@ from tests.support.servers import OWN_SETTINGS
 from tests.support.tools import UNPACKED, which
 from trivet_node.config.settings import SETTINGS
 
+pytestmark = pytest.mark.long
+
 _SHIPPED: Final = Path("/etc/redis/redis.conf")
 # A line that may contain an option, active or not: its first word has a dash.
 _OPTION: Final = re.compile(r"^#? ?([a-z]+(?:-[a-z]+)+)(?: \S.*)?$", re.MULTILINE)

@@ -4,8 +4,12 @@ import socket
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.support.processes import HOST, ServerProcess, read_reply
 from trivet_wire.connection import encode_request
+
+pytestmark = pytest.mark.long
 
 _LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
 

@@ -12,6 +12,8 @@ from tests.support.documented_arguments import is_in_redis_7_0
 from tests.support.processes import ServerProcess
 from trivet_node.commands.table import COMMANDS
 
+pytestmark = pytest.mark.long
+
 Pair = tuple[ServerProcess, ServerProcess]
 
 _ARGUMENTS: Final = (

@@ -11,6 +11,8 @@ from tests.differential.harness.conversations import TIMEOUT_S, converse
 from tests.differential.harness.replies import Reply
 from tests.support.processes import ServerProcess, encode_request, read_replies, read_reply
 
+pytestmark = pytest.mark.long
+
 Pair = tuple[ServerProcess, ServerProcess]
 
 _LOG_ALL: Final = "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 128 latency-monitor-threshold 0"

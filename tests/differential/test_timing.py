@@ -7,6 +7,8 @@ import pytest
 from tests.support.processes import HOST, read_replies, wait_until
 from tests.support.servers import caught_up, info, replicate, running_servers
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(params=["trivet", "redis"])
 def server(request, tmp_path):

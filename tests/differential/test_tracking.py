@@ -7,6 +7,8 @@ import pytest
 from tests.differential.harness.conversations import converse_with_each
 from tests.support.processes import ServerProcess
 
+pytestmark = pytest.mark.long
+
 # `a` tracks keys and uses RESP3, `w` writes.
 _TRACKS: Final = ["a: HELLO 3", "a: CLIENT TRACKING on"]
 DIALOGUES: Final = {

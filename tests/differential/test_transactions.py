@@ -13,6 +13,8 @@ from tests.differential.harness.peers import SocketPeer
 from tests.differential.harness.scenes import assert_same
 from tests.support.processes import require_redis_server, start_redis_server, start_trivet_node
 
+pytestmark = pytest.mark.long
+
 SCENES = {
     "errors that abort a transaction": """
         0 MULTI

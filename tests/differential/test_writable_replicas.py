@@ -2,8 +2,12 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.processes import ServerProcess, start_trivet_node, wait_until
 from tests.support.servers import info, replicate, trivet_and_redis
+
+pytestmark = pytest.mark.long
 
 
 def test_own_keys_expire(tmp_path: Path) -> None:

@@ -31,7 +31,7 @@ from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.connection import encode_request
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.long, pytest.mark.alone]
 
 PROJECT = "trivet-test"
 OWN_IMAGE = "trivet-test:compose"

@@ -10,7 +10,7 @@ from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.tools import NEWER_COMPOSE, ROOT, conda_program
 from trivet_deploy.servers.backends.compose import compose_command
 
-pytestmark = [pytest.mark.release, pytest.mark.docker]
+pytestmark = [pytest.mark.release, pytest.mark.alone]
 
 
 @pytest.mark.parametrize("is_newer", [False, True], ids=["installed", "newer"])

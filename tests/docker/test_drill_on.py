@@ -22,7 +22,7 @@ from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
-pytestmark = pytest.mark.docker
+pytestmark = [pytest.mark.long, pytest.mark.alone]
 
 PATIENCE_S = 120
 NODE = ("node", "--bind", "0.0.0.0", "--protected-mode", "no")

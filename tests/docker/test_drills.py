@@ -15,7 +15,7 @@ from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.servers.backends.docker import DockerBackend
 
-pytestmark = [pytest.mark.release, pytest.mark.docker]
+pytestmark = [pytest.mark.release, pytest.mark.alone]
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -11,7 +11,7 @@ from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import examples
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.release, pytest.mark.docker]
+pytestmark = [pytest.mark.release, pytest.mark.alone]
 
 START, FORM = examples("docs/containers.md", "sh", "Start the nodes")
 STOP, START_AGAIN, TAKE_OVER = examples("docs/containers.md", "sh", "Stop a host, and bring it back")

@@ -19,7 +19,7 @@ from tests.support.manual import ROOT, examples
 from tests.support.processes import wait_until
 from tests.support.promtool import find_promtool
 
-pytestmark = [pytest.mark.release, pytest.mark.docker, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(1800)]
 
 CHECK, BACK_UP, RESTORE = examples("docs/production.md", "sh", "Check the system", "Back up", "Restore a backup")
 GATHER, LIST_HISTORY, UNDO = examples("docs/production.md", "sh", "Undo a mistake")

@@ -19,7 +19,7 @@ from tests.support.tools import OTHER_PYTHON, ROOT, conda_program
 from trivet_deploy.internal.bench.servers import node_command, running
 
 # The limit only ends a test that hangs. Some of these build Trivet three times, while other workers load the machine.
-pytestmark = [pytest.mark.needs("git"), pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.needs("git"), pytest.mark.timeout(1800)]
 
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 PROJECT = SETTINGS["project"]

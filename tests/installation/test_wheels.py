@@ -11,6 +11,8 @@ import pytest
 
 from tests.support.tools import ROOT
 
+pytestmark = pytest.mark.long
+
 SOURCE = "node/trivet_node/module.py"
 WITHOUT_CODE = """
 [build-system]
@@ -89,7 +91,6 @@ def test_only_tuned_wheels_serve_a_tuned_build(built):
     assert is_current(built)
 
 
-@pytest.mark.long
 def test_a_library_is_not_done_while_it_is_linked(built):
     for name, text in (("python", LINKING_PYTHON), ("deploy/has-compiler.sh", "#!/bin/sh\n")):
         (built / name).write_text(text)

@@ -15,6 +15,8 @@ import yaml
 
 from tests.support.tools import ROOT, WORKFLOW_CHECKERS, conda_program
 
+pytestmark = pytest.mark.long
+
 WORKFLOWS = sorted(ROOT.glob(".github/workflows/*.yml"))
 JOBS = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
 VERSION = version("trivet")

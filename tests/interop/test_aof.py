@@ -23,6 +23,8 @@ from tests.support.processes import (
 from tests.support.servers import caught_up, replicate
 from tests.support.value_samples import requests_for, send_requests, without_negative_zero
 
+pytestmark = pytest.mark.long
+
 OPTIONS = ("--appendonly", "yes", "--enable-debug-command", "yes")
 INCREMENT = "appendonlydir/appendonly.aof.1.incr.aof"
 

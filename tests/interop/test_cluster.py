@@ -34,6 +34,8 @@ from tests.support.processes import (
 )
 from tests.support.servers import caught_up
 
+pytestmark = pytest.mark.long
+
 
 def create(servers: list[ServerProcess], replicas: int) -> None:
     """Form a cluster with redis-cli, and wait until all nodes are up and in sync.

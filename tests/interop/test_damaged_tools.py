@@ -11,6 +11,8 @@ from tests.support.damage import FATAL, KEY, SERVERS, SURVIVED, damageable
 from tests.support.processes import HOST, TRIVET, start_redis_sentinel, start_redis_server, wait_until
 from trivet_client.sync import ClusterClient
 
+pytestmark = pytest.mark.long
+
 DATA = dict.fromkeys([KEY, KEY + b"2", b"a", b"c"], b"value")
 PATIENCE_S = 30
 # What `trivet watch` says about each state that it should report.
@@ -100,7 +102,7 @@ def check_changes_of_nodes(site):
     site.members[site.members.index(site.entry)] = at(successor.port)
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(("server", "state"), [(server, state) for server in SERVERS for state in SURVIVED])
 def test_a_cluster_that_still_serves(site, state):
     hot = json.loads(works("hotkeys", site.entry, "--json"))["keys"]

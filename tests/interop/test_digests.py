@@ -14,6 +14,8 @@ from tests.support.processes import HOST, ServerProcess, wait_until
 from tests.support.servers import WITHOUT_PINGS, caught_up, info, replicate, running_servers
 from tests.support.value_samples import Request, random_changes, requests_for, send_requests, without_negative_zero
 
+pytestmark = pytest.mark.long
+
 PAIRS = [("trivet", "redis"), ("redis", "trivet"), ("trivet", "trivet")]
 _SCRIPT = (
     b"for i = 1, 3 do redis.call('rpush', KEYS[1], i) redis.call('pexpire', KEYS[1], 50 * i) end "
@@ -95,7 +97,7 @@ def test_digests_are_equal(tmp_path: Path, primary_kind: str, replica_kind: str)
         assert info(replica, "stats")["sync_full"] == "0"
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_a_link_that_was_broken_for_longer_than_the_timeout(
     tmp_path: Path, primary_kind: str, replica_kind: str

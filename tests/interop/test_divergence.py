@@ -7,12 +7,14 @@ from tests.support.newer_data import start_newer_server
 from tests.support.processes import start_trivet_node, wait_until
 from tests.support.servers import info, replicate
 
+pytestmark = pytest.mark.long
+
 
 def has_diverged(replica):
     return "master_link_error" in info(replica)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("in_transaction", [False, True])
 @pytest.mark.parametrize(
     "write", ["ARSET private 0 a", "VADD private VALUES 1 1 a", "XADD private IDMP producer 1 * a b"]

@@ -16,6 +16,8 @@ from tests.support.manual import examples
 from tests.support.tools import install_apart
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 
+pytestmark = pytest.mark.long
+
 PROGRAMS = Path(__file__).with_name("document_libraries")
 AGENTS = ("langgraph==1.3.6", "langgraph-checkpoint-redis==0.5.2", "redis-om==1.2.0", "redisvl==0.30.0")
 LANGCHAIN = ("langchain-redis==0.2.6",)

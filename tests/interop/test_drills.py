@@ -9,6 +9,8 @@ import pytest
 
 from trivet_deploy.drills.scenarios import SCENARIOS
 
+pytestmark = pytest.mark.long
+
 REPORTS = Path(__file__).resolve().parents[2] / "build/drills"
 # All together take minutes, so the others have the marker `release`.
 LONG = ("kill-primary", "partition-primary")

@@ -9,6 +9,8 @@ import pytest
 from tests.support.processes import start_server, wait_until
 from tests.support.servers import info, replicate, running_servers
 
+pytestmark = pytest.mark.long
+
 # It prints by how many MB the address space grows while free memory is released.
 _RELEASE = """
 import resource

@@ -14,6 +14,8 @@ from tests.support.processes import (
 )
 from tests.support.servers import info, replicate, running_servers
 
+pytestmark = pytest.mark.long
+
 _WAIT_S: Final = 15.0
 _KINDS: Final = [("trivet", "trivet"), ("trivet", "redis"), ("redis", "trivet")]
 

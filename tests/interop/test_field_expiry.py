@@ -2,9 +2,12 @@
 
 from pathlib import Path
 
+import pytest
 import redis
 
 from tests.support.processes import HOST, start_trivet_node, wait_until
+
+pytestmark = pytest.mark.long
 
 
 def test_fields_expire_on_a_primary_and_its_replica(tmp_path: Path) -> None:

@@ -23,6 +23,8 @@ from tests.support.servers import running_servers
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 _TIMEOUT_S = 20.0
 _MB = 2**20
 

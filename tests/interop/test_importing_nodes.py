@@ -10,6 +10,8 @@ from trivet_deploy.admin.cluster.view import Cluster
 from trivet_wire.addresses import Address
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 FAILOVER_TIMEOUT_S = 20.0
 
 

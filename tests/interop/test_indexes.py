@@ -8,6 +8,8 @@ from tests.support.processes import HOST, start_redis_server, start_trivet_node,
 from tests.support.servers import caught_up, replicate
 from trivet_deploy.cli.group import trivet
 
+pytestmark = pytest.mark.long
+
 FILL = "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 'tag', 'red', 'v', 'abcd') end"
 VECTOR = "v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 

@@ -6,6 +6,8 @@ from tests.support.processes import start_server, start_trivet_node, wait_until
 from tests.support.servers import caught_up, replicate
 from tests.support.tools import newer_server
 
+pytestmark = pytest.mark.long
+
 LATEST_MS = 2**46 - 1
 
 

@@ -11,6 +11,8 @@ from tests.support.processes import HOST, ServerProcess, start_sentinel, start_s
 from trivet_wire.host.streams import accept_streams
 from trivet_wire.process.host import SystemHost
 
+pytestmark = pytest.mark.long
+
 # Runs the module that its first argument names. A call fails while the directory has a file with the function's name.
 _WITH_FAULTS = """
 import os, runpy, sys, trio

@@ -4,10 +4,14 @@ import socket
 import threading
 from pathlib import Path
 
+import pytest
+
 from tests.support.cluster_processes import PATIENT, is_in_sync, nodes
 from tests.support.clusters import form_cluster
 from tests.support.processes import ServerProcess, read_reply, wait_until
 from trivet_wire.connection import ErrorReply, encode_request
+
+pytestmark = pytest.mark.long
 
 _WRITERS = 4
 

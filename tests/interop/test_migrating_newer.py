@@ -17,7 +17,7 @@ from tests.support.servers import replicate
 from tests.support.tools import NEWER_SERVERS, newer_server
 from trivet_wire.reply_parsing import info_fields
 
-pytestmark = [pytest.mark.variants, pytest.mark.parametrize("name", NEWER_SERVERS)]
+pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1), pytest.mark.parametrize("name", NEWER_SERVERS)]
 
 
 class Load:
@@ -112,7 +112,6 @@ def test_there_and_back_without_sentinels(name, tmp_path):
         assert [int(field(each, "sync_full")) for each in (old, new)] == [1, 0]
 
 
-@pytest.mark.long
 def test_with_sentinels_of_trivet(name, tmp_path):
     with copied_under_load(name, tmp_path) as (old, new, load):
         watch = (f"sentinel monitor m {HOST} {port_of(old)} 1", f"sentinel auth-pass m {PASSWORD}")
@@ -124,7 +123,6 @@ def test_with_sentinels_of_trivet(name, tmp_path):
         assert_equal_data(load, new, old)
 
 
-@pytest.mark.long
 def test_with_their_own_sentinels(name, tmp_path):
     with copied_under_load(name, tmp_path) as (old, new, load):
         file = tmp_path / "sentinel.conf"
@@ -155,7 +153,6 @@ def test_only_redis_reads_snapshots_with_expiring_fields(name, tmp_path):
             assert old.call("HPEXPIRETIME", "h", "FIELDS", 1, "a") == [2**42]
 
 
-@pytest.mark.long
 def test_a_shard_of_a_cluster_is_imported(name, tmp_path):
     options = ("--cluster-enabled", "yes", "--requirepass", PASSWORD)
     with (

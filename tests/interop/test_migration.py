@@ -11,6 +11,8 @@ from tests.support.processes import HOST, ServerProcess, require_redis_server, s
 from tests.support.value_samples import contents, requests_for, send_requests
 from trivet_wire.connection import ErrorReply
 
+pytestmark = pytest.mark.long
+
 KEYS = [b"value:%d" % number for number in range(200)]
 DATABASES = range(2)
 

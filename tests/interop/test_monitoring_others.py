@@ -20,6 +20,8 @@ from trivet_deploy.servers.backends.trivet import TrivetBackend
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 KEY = "key:1"
 # No failover heals the damage while a test looks at it.
 STEADY_MS = 120_000

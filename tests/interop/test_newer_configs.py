@@ -11,6 +11,8 @@ from tests.support.processes import HOST, ForkedServer, start_sentinel, start_se
 from tests.support.servers import trivet_and_redis
 from tests.support.tools import NEWER_SERVERS, ROOT, newer_server
 
+pytestmark = pytest.mark.long
+
 IN_FOREGROUND = ("--daemonize", "no", "--pidfile", "", "--logfile", "")
 
 

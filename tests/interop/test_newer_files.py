@@ -12,6 +12,8 @@ from tests.support.servers import info
 from tests.support.tools import NEWER_SERVERS
 from trivet_deploy.cli.group import trivet as group
 
+pytestmark = pytest.mark.long
+
 
 def trivet(*arguments, status=0):
     result = CliRunner().invoke(group, list(map(str, arguments)), catch_exceptions=False)

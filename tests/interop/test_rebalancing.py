@@ -14,7 +14,7 @@ from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, ServerProcess, require_redis_server, start_redis_server, wait_until
 from tests.support.writer import KEYS, Writer
 
-pytestmark = pytest.mark.variants
+pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
 
 CLUSTER = [sys.executable, "-m", "trivet_deploy.cli", "cluster"]
 # Shorter than PATIENT, because a redis-server that has joined waits this long before it serves.

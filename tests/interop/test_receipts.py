@@ -9,6 +9,8 @@ from tests.support.processes import read_replies, start_redis_server, start_triv
 from tests.support.receipts import load_in_session, write_in_session
 from tests.support.servers import caught_up, info, replicate
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("store", ["snapshot", "commands", "rewritten", "rewritten as commands"])
 def test_files_keep_receipts_and_redis_loads_them(tmp_path, store):

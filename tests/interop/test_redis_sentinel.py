@@ -23,7 +23,7 @@ from tests.support.processes import (
 from tests.support.watching import DOWN_AFTER_MS, FAILOVER_DEADLINE_S, knows_all, start_watching
 from trivet_deploy.admin.queries.sentinel_view import pairs
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.long, pytest.mark.interpreted]
 
 GROUP = "m"
 StartNode = Callable[..., ServerProcess]
@@ -163,7 +163,7 @@ def test_a_busy_primary_is_not_down(tmp_path: Path) -> None:
             assert "+sdown master" not in sentinel.log()
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("kinds", ["trr", "ttr"])
 def test_one_quorum_with_redis_sentinel(tmp_path: Path, kinds: str) -> None:
     with replicated(tmp_path) as servers, watched(tmp_path, servers[0], kinds) as sentinels:

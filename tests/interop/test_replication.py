@@ -24,6 +24,8 @@ from tests.support.tcp_proxy import Break, TcpProxy, unchanged
 from tests.support.value_samples import contents, random_changes, requests_for, send_requests, without_negative_zero
 from trivet_wire.connection import ErrorReply, encode_request
 
+pytestmark = pytest.mark.long
+
 DATABASES = range(4)
 PAIRS = [("trivet", "trivet"), ("trivet", "redis"), ("redis", "trivet")]
 
@@ -212,7 +214,7 @@ def test_a_link_that_breaks_in_the_middle_of_a_snapshot(tmp_path: Path, primary_
         assert stored(replica) == expected
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_under_load_nothing_is_missed(tmp_path: Path, primary_kind: str, replica_kind: str) -> None:
     with running_servers(tmp_path, primary_kind, replica_kind) as (primary, replica):

@@ -11,6 +11,8 @@ from tests.support.processes import HOST, ServerProcess, require_redis_server, s
 from tests.support.writer import KEYS, Writer
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def formed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[ServerProcess]]:

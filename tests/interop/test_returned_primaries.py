@@ -17,6 +17,8 @@ from tests.support.processes import (
 from trivet_deploy import LocalCluster
 from trivet_wire.connection import ErrorReply, encode_request
 
+pytestmark = pytest.mark.long
+
 KEY = b"{a}"
 WRITERS = 10
 

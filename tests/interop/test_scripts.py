@@ -12,6 +12,8 @@ from tests.support.processes import ServerProcess, free_port, read_replies, read
 from tests.support.servers import STARTERS, caught_up, replicate, running_servers
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 LIBRARY: Final = (
     "#!lua name=lib\n"
     "redis.register_function('add', function(keys, args) return redis.call('incrby', keys[1], args[1]) end)\n"

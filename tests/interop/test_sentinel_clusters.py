@@ -17,7 +17,7 @@ from tests.support.processes import (
     wait_until,
 )
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.long, pytest.mark.interpreted]
 
 DOWN_AFTER_MS = 1000
 

@@ -15,6 +15,8 @@ from tests.support.processes import HOST, ServerProcess, call, read_reply, wait_
 from trivet_wire.connection import ErrorReply, encode_request
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 LAST_MOVED_SLOT = 2000
 KEYS = [key for key in (b"key:%d" % number for number in range(6000)) if key_slot(key) <= LAST_MOVED_SLOT]
 WRITERS = 4

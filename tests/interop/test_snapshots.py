@@ -30,6 +30,8 @@ from tests.support.programs import require
 from tests.support.value_samples import contents, requests_for, send_requests
 from trivet_wire.connection import ErrorReply, encode_request
 
+pytestmark = pytest.mark.long
+
 FAR_AWAY_MS = 4_000_000_000_000
 DATABASES = range(10)
 VALUES = 600
@@ -83,7 +85,7 @@ def start_on(file: Path, directory: Path, start: Any) -> ServerProcess:
     return server
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("command", [["SAVE"], ["BGSAVE"], ["SHUTDOWN", "SAVE"]])
 def test_redis_loads_our_snapshots(tmp_path: Path, command: list[str]) -> None:
     require_redis_server()
@@ -110,7 +112,7 @@ def test_redis_loads_our_snapshots(tmp_path: Path, command: list[str]) -> None:
     assert len(expected) == VALUES + 8
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("compression", ["yes", "no"])
 def test_we_load_snapshots_of_redis(tmp_path: Path, compression: str) -> None:
     require_redis_server()

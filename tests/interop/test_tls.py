@@ -24,6 +24,8 @@ from tests.support.servers import STARTERS, caught_up, info, replicate
 from tests.support.watching import FAILOVER_DEADLINE_S, knows_all, start_watching
 from trivet_client import ClusterClient, ClusterUnavailable
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:

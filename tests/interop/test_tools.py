@@ -23,6 +23,8 @@ from tests.support.tools import NEWER_SERVERS, newer_server
 from trivet_client.sync import ClusterClient
 from trivet_deploy.cli.group import trivet as group
 
+pytestmark = pytest.mark.long
+
 OPTIONS = ("--appendonly", "yes", "--repl-diskless-sync-delay", "0", "--maxmemory-policy", "allkeys-lfu")
 DATA = {f"key:{number}": b"%d" % number for number in range(50)}
 
@@ -63,7 +65,7 @@ def start(program, tmp_path):
         yield lambda *options: stack.enter_context(start_server([program], tmp_path, *OPTIONS, *options))
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 def test_a_primary_with_a_replica_and_a_sentinel(program, start, tmp_path):
     primary, replica, empty = start(), start(), start()
     replicate(replica, primary.port)

@@ -21,6 +21,8 @@ from tests.support.processes import (
 from trivet_deploy.admin.cluster.formation import Layout, Member, form, wait_until_ready
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 # Here both addresses belong to this machine, unlike in a network of containers. The nodes only compare their text.
 OUTSIDE = "127.0.0.2"
 

@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.processes import HOST, start_trivet_node, wait_until
 
+pytestmark = pytest.mark.long
+
 _DATA = b"\xfe\x00" + b"\x17\x03odd" + b"\xff" + bytes(8)
 
 

@@ -11,6 +11,8 @@ from huey import RedisHuey
 
 from tests.support.processes import HOST, start_trivet_node, wait_until
 
+pytestmark = pytest.mark.long
+
 _MODEL = """
 import sys
 import redis

@@ -8,6 +8,8 @@ import pytest
 from tests.support.processes import call, read_replies, start_server, wait_until
 from tests.support.tools import newer_server
 
+pytestmark = pytest.mark.long
+
 OPTIONS = ("--appendonly", "yes", "--repl-diskless-sync-delay", "0")
 
 

@@ -18,6 +18,8 @@ from tests.support.tools import ROOT
 from trivet_deploy.admin.queries.cluster_nodes import NodeView, parse_nodes
 from trivet_wire.addresses import Address
 
+pytestmark = [pytest.mark.release, pytest.mark.alone]
+
 MANIFESTS = ROOT / "deploy/kubernetes"
 PASSWORD = "two 'words"
 NODES = "--selector=app.kubernetes.io/component=node"

@@ -17,6 +17,8 @@ from tests.support.manual import examples
 from tests.support.tools import ROOT
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = [pytest.mark.release, pytest.mark.alone]
+
 PASSWORD = "two 'words"
 TIMEOUT_S = 180
 INSTALL, CHECK = examples("docs/kubernetes.md", "sh", "Install")

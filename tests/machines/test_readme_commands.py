@@ -17,7 +17,12 @@ import pytest
 from tests.support import tools
 from tests.support.manual import examples
 
-pytestmark = [pytest.mark.needs("make", "git", "unshare", "setpriv", "ip", "micromamba"), pytest.mark.timeout(3600)]
+pytestmark = [
+    pytest.mark.release,
+    pytest.mark.alone,
+    pytest.mark.needs("make", "git", "unshare", "setpriv", "ip", "micromamba"),
+    pytest.mark.timeout(3600),
+]
 
 NOBODY = 65534
 AS_USER = ("setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups")

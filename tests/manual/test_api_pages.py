@@ -8,6 +8,8 @@ import pytest
 from docs.tools import docstrings
 from docs.tools.api_pages import DIRECTORY, api_pages
 
+pytestmark = pytest.mark.long
+
 
 def test_the_pages_are_current():
     assert {page: page.read_text() for page in DIRECTORY.iterdir()} == api_pages(), "make docs writes them again"

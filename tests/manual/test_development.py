@@ -7,6 +7,8 @@ import pytest
 from tests.support.manual import ROOT, Shell, examples
 from tests.support.processes import require_redis_server
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def in_clone(tmp_path):

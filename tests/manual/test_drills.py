@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.manual import ROOT, Shell, examples
 
+pytestmark = pytest.mark.long
+
 ACTIVATION, ASYNCHRONOUS, SYNCHRONOUS = examples("README.md", "sh", "Run a failover drill")[0].splitlines()
 
 

@@ -5,6 +5,8 @@ import pytest
 from tests.support.manual import Shell, examples
 from tests.support.processes import call, start_trivet_node
 
+pytestmark = pytest.mark.long
+
 
 def test_the_safest_setup_has_both_settings(tmp_path):
     (start,) = examples("docs/failures.md", "sh", "Failures and durability")

@@ -17,6 +17,8 @@ from tests.support.manual import ROOT, examples
 from tests.support.processes import HOST, call, wait_until
 from trivet_deploy import LocalCluster, LocalSentinels
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 120
 PAGE = (ROOT / "docs/frameworks.md").read_text()
 

@@ -15,6 +15,8 @@ from tests.support.manual import ROOT, Shell, examples
 from tests.support.processes import call, require_redis_server, wait_until
 from tests.support.pytest_project import PytestProject
 
+pytestmark = pytest.mark.long
+
 # `trivet status` fails if a server seems to be down, which a busy machine could cause with the usual timeout.
 PATIENT = "--down-after-ms 20000"
 

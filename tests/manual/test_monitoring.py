@@ -10,6 +10,8 @@ from tests.support.manual import ROOT, Shell, examples
 from tests.support.processes import wait_until
 from tests.support.promtool import find_promtool
 
+pytestmark = pytest.mark.long
+
 
 def test_top_and_check_of_a_new_cluster(tmp_path):
     commands, compare = examples("docs/monitoring.md", "sh")

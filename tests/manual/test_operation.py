@@ -6,6 +6,8 @@ from tests.support.manual import Shell, examples
 from tests.support.processes import HOST, call, require_redis_server, wait_until
 from trivet_client.sync import ClusterClient
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def shell(tmp_path):

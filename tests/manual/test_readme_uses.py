@@ -1,7 +1,11 @@
 """The README's Compose cluster and client. test_drills.py has its drills, and test_install.py the other examples."""
 
+import pytest
+
 from tests.support.manual import examples, with_ports
 from trivet_deploy import LocalCluster
+
+pytestmark = pytest.mark.long
 
 
 def test_the_compose_cluster_starts_as_in_the_guide():

@@ -8,6 +8,8 @@ pytest.importorskip("merman", reason="the site needs the extra `docs`")
 
 from docs.tools.site.__main__ import build
 
+pytestmark = pytest.mark.long
+
 GUIDE = """# Guide
 
 Back to the [start](../README.md#run-it), or to the [policy](../SECURITY.md).

@@ -10,6 +10,8 @@ from trivet_node.cluster import messages as bus
 from trivet_node.server.synchronous.machine.handshake import HandshakeMessage
 from trivet_wire.record.messages import Ballot, Member, Record, Report, Request, Vote
 
+pytestmark = pytest.mark.long
+
 PAGE = "".join(page.read_text() for page in [ROOT / "docs/specification.md", *ROOT.glob("docs/specification/*.md")])
 
 

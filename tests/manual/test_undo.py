@@ -2,11 +2,15 @@
 
 import shlex
 
+import pytest
+
 from tests.support.commands import run_trivet
 from tests.support.manual import Shell, examples
 from tests.support.processes import HOST, call, require_redis_server
 from tests.support.undo import covered_now, entry_names, with_last_entry
 from trivet_client.sync import ClusterClient
+
+pytestmark = pytest.mark.long
 
 
 def test_a_flush_and_a_wrong_write_are_undone(tmp_path):

@@ -19,6 +19,8 @@ from trivet_client.sync import ClusterClient
 from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.servers.launcher.certificates import make_certificates
 
+pytestmark = pytest.mark.long
+
 PAGE = (ROOT / "docs/security.md").read_text()
 
 

@@ -17,6 +17,8 @@ from trivet_deploy.admin.monitoring.monitor import open_monitor
 from trivet_deploy.servers.launcher.certificates import make_certificates
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:

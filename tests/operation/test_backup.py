@@ -42,6 +42,8 @@ from trivet_deploy.cli.group import trivet as group
 from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 DEBUG = ("--enable-debug-command", "yes")
 SETTINGS = {"enable-debug-command": "yes", "cluster-databases": 16}
 LIBRARY = "#!lua name=greetings\nredis.register_function('hello', function() return 'hello' end)"
@@ -204,7 +206,7 @@ def test_three_shards_to_five_and_to_one(
     assert dataset([node.port]) == saved[1]
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(("moment", "fault"), [("begin", move_slots), ("middle", kill_primary)])
 def test_a_change_during_a_backup(
     *, cluster: LocalCluster, saved: Saved, node: ServerProcess, inject: Inject, moment: str, fault: Any

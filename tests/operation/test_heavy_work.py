@@ -25,7 +25,7 @@ from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 
 SECONDS = float(os.environ.get("TRIVET_HEAVY_SECONDS", "600"))
-pytestmark = [pytest.mark.release, pytest.mark.heavy, pytest.mark.timeout(SECONDS + 900)]
+pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(SECONDS + 900)]
 
 MIB = 2**20
 MAXMEMORY = 48 * MIB

@@ -15,6 +15,8 @@ from trivet_wire.addresses import parse_address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def site(tmp_path):

@@ -16,6 +16,8 @@ from trivet_client.sync import ClusterClient
 from trivet_deploy.admin.queries.cluster_nodes import parse_nodes
 from trivet_wire.addresses import parse_address
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:

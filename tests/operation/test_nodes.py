@@ -10,6 +10,8 @@ from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.cli.cluster_nodes import remove_node
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
 SHARED = ("cluster-secret", "masterauth", "notify-keyspace-events")
 

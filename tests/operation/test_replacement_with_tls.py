@@ -3,8 +3,12 @@
 from contextlib import closing
 from pathlib import Path
 
+import pytest
+
 from tests.operation.site import Site
 from tests.support.processes import free_port
+
+pytestmark = pytest.mark.long
 
 
 def test_replace_node_finds_the_sentinels(tmp_path: Path) -> None:

@@ -11,6 +11,8 @@ from tests.operation.site import TIMEOUT_S, Site, used_site
 from tests.support.processes import wait_until
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:

@@ -14,6 +14,8 @@ from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function() return {1} end)"
 LATER_MS = 2**42
 only_trivet = pytest.mark.parametrize("running", [start_trivet_node], indirect=True)

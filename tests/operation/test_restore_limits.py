@@ -11,6 +11,8 @@ from trivet_deploy import LocalCluster
 from trivet_deploy.cli.group import trivet
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 # The body of a loop in Lua, and its number of turns.
 DATA = {
     "compressible": ("redis.call('SET', 'key:' .. i, string.rep('a', 2100))", 1000),
@@ -35,7 +37,7 @@ def used_bytes(server):
     return int(info_fields(server.call("INFO", "memory"))["used_memory"])
 
 
-@pytest.mark.sample(5)
+@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("data", DATA)
 @pytest.mark.parametrize(("start", "room"), [(start_trivet_node, 1.3), (start_redis_server, 1.6)])
 def test_the_estimate_is_near_the_real_need(tmp_path, start, room, data):

@@ -21,6 +21,8 @@ from trivet_deploy.admin.backup.reporting import BackupError
 from trivet_deploy.cli import history as history_commands
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 # getrusage() would also count the memory of the test, from which the process is forked.
 MEASURED = """
 import atexit

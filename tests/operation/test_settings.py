@@ -12,6 +12,8 @@ from tests.releases.versions import RELEASES, install
 from tests.support.manual import Shell, examples
 from tests.support.processes import call
 
+pytestmark = pytest.mark.long
+
 SMALL = ("--no-cluster", "--sentinels", 0)
 
 

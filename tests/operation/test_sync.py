@@ -8,6 +8,8 @@ import pytest
 from tests.operation.site import TIMEOUT_S, Site, used_site
 from tests.support.processes import free_ports, wait_until
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
@@ -38,7 +40,6 @@ def test_the_tools_show_members_and_their_wait(site):
     assert "no problems" in site.trivet("cluster", "check", "--ignore", "one-host")
 
 
-@pytest.mark.long
 def test_up_switches_a_running_cluster_both_ways(site):
     with site.writes():
         assert "can lose" in site.up("--no-sync")

@@ -7,6 +7,8 @@ import pytest
 from tests.support.processes import attempt, wait_until
 from trivet_deploy import LocalCluster
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 60
 
 

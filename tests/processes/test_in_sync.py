@@ -10,6 +10,8 @@ from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 60
 
 
@@ -77,7 +79,6 @@ def shard(running, request):
         request.node.add_report_section("teardown", name, text)
 
 
-@pytest.mark.long
 def test_either_node_serves_alone(shard):
     primary, replica = shard.settle()
     shard.kill(primary)

@@ -8,6 +8,8 @@ from tests.support.clusters import form_cluster
 from tests.support.processes import HOST
 from tests.support.servers import info
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize(
     ("release", "lines", "expected"),

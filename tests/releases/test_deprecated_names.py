@@ -10,6 +10,8 @@ from trivet_wire.addresses import Address
 from trivet_wire.connection import connect
 from trivet_wire.failures import first_of
 
+pytestmark = pytest.mark.long
+
 
 def test_answers():
     with pytest.deprecated_call(match="reply_parsing"):

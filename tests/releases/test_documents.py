@@ -11,6 +11,8 @@ from tests.support.processes import HOST, require_redis_server, start_redis_serv
 from tests.support.servers import info
 from tests.support.voters import VotedShard, wait_for_count
 
+pytestmark = pytest.mark.long
+
 TEXT = b'{"a":[1,2]}'
 USERS = {"reader": "+@read", "guest": "+@all -@write", "application": "+@read +@write -@dangerous", "sink": "+@write"}
 

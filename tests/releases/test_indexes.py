@@ -8,6 +8,8 @@ from tests.support.indexed_node import COUNT, CREATE
 from tests.support.processes import HOST, wait_until
 from tests.support.servers import caught_up, info
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.release
 def test_an_old_replica_has_the_same_keys_and_gets_the_indexes_after_its_upgrade(tmp_path):

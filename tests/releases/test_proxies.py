@@ -9,6 +9,8 @@ from tests.releases.versions import CHECKOUT, install
 from tests.support.processes import HOST, wait_until
 from tests.support.proxies import start_proxy, start_sentinel_of
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("old", ["proxy", "nodes", pytest.param("replica", marks=pytest.mark.release)])
 def test_a_failover_behind_a_proxy_with_old_parts(tmp_path, old):

@@ -9,6 +9,8 @@ import pytest
 from tests.releases import public_names
 from tests.releases.versions import CHECKOUT, RELEASES, cases, install, output_of
 
+pytestmark = pytest.mark.long
+
 
 def test_names_and_flags_of_a_release_still_exist(release, tmp_path):
     imported = output_of(*release.python, "-c", "import trivet_wire; print(trivet_wire.__file__)")

@@ -19,6 +19,8 @@ from tests.support.receipts import write_in_session
 from tests.support.servers import caught_up, info
 from trivet_wire.reply_parsing import as_dict, info_fields
 
+pytestmark = pytest.mark.long
+
 # One key for each of three primaries.
 KEYS = ("b", "c", "a")
 

@@ -7,6 +7,8 @@ from tests.releases.versions import RELEASES, install
 from tests.support.cluster_processes import is_ok
 from tests.support.processes import HOST, wait_until
 
+pytestmark = pytest.mark.long
+
 CREATE = ("FT.CREATE", "books", "SCHEMA", "year", "NUMERIC")
 CURSOR = "FT.AGGREGATE books * SORTBY 1 @year APPLY @year*2 AS n WITHCURSOR COUNT 2"
 

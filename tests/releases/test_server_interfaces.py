@@ -14,6 +14,8 @@ from tests.support.servers import info
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import ErrorReply
 
+pytestmark = pytest.mark.long
+
 
 def command_forms(server):
     """Return the names of commands and subcommands, each with the numbers of words up to 20 that it takes."""

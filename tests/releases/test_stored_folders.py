@@ -13,6 +13,8 @@ from trivet_node.version import TRIVET_VERSION
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 LATER_MS = 4_000_000_000_000
 LIBRARY = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
 

@@ -8,6 +8,8 @@ from tests.releases.servers import server_of, upgrade
 from tests.releases.versions import RELEASES, cases, install
 from tests.support.voters import VotedShard, wait_for_count
 
+pytestmark = pytest.mark.long
+
 
 def start_old(name, directory, *lines):
     sentinel = server_of(install(name), "sentinel", directory, *lines)

@@ -18,6 +18,8 @@ from redis.retry import Retry
 from tests.support.amount import scaled
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -143,7 +145,6 @@ def test_a_single_node_loses_its_data_only_if_kills_are_named(appendonly, kinds,
     assert ("killed" in chaos.story, "without its data" in chaos.story, bool(missing)) == (is_killed, loses, loses)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "sign"),
     [
@@ -162,7 +163,6 @@ def test_each_fault_of_servers_happens_and_ends(kind, sign):
     assert sign in chaos.story
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", range(scaled(2)))
 @pytest.mark.parametrize(("group_class", "replicas"), [(LocalCluster, 1), (LocalSentinels, 1), (LocalSentinels, 2)])
 def test_with_sync_a_patient_client_gets_through_and_loses_nothing(group_class, replicas, seed):
@@ -172,7 +172,6 @@ def test_with_sync_a_patient_client_gets_through_and_loses_nothing(group_class, 
     assert not missing, chaos.story
 
 
-@pytest.mark.long
 def test_no_server_fails_while_the_test_has_a_fault_of_its_own():
     with LocalCluster(server="simulated") as cluster, cluster.killed(cluster.replicas_of("numbers")[0]):
         chaos, missing = add_numbers(cluster, kinds=["kill", "lost_reply"], rate=1)
@@ -191,7 +190,6 @@ def run_with_a_failover(seed):
         return hashlib.sha256(repr((chaos.story, cluster.new_logs(), client.get("charges"))).encode()).hexdigest()
 
 
-@pytest.mark.long
 def test_seeds_with_a_failover_repeat_exactly_also_in_a_new_process():
     count = max(2, scaled(8))
     digests = [run_with_a_failover(seed) for seed in range(count)]

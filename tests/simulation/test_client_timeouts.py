@@ -7,6 +7,8 @@ import pytest
 from tests.simulation.operating import MESSAGES_MS, TICK_MS, between, configure
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 # A node checks its clients at every tenth tick.
 CHECK_MS = 10 * TICK_MS
 

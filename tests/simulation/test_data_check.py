@@ -15,6 +15,8 @@ from trivet_deploy.admin.queries.connection import server_connections
 from trivet_deploy.admin.queries.key_counts import ask_difference, key_counts
 from trivet_wire.reply_parsing import entry_fields, info_fields
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def group():
@@ -52,12 +54,10 @@ def test_split_copies_are_critical_and_keys_stay_text(group):
     assert r'missing on the replica (2 keys: "\x1b[2J[red]\xff\n", "")' in shown
 
 
-@pytest.mark.long
 def test_each_kind_of_difference_is_named(group):
     verdicts.assert_names_each_difference(group, verdicts.CASES | verdicts.FIELD_CASES | verdicts.JSON_CASES)
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("no_observation")
 @pytest.mark.parametrize("sync", [False, pytest.param(True, marks=pytest.mark.release)])
 def test_under_load_only_true_differences_are_named(sync):
@@ -70,8 +70,7 @@ def test_under_load_only_true_differences_are_named(sync):
         assert (found.differences, found.skipped, found.rules) == (wanted, {}, set() if sync else {"copies-differ"})
 
 
-@pytest.mark.long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("is_refused", [False, True])
 def test_without_pauses_a_hot_key_is_not_compared(group, is_refused):
     primary, replica = pair_of(group)
@@ -85,7 +84,6 @@ def test_without_pauses_a_hot_key_is_not_compared(group, is_refused):
     assert ("refuses CLIENT PAUSE" in found.text) == is_refused
 
 
-@pytest.mark.long
 def test_numbers_of_keys_tell_split_copies_under_load(group):
     primary, replica = pair_of(group)
     fill(primary, 1000)
@@ -97,8 +95,7 @@ def test_numbers_of_keys_tell_split_copies_under_load(group):
         assert Verdict(entry(group)).rules == {"copies-differ"}
 
 
-@pytest.mark.long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("permission", ["-scan", "-getrange", "-hscan", "-function", "resetkeys ~other"])
 def test_what_the_user_may_not_read_is_not_compared(group, permission):
     primary, replica = pair_of(group)
@@ -110,7 +107,6 @@ def test_what_the_user_may_not_read_is_not_compared(group, permission):
     assert "NOPERM" in found.text
 
 
-@pytest.mark.long
 def test_a_failover_during_the_comparison_is_no_difference(group):
     primary = pair_of(group)[0]
     fill(primary, 1000)
@@ -125,7 +121,6 @@ def test_a_failover_during_the_comparison_is_no_difference(group):
     assert "copies-differ" not in found.rules
 
 
-@pytest.mark.long
 def test_the_comparison_stops_at_its_limit_and_says_so(group, monkeypatch):
     monkeypatch.setattr(walk, "REPORTED_KEYS_MAX", 20)
     primary, replica = pair_of(group)
@@ -161,7 +156,6 @@ def outpace(group, monkeypatch):
     return check
 
 
-@pytest.mark.long
 def test_growth_of_a_database_ends_only_its_own_comparison(group, outpace):
     primary, replica = pair_of(group)
     run(primary, "SET first 1; SELECT 1; SET calm 1")
@@ -172,7 +166,6 @@ def test_growth_of_a_database_ends_only_its_own_comparison(group, outpace):
     assert "database 0 grows faster" in found.text
 
 
-@pytest.mark.long
 def test_growth_of_a_set_ends_its_scan(group, outpace):
     run(pair_of(group)[0], "SADD key a")
     found = outpace("SSCAN", lambda numbers: [("SADD", "key", *numbers)], 10)
@@ -180,7 +173,6 @@ def test_growth_of_a_set_ends_its_scan(group, outpace):
     assert "grows faster" in found.text
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("trims", [[], [("LTRIM", "key", 0, 9999)]], ids=["endless", "capped"])
 def test_growth_of_a_list_ends_each_reading_after_two_steps(group, outpace, trims):
     pair_of(group)[0].call("RPUSH", "key", *range(10_000))
@@ -189,7 +181,6 @@ def test_growth_of_a_list_ends_each_reading_after_two_steps(group, outpace, trim
     assert (list(found.skipped), found.rules) == ([(0, "key")], {"not-compared"})
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("element", ["old", "other"])
 def test_growth_of_a_list_hides_none_of_its_old_elements(group, outpace, element):
     primary, replica = pair_of(group)
@@ -201,14 +192,12 @@ def test_growth_of_a_list_hides_none_of_its_old_elements(group, outpace, element
     assert found.rules == (set() if element == "old" else {"copies-differ"})
 
 
-@pytest.mark.long
 def test_growth_of_a_stream_is_not_followed(group, outpace):
     run(pair_of(group)[0], "XADD key 1-1 a b")
     found = outpace("XRANGE", lambda numbers: [("XADD", "key", "*", "a", each) for each in numbers[:20]], 5)
     assert (found.status, found.keys) == (0, 1)
 
 
-@pytest.mark.long
 def test_growth_of_a_short_stream_does_not_leave_its_steps_short(group, outpace):
     primary = pair_of(group)[0]
     run(primary, "XADD key 1-1 a b")
@@ -217,7 +206,6 @@ def test_growth_of_a_short_stream_does_not_leave_its_steps_short(group, outpace)
     assert int(entry_fields(info_fields(primary.call("INFO", "commandstats"))["cmdstat_xrange"])["calls"]) < 100
 
 
-@pytest.mark.long
 def test_moving_slots_are_no_difference():
     with LocalCluster(server="simulated") as cluster:
         for tag in "abc":
@@ -237,7 +225,6 @@ def test_moving_slots_are_no_difference():
         assert (found.rules, list(found.skipped)) == ({"open-slots", "not-compared"}, [(0, "{a}:1")])
 
 
-@pytest.mark.long
 def test_keys_that_arrive_with_an_atomic_move_are_no_split():
     with LocalCluster(server="simulated") as cluster:
         source, target = (server_of(cluster, cluster.primary_of(tag)) for tag in "ab")

@@ -28,7 +28,7 @@ HARMLESS = (
 )
 
 
-@pytest.mark.sample(2)
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(
     ("system", "state", "rules"),
     [

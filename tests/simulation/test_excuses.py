@@ -13,6 +13,8 @@ from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_sentinel.machine import sightings
 
+pytestmark = pytest.mark.long
+
 # Only an operator promotes a replica there.
 MANUAL = Deployment(sentinels=0, mode="async")
 THREE = Deployment(shards=3, sentinels=0, mode="async")
@@ -62,7 +64,6 @@ def test_a_lagging_replica_is_excused_and_counted(simulate):
     assert sum(each.end_ms - each.start_ms for each in used) < 700
 
 
-@pytest.mark.long
 def test_what_sentinels_have_seen_a_paused_replica_miss_is_no_lag(simulate, monkeypatch):
     monkeypatch.setattr(sightings, "lacks_writes", lambda *_: False)
     system = simulate(Deployment(mode="async"))
@@ -164,7 +165,6 @@ def test_a_move_of_another_slot_excuses_no_second_claim(simulate):
         system.world.run(1)
 
 
-@pytest.mark.long
 def test_a_snapshot_from_before_the_first_write_is_older_data(simulate):
     system = simulate(Deployment(sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"}))
     load, (primary, replica) = loaded(system), system.nodes

@@ -6,7 +6,7 @@ from trivet_deploy.admin.cluster.formation import NotReady
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.internal.selftest.tools import Tools
 
-long = pytest.mark.long
+pytestmark = pytest.mark.long
 
 
 def start(simulate, shape):
@@ -36,8 +36,8 @@ def assert_whole(system):
     "shape",
     [
         pytest.param(Deployment(shards=2, mode="async"), id="sentinels"),
-        pytest.param(Deployment(shards=3, mode="async", sentinels=0), id="votes", marks=long),
-        pytest.param(Deployment(shards=2), id="sync", marks=long),
+        pytest.param(Deployment(shards=3, mode="async", sentinels=0), id="votes"),
+        pytest.param(Deployment(shards=2), id="sync"),
     ],
 )
 def test_form_leaves_the_promotion_to_the_failover(simulate, shape):
@@ -48,7 +48,6 @@ def test_form_leaves_the_promotion_to_the_failover(simulate, shape):
     assert_whole(system)
 
 
-@long
 def test_form_promotes_if_the_vote_has_no_majority(simulate):
     system, tools, promotions = start(simulate, Deployment(shards=2, mode="async", sentinels=0))
     empty(system.nodes[0])
@@ -57,7 +56,6 @@ def test_form_promotes_if_the_vote_has_no_majority(simulate):
     assert_whole(system)
 
 
-@long
 @pytest.mark.parametrize("mode", ["async", "sync"])
 def test_a_restarted_replica_takes_over_from_a_primary_that_has_returned_empty(simulate, mode):
     system, tools, _ = start(simulate, Deployment(shards=2, mode=mode))
@@ -69,7 +67,6 @@ def test_a_restarted_replica_takes_over_from_a_primary_that_has_returned_empty(s
     assert_whole(system)
 
 
-@long
 def test_an_old_copy_waits_for_a_primary_that_has_only_lost_its_address(simulate):
     system, tools, promotions = start(simulate, Deployment(shards=2, mode="async", sentinels=0))
     (primary, replica), (other, emptied) = system.shards
@@ -89,7 +86,6 @@ def test_an_old_copy_waits_for_a_primary_that_has_only_lost_its_address(simulate
     assert promotions == []
 
 
-@long
 @pytest.mark.parametrize("absence", ["kill", "pause"])
 def test_form_names_the_better_replica_that_is_down(simulate, absence):
     system, tools, promotions = start(simulate, Deployment(shards=2, replicas=2, mode="async", sentinels=0))
@@ -117,7 +113,6 @@ def test_form_names_the_better_replica_that_is_down(simulate, absence):
     assert [system.call(node, "GET", "b") for node in system.shards[0] if node.is_primary] == [b"2"]
 
 
-@long
 def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
     system, tools, promotions = start(simulate, Deployment(shards=2, mode="async"))
     (primary, replica), (_, newcomer) = system.shards
@@ -136,7 +131,6 @@ def test_form_does_not_promote_a_replica_without_a_complete_copy(simulate):
     assert promotions == []
 
 
-@long
 @pytest.mark.parametrize("sentinels", [3, 0])
 @pytest.mark.parametrize("remedy", ["form", "the named command"])
 def test_a_replaced_primary_has_an_old_copy_if_its_successor_has_returned_empty(simulate, sentinels, remedy):

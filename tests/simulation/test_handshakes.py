@@ -1,6 +1,10 @@
 """The shard configuration changes while a replica connects, or while it is away."""
 
+import pytest
+
 from trivet_deploy.internal.selftest.system import Deployment
+
+pytestmark = pytest.mark.long
 
 
 def test_a_replica_joins_if_the_mode_begins_between_its_handshake_and_its_psync(simulate):

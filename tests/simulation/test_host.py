@@ -19,6 +19,8 @@ from trivet_wire.host.streams import Stream
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.process.host import SystemHost
 
+pytestmark = pytest.mark.long
+
 ADDRESS = "127.0.0.1"
 FILE = Path("file")
 

@@ -6,7 +6,7 @@ from tests.simulation.operating import demand, run_until_info
 from tests.support.indexed_node import COUNT, CREATE, MANY
 from trivet_deploy.internal.selftest.system import Deployment
 
-pytestmark = pytest.mark.sweep(4)
+pytestmark = pytest.mark.long
 
 FILL = "for i = 1, ARGV[1] do redis.call('HSET', 'doc:' .. i, 'tag', 'red') end"
 BY_ALIAS = COUNT.replace("docs", "other").split()

@@ -20,6 +20,8 @@ from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 VOTING = Deployment(shards=3, sentinels=0, mode="async")
 
 
@@ -38,7 +40,6 @@ def finish(load):
 
 
 @pytest.mark.parametrize("shape", [Deployment(), Deployment(shards=2), VOTING], ids=str)
-@pytest.mark.sweep(2)
 def test_all_workloads_survive_a_failover(simulate, shape):
     system = simulate(shape)
     names = [name for name, each in WORKLOADS.items() if each.fits_cluster or not shape.shards]

@@ -8,13 +8,14 @@ from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.internal.selftest.tools import FAILURES, Tools
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 # One key of each of three shards.
 KEYS = ("b", "c", "a")
 SLOT = key_slot(b"b")
-long = pytest.mark.long
 SHAPES = [
     pytest.param(Deployment(shards=3, mode="async", sentinels=0), id="votes"),
-    pytest.param(Deployment(shards=3, mode="async"), id="async", marks=long),
+    pytest.param(Deployment(shards=3, mode="async"), id="async"),
     pytest.param(Deployment(shards=3, mode="sync"), id="sync", marks=pytest.mark.release),
 ]
 
@@ -72,7 +73,7 @@ def test_the_other_primaries_take_the_slots_and_ignore_nodes_that_return(simulat
     assert all(system.call(node, "SET", "b", "stale") != b"OK" for node in lost)
 
 
-@pytest.mark.parametrize("shape", [SHAPES[0], pytest.param(Deployment(shards=3), id="sync", marks=long)])
+@pytest.mark.parametrize("shape", [SHAPES[0], pytest.param(Deployment(shards=3), id="sync")])
 def test_form_names_the_command_that_rebuilds_an_emptied_shard(simulate, shape):
     system, tools = filled(simulate, shape)
     emptied, former_id = system.shards[0], system.nodes[0].state.myself.id
@@ -97,7 +98,6 @@ def test_form_names_the_command_that_rebuilds_an_emptied_shard(simulate, shape):
     assert system.call(emptied[1], "GET", "b") == b"new"
 
 
-@pytest.mark.long
 def test_a_shard_that_is_not_lost_is_refused(simulate):
     system, tools = filled(
         simulate, Deployment(3, sentinels=0, mode="async", settings={"cluster-replica-no-failover": "yes"})
@@ -117,8 +117,7 @@ def test_a_shard_that_is_not_lost_is_refused(simulate):
     assert [value(system, key) for key in KEYS] == [b"old"] * 3
 
 
-@long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -134,8 +133,7 @@ def test_another_shard_that_is_down_keeps_its_slots(simulate, shape):
     assert_given_up(system)
 
 
-@long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("step", ["BUMPEPOCH", "FORGET", "ADDSLOTSRANGE"])
 def test_an_interrupted_call_is_continued(simulate, step):
     system, tools = filled(simulate, Deployment(shards=3, mode="async", sentinels=0))
@@ -157,8 +155,7 @@ def test_an_interrupted_call_is_continued(simulate, step):
     assert_given_up(system)
 
 
-@long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
     system, tools = filled(simulate, shape)
@@ -172,8 +169,7 @@ def test_keys_that_have_left_the_shard_before_its_loss_stay(simulate, shape):
     system.wait_until_whole()
 
 
-@long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES)
 def test_slots_that_were_moving_to_the_lost_shard_stay_with_their_source(simulate, shape):
     system, tools = filled(simulate, shape)

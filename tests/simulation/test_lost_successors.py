@@ -4,6 +4,8 @@ import pytest
 
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_sentinels_replace_a_primary_that_they_have_never_seen_in_that_role(simulate, replicas):

@@ -2,8 +2,12 @@
 
 import errno
 
+import pytest
+
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.system import Deployment
+
+pytestmark = pytest.mark.long
 
 
 def _vote(system, sentinel, candidate, epoch=7):

@@ -56,13 +56,13 @@ def check(outcome):
     assert outcome.requests.total() > 0
 
 
-@pytest.mark.sweep(2)
+@pytest.mark.long(but_every=2)
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_system_keeps_its_promises(kind):
     check(outcome_of(seeds_of(kind)[0]))
 
 
-@pytest.mark.sample(2)
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 @pytest.mark.parametrize("seed", sorted(set(range(scaled(150))) - {seeds_of(kind)[0] for kind in KINDS}))
 def test_more_systems_keep_their_promises(seed):
@@ -137,7 +137,7 @@ def test_a_seed_gives_the_same_run_in_another_process():
     check_equal_runs([0, 1, 2], sys.executable, BUILD)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_seed_gives_the_same_run_interpreted_and_compiled(kind):

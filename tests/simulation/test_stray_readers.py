@@ -4,6 +4,8 @@ import pytest
 
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 
 def test_a_client_that_connects_just_after_the_switch_is_closed(simulate):
     system = simulate(Deployment())

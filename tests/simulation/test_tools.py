@@ -35,7 +35,7 @@ def test_a_slot_moves_there_and_back(simulate, is_atomic):
 
 
 @pytest.mark.parametrize("mode", ["async", "sync"])
-@pytest.mark.sweep(2)
+@pytest.mark.long(but_every=2)
 def test_a_new_replica_takes_over_and_the_old_primary_leaves(simulate, mode):
     system = simulate(Deployment(shards=2, mode=mode))
     tools, shard = Tools(system.operator), system.shards[0]

@@ -14,7 +14,6 @@ pytestmark = pytest.mark.long
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("promotion", ["election", "takeover", "sentinels"])
-@pytest.mark.sweep(2)
 def test_the_returned_primary_keeps_its_slots_and_writes(simulate, promotion, restarts):
     system = simulate(voting_cluster())
     witness = Witness(system)

@@ -73,7 +73,8 @@ class DeclaredPrograms:
         further = f":{tools.MACHINE_PATH}" if item.get_closest_marker("whole_path") else ""
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PATH", f"{self._directory}{further}")
-            patch.setattr(tools, "may_download", item.get_closest_marker("long") is not None)
+            # tests/conftest.py gives a test its tier.
+            patch.setattr(tools, "may_download", getattr(item, "tier", "quick") != "quick")
             return (yield)
 
     def pytest_runtest_setup(self, item: pytest.Item) -> None:

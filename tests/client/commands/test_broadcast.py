@@ -11,6 +11,8 @@ from tests.support.processes import HOST, read_replies, wait_until
 from tests.support.servers import info
 from trivet_client.results import User
 
+pytestmark = pytest.mark.long
+
 
 async def test_keys_of_all_shards(client, check):
     for flush in (client.flushall, client.flushdb):

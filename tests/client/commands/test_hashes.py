@@ -4,6 +4,8 @@ import pytest
 
 from tests.client.commands.samples import ABOUT_AN_HOUR_MS, ABOUT_AN_HOUR_S, HOUR, LATER, LATER_MS, LATER_S, A
 
+pytestmark = pytest.mark.long
+
 
 async def test_hashes(c, check):
     await check(c.hgetall(A), {})

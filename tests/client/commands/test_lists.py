@@ -1,6 +1,10 @@
 """The typed commands on lists."""
 
+import pytest
+
 from tests.client.commands.samples import HOUR, INSTANT, A, B, C
+
+pytestmark = pytest.mark.long
 
 
 async def test_lists(c, check):

@@ -26,7 +26,7 @@ from trivet_client.search import (
     unpack_vector,
 )
 
-pytestmark = pytest.mark.parametrize("shared_server", ["trivet"], indirect=True)
+pytestmark = [pytest.mark.long, pytest.mark.parametrize("shared_server", ["trivet"], indirect=True)]
 
 ITEMS = {
     "item:1": {"title": "red shoes", "shop": "a;b", "price": 30, "place": "13.4,52.5", "v": pack_vector([1, 0])},

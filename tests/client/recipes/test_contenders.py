@@ -69,7 +69,7 @@ def break_connections(servers):
             call(node.port, "CLIENT", "KILL", "TYPE", "normal")
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("clustered", [True, False], ids=["cluster", "sentinels"])
 def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
     with LocalCluster(replicas=2) if clustered else LocalSentinels(replicas=2) as servers:

@@ -80,7 +80,7 @@ def replicate(client, key):
     assert pipeline.execute()[-1] == 1
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("fault", ["primary_killed", None, "primary_paused"])
 def test_200_callers_cause_one_load(trivet_cluster, blocking, start_callers, tmp_path, fault):
     Cache(blocking, "c", ttl_s=0.001).set("key", "expired")

@@ -8,8 +8,9 @@ from tests.support.manual import examples
 from tests.support.pytest_project import PytestProject
 from tests.support.tools import ROOT
 
+pytestmark = pytest.mark.long
 
-@pytest.mark.long
+
 @pytest.mark.one_form
 def test_the_tickets_example(tmp_path):
     project = PytestProject(tmp_path)

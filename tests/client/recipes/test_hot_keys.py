@@ -14,6 +14,8 @@ from trivet_client.sync.recipes import CopiedValue, ShardedCounter
 from trivet_client.topology import single_shard
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 
 async def test_value_and_counter(shell, store):
     value, counter = shell.CopiedValue(store, b"}{\xff"), shell.ShardedCounter(store, b"}{\xff", parts=4)

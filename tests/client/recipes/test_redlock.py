@@ -10,6 +10,8 @@ from tests.support.shells import Entered
 from trivet_client import AuthenticationError, sync
 from trivet_client.sync.recipes import LockLost, LockTimeout, Redlock
 
+pytestmark = pytest.mark.long
+
 KEY = "redlock:{a}"
 
 

@@ -8,6 +8,8 @@ from tests.support.servers import paused, replicate
 from tests.support.tools import newer_server
 from trivet_client.sync import Client, ConnectionLost, recipes
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def lossy(server):
@@ -45,7 +47,6 @@ def test_queue(lossy):
     assert queue.counts() == recipes.QueueCounts(0, 0, 1)
 
 
-@pytest.mark.long
 def test_a_step_repeated_on_a_new_connection_still_waits_for_the_replica(tmp_path):
     """There, Valkey's WAIT would count even a replica that is behind, unless the step writes again."""
     program = [str(newer_server("valkey"))]

@@ -7,6 +7,8 @@ from trivet_client.sync import Client, ClusterClient
 from trivet_client.sync.recipes import Lock, WorkQueue
 from trivet_deploy import LocalCluster, LocalSentinels
 
+pytestmark = pytest.mark.long
+
 
 def confirmations(client):
     with Lock(client, "a") as lease:
@@ -17,7 +19,6 @@ def wait_for_replica(primary):
     wait_until(lambda: any(int(offset) for *_, offset in call(primary.port, "ROLE")[2]), 20, "the replica reports")
 
 
-@pytest.mark.long
 def test_the_first_step_after_a_replica_rejoins_waits_for_it():
     with LocalCluster() as servers, ClusterClient.from_url(servers.url, retry_timeout_s=30) as client:
         with servers.primary_killed("a"):
@@ -27,7 +28,6 @@ def test_the_first_step_after_a_replica_rejoins_waits_for_it():
         assert client.xlen("queue:{a}") == 2
 
 
-@pytest.mark.long
 def test_an_unknown_replica_counts_until_it_is_silent():
     with LocalSentinels(down_after_ms=60_000) as servers, Client(servers.primary.host, servers.primary.port) as client:
         client.set("key", "moves the offset")

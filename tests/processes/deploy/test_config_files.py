@@ -12,6 +12,8 @@ from trivet_node.config.rewriting import rewrite
 from trivet_node.config.settings import Config
 from trivet_wire.config_text import config_lines
 
+pytestmark = pytest.mark.long
+
 SAVED = {
     "byte order mark": lambda text: text.encode("utf-8-sig"),
     "joined files": lambda text: b"".join(codecs.BOM_UTF8 + line for line in text.encode().splitlines(True)),

@@ -16,7 +16,7 @@ from tests.support.pytest_project import PytestProject
 from tests.support.tools import newer_server
 from tests.support.without_linux import WITHOUT_LINUX
 
-pytestmark = pytest.mark.variants
+pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
 
 
 @pytest.fixture
@@ -27,12 +27,12 @@ def project(tmp_path: Path) -> PytestProject:
 @pytest.mark.parametrize(
     ("server", "variables"),
     [
-        pytest.param("trivet", {}, id="this system", marks=pytest.mark.long),
+        pytest.param("trivet", {}, id="this system"),
         pytest.param("embedded", {}, id="embedded"),
-        pytest.param("simulated", {}, id="simulated", marks=pytest.mark.long),
-        pytest.param("trivet", WITHOUT_LINUX, id="without Linux", marks=pytest.mark.long),
-        pytest.param("redis-server", {}, id="Redis", marks=[pytest.mark.long, pytest.mark.needs("redis-server")]),
-        pytest.param("valkey", {}, id="Valkey", marks=pytest.mark.long),
+        pytest.param("simulated", {}, id="simulated"),
+        pytest.param("trivet", WITHOUT_LINUX, id="without Linux"),
+        pytest.param("redis-server", {}, id="Redis", marks=pytest.mark.needs("redis-server")),
+        pytest.param("valkey", {}, id="Valkey"),
     ],
 )
 def test_the_first_test_of_the_documentation_passes(tmp_path: Path, server: str, variables: dict[str, str]) -> None:
@@ -48,10 +48,7 @@ def test_the_first_test_of_the_documentation_passes(tmp_path: Path, server: str,
     assert "1 passed" in project.run(test, *shown.get(program, ["--trivet-server", program]))
 
 
-@pytest.mark.long
-@pytest.mark.parametrize(
-    "form", ["simulated", *(pytest.param(each, marks=pytest.mark.long) for each in ("embedded", "trivet"))]
-)
+@pytest.mark.parametrize("form", ["simulated", "embedded", "trivet"])
 def test_the_examples_of_faults_pass_after_a_test_that_leaves_no_memory(project: PytestProject, form) -> None:
     tests = examples("docs/testing.md", "python", "Lose a reply", "Skip an hour")
     careless = "def test_careless(trivet_cluster): RedisCluster.from_url(trivet_cluster.url).config_set('maxmemory', 1)"
@@ -67,13 +64,11 @@ def test_the_example_of_the_proxy_passes(project: PytestProject) -> None:
     assert "1 passed" in project.run(unmarked, "--trivet-server", "simulated", "--trivet-proxy")
 
 
-@pytest.mark.long
 def test_the_examples_of_markers_pass(project: PytestProject) -> None:
     tests = examples("docs/testing.md", "python", "Fixtures", "Embedded servers")
     assert "2 passed" in project.run("\n".join(tests))
 
 
-@pytest.mark.long
 def test_the_examples_without_pytest_work(project: PytestProject) -> None:
     cluster, store = examples("docs/testing.md", "python", "Without pytest", "A store for a script or a notebook")
     output = project.run_command(sys.executable, "-c", cluster)
@@ -83,7 +78,6 @@ def test_the_examples_without_pytest_work(project: PytestProject) -> None:
     assert (project.folder / "data/dump.rdb").is_file()
 
 
-@pytest.mark.long
 def test_the_commands_of_the_example_workflow_succeed(project: PytestProject) -> None:
     workflow = yaml.safe_load((ROOT / ".github/workflows/example.yml").read_text())
     steps = [step for step in workflow["jobs"]["test"]["steps"] if "run" in step]

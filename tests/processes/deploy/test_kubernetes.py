@@ -16,6 +16,8 @@ import yaml
 from tests.support.processes import TRIVET, call, free_port, require_redis_server, start_server, wait_until
 from trivet_deploy.cli.group import trivet
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).resolve().parents[3]
 FOLDER = ROOT / "deploy/kubernetes"
 RESOURCES = [
@@ -90,7 +92,6 @@ def is_ready(port: int) -> bool:
     return subprocess.run(["sh", ROOT / "deploy/image/health.sh", str(port)], check=False).returncode == 0
 
 
-@pytest.mark.long
 @pytest.mark.needs("timeout")
 def test_the_nodes_form_a_cluster_that_stays_ready_without_one_shard(tmp_path: Path) -> None:
     """Here all names of nodes are `localhost`. Ports take their place."""

@@ -8,9 +8,10 @@ import pytest
 from tests.support.manual import ROOT
 from tests.support.pytest_project import PytestProject
 
+pytestmark = pytest.mark.long
 
-@pytest.mark.variants
-@pytest.mark.long
+
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("seeds", [9, pytest.param(50, marks=pytest.mark.release)])
 @pytest.mark.parametrize("library", ["rq", "celery"])
 def test_a_crash_loses_an_order_unless_it_is_sent_again(tmp_path, library, seeds):

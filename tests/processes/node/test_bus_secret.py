@@ -3,12 +3,15 @@
 import itertools
 from pathlib import Path
 
+import pytest
 import redis
 
 from tests.support.cluster_processes import info, is_ok, nodes, start_node
 from tests.support.clusters import form_cluster
 from tests.support.processes import HOST, wait_until
 from tests.support.writer import KEYS, Writer
+
+pytestmark = pytest.mark.long
 
 TIMEOUT_S = 60
 PATIENT = ("--cluster-node-timeout", "15000")

@@ -12,8 +12,9 @@ from tests.support.servers import STARTERS
 from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
 
-@pytest.mark.long
+
 def test_a_sentinel_connects_with_tls_and_a_password(tmp_path, request):
     files, tls_port = Certificates(tmp_path / "tls"), free_port()
     node = STARTERS["trivet"](tmp_path, *files.options(tls_port), "--busy-reply-threshold", "0")
@@ -32,8 +33,7 @@ def test_a_sentinel_connects_with_tls_and_a_password(tmp_path, request):
             assert [replies.readline().split()[0] for _ in range(4)] == [b"+OK", b"+OK", b"-BUSY", b"+PONG"]
 
 
-@pytest.mark.long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("sentinels", [3, 0])
 def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
     with LocalCluster(sentinels=sentinels, down_after_ms=3000) as cluster:
@@ -55,8 +55,7 @@ def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
         cluster.kill(old)
 
 
-@pytest.mark.long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("sync", [False, True])
 def test_the_proxy_does_not_send_an_endless_transaction_to_the_next_primary(sync):
     with (

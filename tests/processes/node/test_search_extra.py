@@ -11,6 +11,8 @@ from tests.support.processes import HOST, read_reply, start_server, wait_until
 from trivet_deploy import LocalCluster, LocalServer
 from trivet_deploy.testing.contents import contents_of, empty, fill
 
+pytestmark = pytest.mark.long
+
 HEAVY = ("numpy", "pyroaring", "Stemmer", "trivet_node.search.", "trivet_node.server.search.live")
 CREATE = "FT.CREATE docs SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 NEAREST = ["FT.SEARCH", "docs", "*=>[KNN 1 @v $v]", "NOCONTENT", "PARAMS", 2, "v", "abcd", "DIALECT", 2]
@@ -42,7 +44,6 @@ def test_a_node_without_indexes_imports_none_of_their_code(tmp_path):
         assert "pyroaring" in imported(node)
 
 
-@pytest.mark.long
 def test_a_node_answers_sentinels_while_it_imports_and_names_a_missing_extra(tmp_path, monkeypatch):
     (tmp_path / "Stemmer.py").write_text(SLOW_PACKAGE)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
@@ -62,7 +63,6 @@ def test_a_node_answers_sentinels_while_it_imports_and_names_a_missing_extra(tmp
         assert node.call("FT._LIST") == []
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", [LocalServer, LocalCluster])
 def test_the_test_kit_carries_indexes_past_a_test(kind):
     with kind(server="embedded") as group, connect(group) as client:
@@ -82,7 +82,6 @@ def connect(group):
     return redis.Redis(HOST, port, protocol=2)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("form", ["embedded", "simulated"])
 def test_servers_that_share_a_process_search(form):
     with LocalServer(server=form) as server, redis.Redis.from_url(server.url, protocol=2) as client:

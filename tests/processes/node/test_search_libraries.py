@@ -3,6 +3,10 @@
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.long
+
 
 def test_libraries_are_loaded_only_when_needed_and_numpy_starts_no_threads() -> None:
     program = """

@@ -10,6 +10,8 @@ import pytest
 
 from trivet_node.search.words import STEMMER_LINE
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[3]
 PROGRAM = """
 from tests.support.node import TestNode

@@ -10,6 +10,8 @@ from tests.support.processes import HOST, free_port, start_sentinel, start_trive
 from tests.support.proxies import start_proxy, start_sentinel_of
 from trivet_deploy.admin.queries.proxy_view import lost_sentinels, sentinels_of
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 60
 
 
@@ -23,7 +25,6 @@ def wait_for_states(proxy, *states):
     wait_until(lambda: tuple(sentinels_of(proxy.info()).values()) == states, PATIENCE_S, f"the states are {states}")
 
 
-@pytest.mark.long
 def test_each_lost_sentinel_has_its_reason(tmp_path, stack):
     node = stack.enter_context(start_trivet_node(tmp_path, "--user", "sam", "on", ">s", "+@all"))
     rules = " ".join(documented_rules("`sentinel-user` of a proxy, on the sentinels"))
@@ -39,7 +40,6 @@ def test_each_lost_sentinel_has_its_reason(tmp_path, stack):
     wait_until(lambda: proxy.info()["answering_sentinels"] == "2", PATIENCE_S, "the second sentinel is back")
 
 
-@pytest.mark.long
 def test_a_sentinel_of_another_authority(tmp_path, stack):
     port = free_port()
     words = Certificates(tmp_path / "new").options(port)
@@ -49,7 +49,6 @@ def test_a_sentinel_of_another_authority(tmp_path, stack):
     wait_for_states(stack.enter_context(start_proxy(tmp_path, [port], *options)), "tls_failed")
 
 
-@pytest.mark.long
 def test_a_lone_sentinel_that_has_missed_a_failover_is_not_followed(tmp_path, stack):
     old, new = (stack.enter_context(start_trivet_node(tmp_path)) for _ in range(2))
     new.call("SET", "which", "new")

@@ -14,6 +14,8 @@ import pytest
 from tests.support.processes import HOST, call, free_port, start_sentinel, wait_until
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 
 def run(*arguments: str) -> subprocess.CompletedProcess[str]:
     """Run a sentinel that ends by itself, and return its result."""

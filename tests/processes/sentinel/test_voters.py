@@ -9,6 +9,8 @@ from tests.support.processes import require_redis_server, start_redis_sentinel, 
 from tests.support.servers import info
 from tests.support.voters import TIMEOUT_S, VotedShard, wait_for_count
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def shard(tmp_path: Path) -> Iterator[VotedShard]:
@@ -16,7 +18,6 @@ def shard(tmp_path: Path) -> Iterator[VotedShard]:
         yield started
 
 
-@pytest.mark.long
 def test_a_sentinel_of_redis_follows_and_leads(shard: VotedShard) -> None:
     require_redis_server()
     wait_until(lambda: info(shard.replica)["master_link_status"] == "up", TIMEOUT_S, "the replica is connected")

@@ -12,6 +12,8 @@ from trivet_wire.addresses import Address
 from trivet_wire.connection import Connection, ConnectionClosed, ErrorReply, connect, encode_argument, encode_request
 from trivet_wire.reply_reader import PushNotification
 
+pytestmark = pytest.mark.long
+
 
 def connected_pair() -> tuple[Connection, trio.abc.Stream]:
     """Return a connection and the stream of its peer, both in memory."""

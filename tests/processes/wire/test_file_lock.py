@@ -12,6 +12,8 @@ import pytest
 from trivet_wire.host.file_lock import FileInUse, FileLock
 from trivet_wire.process.files import DISK
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def lock(tmp_path: Path) -> Iterator[FileLock]:

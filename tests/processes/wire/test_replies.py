@@ -10,6 +10,8 @@ from tests.support.processes import ServerProcess, require_redis_server, start_r
 from trivet_wire.connection import encode_request
 from trivet_wire.replies import RESP2, RESP3, ReplyBuffer
 
+pytestmark = pytest.mark.long
+
 
 def write_numbers(reply: ReplyBuffer, open_collection: Callable[[int], None]) -> None:
     open_collection(3)

@@ -18,6 +18,8 @@ from tests.support.request_streams import (
     random_stream,
 )
 
+pytestmark = pytest.mark.long
+
 CASES = [*ARRAYS, *INLINES, *BROKEN]
 UNAUTHENTICATED = [
     b"*10\r\n" + b"$1\r\na\r\n" * 10,

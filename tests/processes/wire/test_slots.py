@@ -3,9 +3,13 @@
 import random
 import socket
 
+import pytest
+
 from tests.support.processes import ServerProcess, read_replies
 from trivet_wire.connection import encode_request
 from trivet_wire.slots import key_slot
+
+pytestmark = pytest.mark.long
 
 CORNER_CASES = [
     b"",

@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 # It hides the value of --password among its arguments, and prints its title and its short name.
 _PROGRAM = """
 import sys

@@ -25,6 +25,8 @@ from trivet_deploy import LocalSentinels, LocalServer, LocalServerError
 from trivet_deploy.calls import call_all
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 RETRY = redis.retry.Retry(ConstantBackoff(0.1), 200)
 ASYNC_RETRY = redis.asyncio.retry.Retry(ConstantBackoff(0.1), 200)
 
@@ -41,7 +43,6 @@ def test_redis_py_follows_a_failover(cluster):
         assert client.get_node_from_key("n").port == cluster.primary_of("n").port != old.port
 
 
-@pytest.mark.long
 def test_redis_py_on_asyncio_follows_a_failover(cluster):
     async def main():
         async with redis.asyncio.RedisCluster.from_url(cluster.url, retry=ASYNC_RETRY) as client:
@@ -53,7 +54,6 @@ def test_redis_py_on_asyncio_follows_a_failover(cluster):
     assert asyncio.run(main()) == 2
 
 
-@pytest.mark.long
 def test_redis_py_asks_sentinels():
     with LocalSentinels(server="simulated") as group:
         sentinels = redis.Sentinel(group.sentinels, socket_timeout=0.5)

@@ -21,12 +21,13 @@ from trivet_deploy import LocalServer
 from trivet_deploy.testing.in_process.simulated import real
 from trivet_deploy.testing.in_process.simulated.endless import EndlessWait
 
+pytestmark = pytest.mark.long
+
 
 def patient(server, **options):
     return redis.Redis.from_url(server.url, **{"socket_timeout": None, "retry": Retry(NoBackoff(), 9), **options})
 
 
-@pytest.mark.long
 def test_a_client_without_a_timeout_gets_through_delays():
     for seed in range(12):
         with LocalServer(server="simulated", seed=seed) as server, server.chaos(kinds=["delay"], rate=1):
@@ -34,7 +35,6 @@ def test_a_client_without_a_timeout_gets_through_delays():
             assert [client.get("key") for _ in range(5)] == [None] * 5
 
 
-@pytest.mark.long
 def test_a_very_slow_link_is_no_endless_wait(server):
     client = patient(server)
     client.ping()
@@ -197,7 +197,6 @@ def test_a_scheduler_of_an_earlier_simulation_does_not_reach_the_next_through_it
         assert (stolen, client.llen("jobs")) == ([], 1)
 
 
-@pytest.mark.long
 def test_a_thread_that_has_blocked_unseen_does_not_reach_the_next_simulation():
     def work():
         client.ping()

@@ -8,6 +8,8 @@ import redis
 
 from trivet_deploy import LocalSentinels
 
+pytestmark = pytest.mark.long
+
 
 def test_a_worker_that_has_raised_its_timeout_blocks_for_long_after_a_failover():
     with (

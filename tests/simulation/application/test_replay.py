@@ -23,6 +23,8 @@ from trivet_client import clock
 from trivet_deploy import LocalServer, LocalServerError
 from trivet_node.shell.cron import Cron
 
+pytestmark = pytest.mark.long
+
 # For each seed and client, it prints a digest of the replies and their times.
 PROGRAM = """
 import asyncio, hashlib, sys, time
@@ -69,7 +71,6 @@ for seed in sys.argv[1:]:
 """
 
 
-@pytest.mark.long
 def test_runs_repeat_in_a_process_with_other_hashes_and_another_past():
     def run(hash_seed, *seeds):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
@@ -178,7 +179,6 @@ def test_that_times_out(lasting):
 """
 
 
-@pytest.mark.long
 def test_pytest_keeps_the_real_time(tmp_path):
     plugins = ("-p", "pytest_asyncio.plugin", "-p", "anyio.pytest_plugin", "-p", "pytest_timeout")
     output = PytestProject(tmp_path).run(PLUGIN_TESTS, *plugins, "-n1", "--durations=0", "--durations-min=1000")

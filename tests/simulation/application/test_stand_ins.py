@@ -28,6 +28,8 @@ import trio
 from trivet_deploy import LocalServer, LocalServerError
 from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
+pytestmark = pytest.mark.long
+
 APPLICATION = """
 import dataclasses, threading, time
 import cachetools, cachetools.func
@@ -154,7 +156,6 @@ def test_an_alarm_reaches_an_event_loop(rings, server):
     asyncio.run(main())
 
 
-@pytest.mark.long
 def test_an_alarm_rings_while_the_application_blocks_unseen(rings, server):
     reader, writer = os.pipe()
     signal.signal(signal.SIGALRM, lambda *_: os.write(writer, b"rung"))

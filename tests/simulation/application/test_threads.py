@@ -19,6 +19,8 @@ from trivet_deploy import LocalServer
 from trivet_deploy.testing.in_process.simulated import real
 from trivet_deploy.testing.in_process.simulated.runner import SimulatedRunner
 
+pytestmark = pytest.mark.long
+
 MODULE_LOCK = threading.Lock()
 
 
@@ -53,7 +55,6 @@ def test_a_thread_causes_a_fault(cluster):
     assert SimulatedRunner.current.unrepeatable == []
 
 
-@pytest.mark.long
 def test_the_test_client_of_fastapi(server, unrepeatable):
     from fastapi import FastAPI  # noqa: PLC0415
     from fastapi.testclient import TestClient  # noqa: PLC0415
@@ -106,7 +107,6 @@ def test_an_older_thread_uses_the_servers():
         assert any("The thread older" in each and __file__ in each for each in SimulatedRunner.current.unrepeatable)
 
 
-@pytest.mark.long
 def test_the_others_go_on_while_the_first_thread_blocks_unseen():
     def work():
         with lock:
@@ -129,7 +129,6 @@ def test_the_others_go_on_while_the_first_thread_blocks_unseen():
         assert any(f"blocked at {__file__}" in each for each in SimulatedRunner.current.unrepeatable)
 
 
-@pytest.mark.long
 def test_a_group_outlives_the_thread_that_has_started_it():
     async def main():
         server = await asyncio.to_thread(LocalServer(server="simulated").start)

@@ -7,6 +7,8 @@ from trivet_client import ClientError
 from trivet_client.search import NumericField, SortBy
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 
+pytestmark = pytest.mark.long
+
 SERVERS = {
     "server": lambda seed: LocalServer(server="simulated", seed=seed),
     "sentinels": lambda seed: LocalSentinels(server="simulated", seed=seed, sync=True),
@@ -15,7 +17,7 @@ SERVERS = {
 KINDS = [
     "server",
     pytest.param("sentinels", marks=pytest.mark.release),
-    pytest.param("cluster", marks=pytest.mark.long),
+    "cluster",
 ]
 
 
@@ -66,7 +68,6 @@ def read_or_fail(cursor, everything):
     return True
 
 
-@pytest.mark.long
 def test_a_session_recovers_the_replies_to_writes():
     with SERVERS["sentinels"](1) as servers, our_client(servers) as client:
         client.json_set("note", "$", {"uses": 0})

@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.pytest_project import PytestProject
 
+pytestmark = pytest.mark.long
+
 TEST = """
 import pytest
 from redis import Redis
@@ -19,7 +21,6 @@ def test_it(trivet_server):
 """
 
 
-@pytest.mark.long
 def test_pytest_warns_only_of_the_fault_that_never_happened(tmp_path):
     output = PytestProject(tmp_path).run(TEST)
     assert "1 passed" in output

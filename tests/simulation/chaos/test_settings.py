@@ -9,6 +9,8 @@ from redis.retry import Retry
 
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServerError
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize(
     ("group_class", "client_class", "settings"),

@@ -20,6 +20,8 @@ from tests.support.amount import scaled
 from trivet_deploy import LocalCluster, LocalServer
 from trivet_deploy.testing.chaos.story import Attempt, Outcome, Story
 
+pytestmark = pytest.mark.long
+
 PATIENT = {"retry": Retry(ConstantBackoff(0.1), 300), "socket_timeout": 1}
 
 
@@ -57,7 +59,7 @@ def test_increments_are_told_in_the_order_of_their_results(server):
     assert {line.partition(":")[0] for line in lines(chaos)} == {"count", "count-2", "count-3"}
 
 
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(n, marks=pytest.mark.long) for n in range(2, scaled(20)))])
+@pytest.mark.parametrize("seed", range(scaled(20)))
 def test_the_commands_that_ran_are_those_of_the_servers_monitor(story, seed):
     """Also those whose replies were lost, late ones, and those of a pipeline behind a fault."""
 
@@ -196,7 +198,6 @@ def test_commands_that_wait_are_told_when_they_are_served(server):
     ]
 
 
-@pytest.mark.long
 def test_the_writes_that_are_told_as_lost_are_those_that_are_missing(story):
     lost = 0
     for seed in range(max(4, scaled(8))):

@@ -15,6 +15,8 @@ from trivet_client import Client
 from trivet_client.sync import Client as BlockingClient
 from trivet_deploy import LocalServer, LocalServerError
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def client(server):
@@ -237,7 +239,6 @@ def test_wrong_uses_are_refused(server):
         pass
 
 
-@pytest.mark.long
 def test_other_servers_say_that_workers_need_the_simulation():
     with LocalServer(server="embedded") as server:
         with pytest.raises(LocalServerError, match="needs simulated servers"):

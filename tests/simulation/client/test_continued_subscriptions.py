@@ -11,7 +11,7 @@ from tests.support.amount import scaled
 from trivet_client import ClusterUnavailable
 from trivet_client.core.link import Link
 
-pytestmark = pytest.mark.trivet_seeds(1)
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 async def read_all(messages):
@@ -112,7 +112,6 @@ async def test_a_client_of_one_node_of_a_cluster_does_not_wait_for_bookmarks(she
         assert [each.data for each in await read_all(messages)] == [b"1"]
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(3))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_each_message_arrives_once_and_in_order(shell, trivet_sentinels, monkeypatch):
@@ -173,7 +172,6 @@ async def test_a_former_primary_refuses_a_message_that_the_new_primary_would_lac
         assert await client.publish("a", 1) == 0
 
 
-@pytest.mark.long
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_a_subscription_notices_that_its_primary_has_left_the_synchronous_mode(shell, trivet_sentinels):
     async with connect(shell, trivet_sentinels, retry_timeout_s=60) as client, client.subscribe("a") as messages:

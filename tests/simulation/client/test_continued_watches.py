@@ -22,7 +22,7 @@ from tests.support.amount import scaled
 from trivet_client import ClusterUnavailable, WatchError
 from trivet_client.core.link import Link
 
-pytestmark = pytest.mark.trivet_seeds(1)
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1)]
 
 
 async def increase_across(client, *events):
@@ -55,14 +55,12 @@ async def check_that_only_a_change_aborts(shell, servers, fault, **options):
         assert not machine_of(client).jobs
 
 
-@pytest.mark.sweep(3)
 @pytest.mark.trivet_sentinels(sync=True)
 @pytest.mark.parametrize(("fault", "protocol"), [(break_links, 2), (kill_primary, 3), (fail_over, 3)])
 async def test_behind_sentinels(shell, trivet_sentinels, fault, protocol):
     await check_that_only_a_change_aborts(shell, trivet_sentinels, fault, protocol=protocol)
 
 
-@pytest.mark.long
 @pytest.mark.trivet_cluster(sync=True)
 @pytest.mark.parametrize("fault", [break_links, kill_primary, fail_over])
 async def test_in_a_cluster(shell, trivet_cluster, fault):
@@ -143,7 +141,6 @@ async def test_a_watch_ends_beyond_the_backlog(shell, trivet_server):
             transaction.multi().set("b", 1)
 
 
-@pytest.mark.long
 @pytest.mark.trivet_cluster(sync=True)
 async def test_a_watch_ends_when_its_slot_moves(shell, trivet_cluster):
     async def move():
@@ -207,14 +204,12 @@ async def under_chaos(shell, servers):
         assert not machine_of(client).jobs
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(2))
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_no_fault_aborts_a_transaction_or_hides_a_change(shell, trivet_sentinels):
     await under_chaos(shell, trivet_sentinels)
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(2))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_no_fault_of_a_cluster_aborts_a_transaction_or_hides_a_change(shell, trivet_cluster):

@@ -17,7 +17,7 @@ from tests.simulation.client.applications import machine_of, refusing_only, toge
 from trivet_client import ClusterUnavailable, ConnectionLost, NearCache
 from trivet_client.core.batch import Batch
 
-pytestmark = [pytest.mark.trivet_seeds(1), pytest.mark.trivet_cluster(down_after_ms=60_000)]
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(1), pytest.mark.trivet_cluster(down_after_ms=60_000)]
 REPLY = "a reply"
 
 
@@ -84,7 +84,6 @@ async def test_a_refused_write_is_not_repeated_after_a_later_one(connected, clus
         assert await client.get("{a}1") == b"1"
 
 
-@pytest.mark.long
 async def test_a_long_pipeline_lasts_as_long_as_it_makes_progress(connected, cluster):
     async with connected(retry_timeout_s=0.3) as client, cluster.clients_slow(100):
         duration, outcomes = await run(client, *["GET {b}1"] * 5000)
@@ -92,7 +91,6 @@ async def test_a_long_pipeline_lasts_as_long_as_it_makes_progress(connected, clu
     assert set(outcomes) == {REPLY}
 
 
-@pytest.mark.long
 async def test_a_reset_in_a_long_pipeline_loses_only_what_was_sent(connected, cluster):
     async with connected() as client:
         async with cluster.reply_lost("LPUSH"):
@@ -145,7 +143,6 @@ async def test_the_wait_for_a_connection_is_part_of_the_block(connected):
         assert await together(partial(run, client, "BLPOP {b}2 5"), second) == [(5, [REPLY]), (8, [REPLY])]
 
 
-@pytest.mark.long
 async def test_a_block_without_a_timeout_ends_if_the_node_hangs(connected, cluster):
     pause = partial(cluster.pause, cluster.primary_of("b"))
     async with connected() as client:
@@ -186,7 +183,6 @@ async def test_a_heartbeat_that_is_read_late_does_not_prove_that_the_node_lives(
             await client.get("{b}1")
 
 
-@pytest.mark.long
 async def test_unused_connections_close(connected, cluster):
     (primary,) = (each for each in cluster.servers if each.address.port == cluster.primary_of("b").port)
     async with connected(client_name="app") as client:
@@ -226,7 +222,6 @@ def forget_interruptions(errors):
     errors[:] = [text for text in errors if not text.endswith("Interruption")]
 
 
-@pytest.mark.long
 @pytest.mark.shells("asyncio")
 async def test_a_batch_that_is_interrupted_at_any_line_ends_and_runs_nothing_twice(
     connected, cluster, background_errors
@@ -251,7 +246,6 @@ async def test_a_batch_that_is_interrupted_at_any_line_ends_and_runs_nothing_twi
     forget_interruptions(background_errors)
 
 
-@pytest.mark.long
 @pytest.mark.shells("asyncio")
 async def test_a_batch_that_is_interrupted_while_it_gives_up_sends_nothing_again(connected, background_errors):
     async with connected() as client:

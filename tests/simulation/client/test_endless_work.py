@@ -53,7 +53,7 @@ async def test_an_endless_script_stops_only_one_node(shell, trivet_sentinels):
     await check_one_victim(shell, trivet_sentinels, script)
 
 
-@pytest.mark.sample(3)
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("sync", MODES)
 @pytest.mark.parametrize("work", [reading_script, watched_transaction])
 async def test_an_endless_read_stops_only_one_node(shell, trivet_sentinels, sync, work):

@@ -7,7 +7,7 @@ from tests.support.client_checks import eventually
 from trivet_client import ClientError, ClusterUnavailable, ConnectionLost
 
 # Each seed runs another form of the client.
-pytestmark = pytest.mark.trivet_seeds(3)
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
 NOT_SENT = "was not sent"
 FAULTS = {
     "killed": lambda servers: servers.killed(servers.port),
@@ -36,7 +36,6 @@ async def test_recipes_use_their_fallback_at_once(shell, trivet_server, fault, c
         assert await client.exists("cache:{c:key}")
 
 
-@pytest.mark.long
 async def test_only_the_failed_shard_is_skipped_until_its_failover(shell, trivet_cluster):
     async def works():
         try:

@@ -14,7 +14,7 @@ from trivet_client.recipes import LockLost, LockTimeout, NotReplicated
 from trivet_deploy import LocalServer
 
 # Each seed runs another form of the client.
-pytestmark = pytest.mark.trivet_seeds(3)
+pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
 
 
 async def test_a_lease_is_renewed_beyond_its_ttl(shell, trivet_server):
@@ -74,7 +74,6 @@ async def test_only_an_abandoned_lease_ends(shell, trivet_server):
         assert [await locks[name].locked() for name in names] == [True, True, False]
 
 
-@pytest.mark.long
 async def test_a_redlock_outlives_a_minority_and_ends_without_a_majority(shell, trivet_seed):
     async with AsyncExitStack() as stack:
         servers = [stack.enter_context(LocalServer(server="simulated", seed=trivet_seed)) for _ in range(3)]
@@ -95,7 +94,6 @@ def group_url(servers, sentinels):
     return f"redis+sentinel://{','.join(f'{host}:{port}' for host, port in sentinels)}/{servers.service_name}"
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(4))
 @pytest.mark.parametrize("has_sentinel", [True, False], ids=["one sentinel", "fixed address"])
 async def test_a_holder_on_the_small_side_of_a_partition_loses_its_lease(shell, trivet_sentinels, has_sentinel):
@@ -123,7 +121,6 @@ async def test_a_holder_on_the_small_side_of_a_partition_loses_its_lease(shell, 
                 await shell.WorkQueue(holder, "a").enqueue("job")
 
 
-@pytest.mark.long
 async def test_a_lease_outlives_a_replica_that_all_sentinels_miss(shell, trivet_sentinels):
     async def knows_the_replica():
         return bool((await client.refresh_topology()).shards[0].replicas)
@@ -136,7 +133,6 @@ async def test_a_lease_outlives_a_replica_that_all_sentinels_miss(shell, trivet_
             await lease.renew()
 
 
-@pytest.mark.long
 @pytest.mark.trivet_sentinels(down_after_ms=60_000)
 async def test_a_lost_lease_stops_extending_its_key(shell, trivet_sentinels):
     async with connect(shell, trivet_sentinels, retry_timeout_s=600) as client:

@@ -9,31 +9,27 @@ from tests.simulation.client.guarantees import ALL, CONFIRMED, UNCONFIRMED, take
 from tests.support.amount import scaled
 from trivet_deploy import LocalServer
 
-pytestmark = pytest.mark.variants
+pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.trivet_sentinels(sync=True)
 async def test_all_with_sync_behind_sentinels(shell, trivet_sentinels):
     await under_chaos(shell, trivet_sentinels, ALL, is_exact=True)
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(2))
 @pytest.mark.trivet_cluster(sync=True)
 async def test_all_with_sync_in_a_cluster(shell, trivet_cluster):
     await under_chaos(shell, trivet_cluster, ALL, is_exact=True)
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(1)
 async def test_all_without_sync_and_without_failovers(shell, trivet_cluster):
     kinds = ["lost_reply", "lost_request", "delay", "slot_move"]
     await under_chaos(shell, trivet_cluster, ALL, is_exact=True, kinds=kinds)
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.parametrize("replicas", [None, 1, 0])
 async def test_without_sync_in_a_cluster(shell, trivet_cluster, replicas):
@@ -41,7 +37,6 @@ async def test_without_sync_in_a_cluster(shell, trivet_cluster, replicas):
     await under_chaos(shell, trivet_cluster, guarantees, replicas=replicas, is_exact=False)
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(1)
 @pytest.mark.parametrize("replicas", [None, 0])
 async def test_without_sync_behind_sentinels(shell, trivet_sentinels, replicas):
@@ -56,7 +51,6 @@ def three_servers(trivet_seed):
         yield one, two, three
 
 
-@pytest.mark.long
 @pytest.mark.trivet_seeds(scaled(3))
 async def test_redlock_has_one_valid_lease(shell, three_servers):
     async with AsyncExitStack() as stack:

@@ -12,7 +12,12 @@ from trivet_client.events import ConnectionFailed, Retry
 from trivet_client.search import TagField
 from trivet_node.server.search import upkeep
 
-pytestmark = [pytest.mark.interpreted, pytest.mark.trivet_seeds(1), pytest.mark.shells("asyncio", "trio")]
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.interpreted,
+    pytest.mark.trivet_seeds(1),
+    pytest.mark.shells("asyncio", "trio"),
+]
 
 
 async def during_build(shell, servers, build_s, command):

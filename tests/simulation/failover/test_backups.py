@@ -6,7 +6,7 @@ import pytest
 from tests.simulation.operating import KEY, demand
 from trivet_deploy.internal.selftest.system import Deployment
 
-pytestmark = [pytest.mark.sweep(2), pytest.mark.variants]
+pytestmark = pytest.mark.long
 
 BOTH_FILES = Deployment(mode="async", settings={"save": "3600 1"})
 SNAPSHOTS = attrs.evolve(BOTH_FILES, appendfsync="")

@@ -1,8 +1,12 @@
 """Failovers in a cluster without sentinels."""
 
+import pytest
+
 from tests.simulation.operating import KEY, MESSAGES_MS, between, demand, logged_at, promoted_at
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.reply_parsing import as_dict
+
+pytestmark = pytest.mark.long
 
 
 def times_of_step(system, node, event):

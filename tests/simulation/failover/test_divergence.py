@@ -1,8 +1,12 @@
 """No failover promotes a replica that could not apply a write, also after its restart."""
 
+import pytest
+
 from tests.simulation.operating import KEY, MESSAGES_MS, demand, logged_at, promoted_at, run_until_logged
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, GROUP, Deployment
 from trivet_wire.reply_parsing import as_dict
+
+pytestmark = pytest.mark.long
 
 
 def diverged_system(simulate, shape):

@@ -181,7 +181,7 @@ def test_a_forced_failover_can_be_aborted(lagging):
     check_replica_goes_on(*lagging)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("delay_ms", range(0, 80, 10))
 def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, delay_ms):
     system = simulate(Deployment(mode="async"))

@@ -50,7 +50,7 @@ def test_a_replica_that_was_cut_off_from_an_idle_primary_takes_over(simulate, sh
     expect_failover(system, primary, replica)
 
 
-@pytest.mark.sample(5)
+@pytest.mark.release(but_every=5)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("absence", ABSENCES)
 def test_a_long_absence_does_not_matter_either(simulate, shape, absence):
@@ -59,7 +59,7 @@ def test_a_long_absence_does_not_matter_either(simulate, shape, absence):
     expect_failover(system, primary, replica)
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("absence", ABSENCES)
 def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(simulate, absence):
     shape = attrs.evolve(VOTING, settings={"cluster-replica-validity-factor": 2})
@@ -74,7 +74,7 @@ def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(
     expect_failover(system, primary, replica)
 
 
-@pytest.mark.sample(5)
+@pytest.mark.release(but_every=5)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("absence", ABSENCES)
 def test_one_write_just_before_the_failure_makes_the_shard_wait(simulate, shape, absence):
@@ -90,7 +90,7 @@ def test_one_write_just_before_the_failure_makes_the_shard_wait(simulate, shape,
     assert sizes(system, [primary, replica]) == [KEYS + 1] * 2
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @each(ALONE, VOTING)
 def test_a_witness_that_has_missed_the_last_write_does_not_prevail(simulate, shape):
     system, primary, replica = leave_alone(simulate, shape, "is killed", 4000)
@@ -147,7 +147,7 @@ def test_counters_show_the_writes_of_a_primary_that_does_not_tell_its_last_one(s
     assert replica.is_primary != writes
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @each(ALONE, VOTING)
 def test_seeds_notice_a_needless_wait(simulate, shape):
     system = simulate(shape)
@@ -176,7 +176,7 @@ def test_sentinels_get_the_report_of_a_write_before_the_client_gets_its_reply(si
     assert sum(WRITE_PREFIX in piece for piece in earlier) == len(system.sentinels)
 
 
-@pytest.mark.sample(4)
+@pytest.mark.release(but_every=4)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("absence", ["is cut off", "is killed"])
 def test_a_write_that_no_witness_can_learn_of_is_not_acknowledged(simulate, shape, absence):

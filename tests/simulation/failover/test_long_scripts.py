@@ -8,6 +8,8 @@ from tests.simulation.operating import KEY, between, logged_at, pipeline, promot
 from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS, check_heavy_work
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 
+pytestmark = pytest.mark.long
+
 # Shorter than `busy-reply-threshold`, after which sentinels kill a script.
 FOUR_SECONDS = """
 local start = redis.call('TIME')[1]
@@ -34,7 +36,6 @@ def suspicions(system):
     return [str(line) for line in system.world.timeline if "+sdown" in line.text or "as failing" in line.text]
 
 
-@pytest.mark.sweep(5)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_busy_primary_is_not_suspected(simulate, shape):
     system = simulate(shape)
@@ -49,8 +50,7 @@ def test_a_busy_primary_is_not_suspected(simulate, shape):
     assert system.call(replica, "DBSIZE") == 1
 
 
-@pytest.mark.sample(3)
-@pytest.mark.sweep(5)
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("work", WORKS)
 @pytest.mark.parametrize("shape", [*SHAPES, WITHOUT_STOPWATCH], ids=str)
 def test_heavy_work_makes_no_node_suspect(simulate, shape, work):
@@ -80,8 +80,7 @@ def test_sentinels_log_in_to_a_busy_node(simulate, mode):
     assert suspicions(system) == []
 
 
-@pytest.mark.sample(2)
-@pytest.mark.sweep(5)
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 def test_a_replica_takes_over_after_the_long_work_of_its_dead_primary(simulate, shape):
     system = simulate(shape)

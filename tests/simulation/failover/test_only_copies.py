@@ -11,7 +11,7 @@ from trivet_deploy.internal.selftest.system import GROUP
 from trivet_deploy.servers.simulated_host.servers import BUS_PORT
 from trivet_wire.connection import encode_request
 
-pytestmark = [pytest.mark.long, pytest.mark.sweep(6), pytest.mark.variants]
+pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
 
 UNWATCHED = attrs.evolve(ALONE, sentinels=0)
 # Longer than every delay after which a replica is promoted.

@@ -5,7 +5,7 @@ import pytest
 from tests.simulation.operating import KEY, demand
 from trivet_deploy.internal.selftest.system import Deployment
 
-pytestmark = [pytest.mark.sweep(2), pytest.mark.variants]
+pytestmark = pytest.mark.long
 
 
 def file_count(system, node):

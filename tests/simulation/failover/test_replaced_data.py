@@ -16,7 +16,7 @@ from trivet_node.persistence.rdb_reader import KEEP_EXPIRED, RdbReader
 from trivet_wire.connection import encode_request
 from trivet_wire.slots import key_slot
 
-pytestmark = [pytest.mark.sweep(4), pytest.mark.variants]
+pytestmark = pytest.mark.long
 
 ALONE = Deployment(mode="async", settings={"repl-backlog-size": 16384})
 WATCHED = attrs.evolve(ALONE, shards=3)
@@ -91,8 +91,7 @@ def rejoin(system):
     system.world.run(3000)
 
 
-@pytest.mark.long
-@pytest.mark.sample(5)
+@pytest.mark.release(but_every=5)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("load_ms", [4000, 25_000])
 @pytest.mark.parametrize("failure", ["kill", "lose_power"])

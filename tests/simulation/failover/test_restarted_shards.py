@@ -6,6 +6,8 @@ import pytest
 from tests.simulation.operating import KEY, MESSAGES_MS, configure, demand, logged_at, pipeline
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 
 def with_snapshots(simulate, replicas=1):
     settings = {"save": "3600 1", "cluster-replica-no-failover": "yes"}
@@ -106,7 +108,6 @@ def test_synchronous_replication_does_not_begin_before_the_replica_has_answered(
     assert value_in(system, shard) == b"new"
 
 
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize("has_priorities", [False, True], ids=["equal", "preferred"])
 @pytest.mark.parametrize("shards", [0, 2])
 def test_sentinels_prefer_newer_data_to_a_replica_that_has_just_followed_the_older_ones(

@@ -6,6 +6,8 @@ import pytest
 from tests.simulation.operating import KEY, demand, logged_at, promoted_at, run_until_logged, send
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
+pytestmark = pytest.mark.long
+
 # A node that restarts has only the snapshot of its first synchronization.
 FORGETFUL = Deployment(mode="async", appendfsync="", settings={"save": "3600 1"})
 WITH_PASSWORD = attrs.evolve(

@@ -5,6 +5,8 @@ import pytest
 from tests.simulation.operating import KEY, Counter, between, demand, pipeline, promoted_at
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 CLUSTER = Deployment(shards=3, sentinels=0, mode="async", appendfsync="", settings={"save": "3600 1"})
 WRITERS = 5
 
@@ -23,7 +25,6 @@ def kill(system, node):
     return node.start
 
 
-@pytest.mark.sweep(4)
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("stop", [pause, kill])
 def test_it_runs_no_write_that_is_lost(simulate, stop, seed):

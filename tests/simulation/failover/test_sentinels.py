@@ -12,6 +12,8 @@ from trivet_sentinel.machine.election import FIRST_DELAY_MAX_MS
 from trivet_sentinel.machine.failover import RETURN_DELAY_MS
 from trivet_sentinel.machine.nodes import INFO_PERIOD_RECONFIGURATION_MS
 
+pytestmark = pytest.mark.long
+
 TWO_REPLICAS = Deployment(replicas=2, mode="async")
 LOGIN = (f"sentinel auth-user {GROUP} guard", f"sentinel auth-pass {GROUP} secret")
 SENTINEL_RULES = documented_rules("`sentinel auth-user`")
@@ -121,7 +123,6 @@ def test_the_old_primary_accepts_no_write_while_its_successor_is_silent(simulate
     assert system.call(old, "GET", "newer") == b"1"
 
 
-@pytest.mark.sweep(5)
 @pytest.mark.parametrize("absent_ms", [0, 4200, 4800, 5500, 8000])
 def test_the_old_primary_is_promoted_once_if_its_successor_stays_away(simulate, absent_ms):
     system = replaced_primary_and_successor(simulate, (f"sentinel stale-replica-delay {GROUP} 5000",))

@@ -5,6 +5,8 @@ import pytest
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.sockets import Interface
 
+pytestmark = pytest.mark.long
+
 # One key of each shard.
 KEYS = ("b", "c", "a")
 

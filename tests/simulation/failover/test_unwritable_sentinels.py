@@ -6,12 +6,14 @@ import pytest
 
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
+pytestmark = pytest.mark.long
+
 
 def quorum_at(system, sentinel):
     return str(system.call(sentinel, "SENTINEL", "CKQUORUM", GROUP))
 
 
-@pytest.mark.parametrize("error", [errno.ENOSPC, pytest.param(errno.EROFS, marks=pytest.mark.long)])
+@pytest.mark.parametrize("error", [errno.ENOSPC, errno.EROFS])
 def test_ckquorum_counts_only_sentinels_that_can_save(simulate, error):
     system = simulate(Deployment())
     first, second, third = system.sentinels

@@ -2,6 +2,8 @@
 
 import errno
 
+import pytest
+
 from tests.simulation.operating import KEY, between, demand, run_until_info, send
 from tests.support.documented_rules import documented_rules
 from trivet_deploy.admin.monitoring.health.quorum import lost_voter
@@ -13,6 +15,8 @@ from trivet_deploy.internal.selftest.tools import SimulatedRuntime
 from trivet_deploy.servers.simulated_host.servers import SimulatedSentinel
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import as_dict
+
+pytestmark = pytest.mark.long
 
 REPLACING = (f"sentinel replace-lost-voters {GROUP} yes",)
 

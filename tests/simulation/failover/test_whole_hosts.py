@@ -4,6 +4,8 @@ import pytest
 
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 
+pytestmark = pytest.mark.long
+
 # One key of each shard.
 KEYS = ("b", "c", "a")
 LINES = (f"sentinel replace-lost-voters {GROUP} yes",)

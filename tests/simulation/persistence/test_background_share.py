@@ -5,6 +5,8 @@ import pytest
 from tests.simulation.operating import logged_at, send
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 WRITERS = 20
 WRITES = 50
 WRITE_MS = 3

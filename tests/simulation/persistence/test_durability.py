@@ -22,6 +22,8 @@ from tests.support.value_samples import ALL_MAKERS, QUESTIONS, document_change, 
 from trivet_node.persistence.aof import WAITS_FOR_BASE
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 STEPS = 120
 # The generated commands for HyperLogLogs are slow when interpreted.
 FAST_FAMILIES = [family for family in FAMILIES if family.name != "hyperloglogs"]
@@ -266,7 +268,6 @@ RULES = {
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("TRIVET_HISTORIES", scaled(20)))))
-@pytest.mark.sweep(3)
 def test_no_history_changes_the_data(seed):
     with contextlib.closing(ScriptedWorld(seed)) as world:
         History(world).run()

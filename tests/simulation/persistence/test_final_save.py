@@ -5,8 +5,9 @@ import pytest
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.shell.process import NodeProcess
 
+pytestmark = pytest.mark.long
 
-@pytest.mark.long
+
 @pytest.mark.interpreted
 @pytest.mark.parametrize("sync_ms", [0, 6000])
 def test_only_a_long_save_asks_systemd_for_more_time(simulate, monkeypatch, sync_ms):

@@ -17,6 +17,8 @@ from trivet_node.persistence.aof_marks import Begin, End, Flush, Gap, NodeState,
 from trivet_node.persistence.aof_reader import AofReader
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 NAME = "appendonly.aof"
 HOUR = {"aof_history_seconds": 3600}
 

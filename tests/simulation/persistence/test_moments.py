@@ -25,6 +25,8 @@ from trivet_wire.addresses import Address
 from trivet_wire.host.disk import temporary_path
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 SINGLE = with_history(replicas=0)
 PAIR = with_history()
 # The key `b` is in the first shard, and `a` in the second.

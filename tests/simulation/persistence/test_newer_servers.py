@@ -9,6 +9,8 @@ from tests.support.scripted_node import ScriptedWorld, StartFailed
 from trivet_node.server.propagation import feed_stream
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 BASE = "appendonlydir/appendonly.aof.1.base.rdb"
 CHANGES = """
     HSET book:1 year 1999 genre crime

@@ -21,6 +21,8 @@ from trivet_node.server.failover.roles import PROMOTED
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 SHAPES = (
     with_history(shards=3),
     with_history(replicas=2, sentinels=3),

@@ -6,7 +6,7 @@ from tests.simulation.operating import KEY, demand
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
 from trivet_wire.connection import encode_request
 
-pytestmark = [pytest.mark.long, pytest.mark.variants]
+pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
 
 SHAPES = [
     Deployment(),

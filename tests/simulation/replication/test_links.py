@@ -22,6 +22,8 @@ from trivet_deploy.servers.simulated_host.disk import SimulatedDisk
 from trivet_node.shell.received_snapshot import ReceivedSnapshot
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 TIMEOUT_MS = 5000
 # Nodes check their links once in this time.
 CRON_MS = 1000

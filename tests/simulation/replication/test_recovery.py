@@ -6,6 +6,8 @@ import pytest
 from tests.simulation.operating import KEY, TICK_MS, between, demand, logged_at, pipeline
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 UNSYNCED = Deployment(mode="async", sentinels=0, appendfsync="no", settings={"repl-ping-replica-period": 60})
 COUNT = f"{{{KEY}}}count"
 

@@ -24,7 +24,7 @@ def read_all(library, node, first):
     return batches
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     "steps",
     [

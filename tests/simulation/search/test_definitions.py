@@ -10,6 +10,8 @@ from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 from trivet_node.cluster import messages, sending
 
+pytestmark = pytest.mark.long
+
 SHELVES = "FT.CREATE shelves PREFIX 1 book: SCHEMA shelf TAG"
 
 
@@ -103,7 +105,6 @@ def test_a_new_shard_learns_the_definitions_and_forgets_them_when_it_leaves(libr
     library.system.expect(lambda: library.call(node, "DBSIZE") == 4, "the keys")
 
 
-@pytest.mark.long
 def test_an_operator_adds_a_shard_with_synchronous_replication(simulate):
     library = Library(simulate(Deployment(shards=2, mode="sync"))).filled()
     system, operator, primary = library.system, Operator(library.system), library.add_primary()

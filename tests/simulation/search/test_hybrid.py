@@ -6,6 +6,8 @@ import pytest
 
 from tests.simulation.search.library import YEARS
 
+pytestmark = pytest.mark.long
+
 
 def test_ranks_count_over_all_shards(library):
     schema = "SCHEMA shelf TAG year NUMERIC place VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"

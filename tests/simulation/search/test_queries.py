@@ -2,12 +2,16 @@
 
 import struct
 
+import pytest
+
 from tests.simulation.operating import configure, demand, pipeline, send
 from tests.simulation.search.library import ALL, BY_YEAR, EVERYTHING, SLOT, YEARS, Library
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 from trivet_node.cluster import messages
 from trivet_node.server.search.cluster import answers
+
+pytestmark = pytest.mark.long
 
 
 def test_each_node_answers_for_all_shards(library):

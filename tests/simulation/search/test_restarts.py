@@ -9,12 +9,13 @@ from tests.simulation.operating import pipeline
 from tests.simulation.search.library import Library
 from trivet_deploy.internal.selftest.system import Deployment
 
+pytestmark = pytest.mark.long
+
 # Many times more than a query indexes before it lets its client wait.
 DOCUMENTS = 3000
 COUNT = "FT.SEARCH books @shelf:{old} LIMIT 0 0"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "shape", [voting_cluster(3, 1, "always"), Deployment(shards=2, appendfsync="always")], ids=["votes", "synchronous"]
 )

@@ -5,20 +5,16 @@ import pytest
 from tests.simulation.search.seeded import SHAPES, run_seed
 from trivet_node.server.search.cluster import answers, plans
 
-_GATE = 2
-_RELEASE = 40
+pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize(
-    "seed",
-    [pytest.param(seed, marks=pytest.mark.long if seed < _GATE else pytest.mark.release) for seed in range(_RELEASE)],
-)
+@pytest.mark.release(but_first=2)
+@pytest.mark.parametrize("seed", range(40))
 def test_a_search_equals_a_plain_scan(seed):
     counts = run_seed(seed)
     assert counts["answered"] > 10
 
 
-@pytest.mark.long
 def test_a_target_that_hides_no_keys_is_found(monkeypatch):
     monkeypatch.setattr(answers, "_keys_of_source", lambda *_: [])
     with pytest.raises(AssertionError, match="counts a document twice"):

@@ -6,6 +6,8 @@ from tests.simulation.operating import KEY, demand
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_wire.slots import key_slot
 
+pytestmark = pytest.mark.long
+
 
 def test_a_restarted_primary_does_not_give_away_a_slot_whose_keys_only_its_replica_has(simulate):
     system = simulate(Deployment(shards=2, sentinels=0, mode="async", appendfsync=""))

@@ -1,8 +1,12 @@
 """Rare orders of events after which a shard must become whole again."""
 
+import pytest
+
 from tests.simulation.sync.stage import REPLY_MS, Stage
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.system import Deployment
+
+pytestmark = pytest.mark.long
 
 
 def test_a_primary_knows_the_node_that_has_just_replaced_its_replica(simulate) -> None:

@@ -10,6 +10,8 @@ from trivet_deploy.internal.selftest.system import Deployment
 from trivet_node.shell.in_sync import state_file_name
 from trivet_wire.host.disk import temporary_path
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def stage(simulate) -> Stage:
@@ -46,7 +48,6 @@ def test_a_crash_after_a_failed_sync_counts_as_a_power_failure(stage: Stage) -> 
     stage.check()
 
 
-@pytest.mark.sweep(3)
 @pytest.mark.parametrize(
     ("fault", "command"),
     [

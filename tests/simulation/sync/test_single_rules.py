@@ -11,6 +11,8 @@ from trivet_node.cluster import election
 from trivet_node.cluster.epochs import EpochCause, take_epoch
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 
 def test_a_member_neither_requests_nor_counts_votes_of_the_cluster(simulate) -> None:
     stage = Stage(simulate(cluster(3)))

@@ -18,6 +18,8 @@ from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[list[ServerProcess]]:

@@ -284,7 +284,6 @@ def test_the_page_shows_a_failover(cluster: LocalCluster) -> None:
         (rb"histogram_usec", b"histogram_nsec"),
     ],
 )
-@pytest.mark.sweep(4)
 async def test_a_bad_answer_does_not_end_the_exporter(tmp_path: Path, right: bytes, wrong: bytes) -> None:
     is_bad = False
 

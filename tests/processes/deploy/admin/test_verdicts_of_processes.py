@@ -121,7 +121,7 @@ def test_the_advice_for_split_copies_works():
 
 
 @needs_full_disks
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("kind", "state", "rule"),
     [

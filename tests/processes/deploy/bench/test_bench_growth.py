@@ -21,6 +21,8 @@ from trivet_deploy.internal.bench.servers import node_command
 from trivet_deploy.internal.bench.tables import growth_table
 from trivet_node.commands import documentation
 
+pytestmark = pytest.mark.long
+
 NODE = {"node": node_command(sys.executable)}
 
 

@@ -12,8 +12,9 @@ from trivet_deploy.internal.bench.growth.peaks import LIMIT_BYTES, Effort, measu
 from trivet_deploy.internal.bench.growth.run import all_parts
 from trivet_deploy.internal.bench.servers import node_command
 
+pytestmark = pytest.mark.long
 
-@pytest.mark.long
+
 def test_a_write_that_keeps_memory_is_listed_on_all_three_nodes():
     cases = [Case("GET $k"), Case("SET $k $v"), Case("SETRANGE key:$reply 4000000 x", before="INCR count")]
     part = attrs.evolve(all_parts("small string")[0], cases=cases)

@@ -12,11 +12,12 @@ from trivet_deploy.internal.bench.growth.case import Case
 from trivet_deploy.internal.bench.growth.silence import LIMIT_MS, bench_silence, large_parts, measure_silences
 from trivet_deploy.internal.bench.servers import node_command
 
+pytestmark = pytest.mark.long
+
 NODE = node_command(sys.executable)
 
 
-@pytest.mark.long
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("only", ["geo index", ""])
 def test_each_case_gets_a_figure(only):
     console = Console(file=io.StringIO())
@@ -26,7 +27,6 @@ def test_each_case_gets_a_figure(only):
     assert f"of {len(results)} cases exceed" in console.file.getvalue()
 
 
-@pytest.mark.long
 def test_a_node_that_hangs_exceeds_the_limit():
     part = attrs.evolve(large_parts("large string")[0], cases=[Case("DEBUG SLEEP 3")])
     (silence,) = measure_silences(part, NODE, 10)

@@ -14,6 +14,8 @@ from trivet_deploy.internal.bench.replication import replication_cases
 from trivet_deploy.internal.bench.servers import node_command, running
 from trivet_deploy.internal.bench.training.lessons import LESSONS, School
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.release
 @pytest.mark.parametrize("name", LESSONS)
@@ -22,7 +24,6 @@ def test_a_lesson_gets_no_error_and_its_servers_exit_normally(tmp_path, name):
     assert any("ready to exit" in log.read_text() for log in tmp_path.glob("node*.log"))
 
 
-@pytest.mark.long
 def test_a_server_that_could_not_write_its_profile_fails_the_training(tmp_path):
     with running("node", node_command(sys.executable), tmp_path) as server:
         server.process.kill()

@@ -14,6 +14,8 @@ from tests.support.processes import TRIVET
 from trivet_deploy.cli import main
 from trivet_deploy.cli.up import up
 
+pytestmark = pytest.mark.long
+
 
 def run(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([*TRIVET, *arguments], capture_output=True, text=True, check=False, timeout=30)

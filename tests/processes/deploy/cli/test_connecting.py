@@ -14,6 +14,8 @@ from tests.support.commands import run_trivet
 from tests.support.processes import HOST, TRIVET, free_port
 from trivet_deploy.cli.hotkeys import hotkeys
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
@@ -37,7 +39,6 @@ def with_tls(certificates: Certificates, *arguments: str) -> list[str]:
     return [*arguments, "--tls", *(str(part) for option in files.items() for part in option)]
 
 
-@pytest.mark.long
 def test_commands_by_tls(nodes: list[str], certificates: Certificates) -> None:
     def trivet(*arguments: str) -> str:
         done = run_trivet(*with_tls(certificates, *arguments))

@@ -20,6 +20,8 @@ from trivet_deploy.cli.group import trivet
 from trivet_deploy.faults import clock, disk
 from trivet_wire.connection import ErrorReply
 
+pytestmark = pytest.mark.long
+
 # On a busy machine, no failover may happen that a test has not asked for.
 PATIENT = ("--down-after-ms", "20000")
 

@@ -19,6 +19,8 @@ from tests.support.manual import examples, run_block
 from tests.support.processes import HOST, TRIVET, wait_until
 from trivet_deploy.network import free_ports, release_ports
 
+pytestmark = pytest.mark.long
+
 PRELUDE = "import os, signal, sys, time, redis\nurl = os.environ['REDIS_URL']\n"
 # It tells where its node is, and ends with the number of the signals that it has got before SIGUSR1.
 WAITING = """
@@ -72,7 +74,6 @@ sys.exit(7)
     assert done.returncode == 7
 
 
-@pytest.mark.long
 def test_the_example_of_the_manual(tmp_path):
     test = "class Test(unittest.TestCase):\n    def test(self): assert redis.from_url(url).incr('visits') == 1"
     (tmp_path / "test_visits.py").write_text(f"import unittest\n{PRELUDE}{test}")
@@ -80,8 +81,7 @@ def test_the_example_of_the_manual(tmp_path):
     assert run_block(block * 2, tmp_path).count("Ran 1 test") == 2
 
 
-@pytest.mark.variants
-@pytest.mark.long
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("options", "expression", "expected"),
     [
@@ -101,7 +101,6 @@ def test_the_other_topologies(options, expression, expected):
     assert done.stdout.strip() == expected, done.stderr
 
 
-@pytest.mark.long
 def test_a_setting_can_have_several_lines():
     options = [f"--set={each}" for each in ("user=app on", "hz=20", "user=jobs on", "hz=30")]
     done = run(
@@ -110,7 +109,6 @@ def test_a_setting_can_have_several_lines():
     assert done.stdout == "['app', 'default', 'jobs'] 30\n", done.stderr
 
 
-@pytest.mark.long
 def test_a_chosen_port_is_used_and_a_taken_one_keeps_the_command_from_running():
     with socket.create_server((HOST, 0)) as other:
         port = str(other.getsockname()[1])
@@ -122,7 +120,6 @@ def test_a_chosen_port_is_used_and_a_taken_one_keeps_the_command_from_running():
     assert run(command("print(url)", "--port", str(port))).stdout == f"redis://{HOST}:{port}\n"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("words", "status", "text"),
     [
@@ -139,8 +136,7 @@ def test_failures(words, status, text):
     assert text in done.stderr and "Traceback" not in done.stderr
 
 
-@pytest.mark.variants
-@pytest.mark.long
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("portable", ["", "1"])
 def test_signals_and_ctrl_c_arrive_once_while_the_servers_still_run(portable):
     keyboard, terminal = pty.openpty()
@@ -160,7 +156,6 @@ def test_signals_and_ctrl_c_arrive_once_while_the_servers_still_run(portable):
     os.close(terminal)
 
 
-@pytest.mark.long
 def test_ctrl_c_reaches_a_command_with_a_process_group_of_its_own():
     keyboard, terminal = pty.openpty()
     with waiting(
@@ -175,7 +170,6 @@ def test_ctrl_c_reaches_a_command_with_a_process_group_of_its_own():
     os.close(terminal)
 
 
-@pytest.mark.long
 def test_nothing_outlives_kill_9():
     with waiting() as process:
         process.send_signal(signal.SIGINT)

@@ -12,6 +12,8 @@ from trivet_deploy.internal.frameworks import ledger
 from trivet_deploy.internal.frameworks.drill import Result
 from trivet_deploy.internal.frameworks.ledger import Entry
 
+pytestmark = pytest.mark.long
+
 NAMES = ["celery", "rq", "dramatiq", "huey", "django", "celery-results", "arq"]
 
 
@@ -25,7 +27,7 @@ def run(options, *more):
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(
     ("faults", "outages", "restarts"),
-    [pytest.param(3, 1, 1, marks=pytest.mark.long), pytest.param(20, 3, 5, marks=pytest.mark.release)],
+    [(3, 1, 1), pytest.param(20, 3, 5, marks=pytest.mark.release)],
 )
 def test_a_url_is_enough(faults, outages, restarts):
     options = f"--target no-cluster --faults {faults} --outages {outages} --proxy-restarts {restarts}"
@@ -98,7 +100,6 @@ with_django.send(3)
 """
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("view", "found"), [("_add", [1, 3]), ("_take", [1, 2, 3])])
 def test_a_failed_read_of_a_session_is_an_error_and_no_loss(tmp_path, monkeypatch, view, found):
     with start_trivet_node(tmp_path) as node:

@@ -26,6 +26,8 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.servers.launcher.known import find
 from trivet_wire.addresses import Address
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "p@ss word"
 PATIENCE_S = 150
 # The drills of temporary servers write keys with such names.

@@ -8,6 +8,8 @@ import trio
 
 from trivet_deploy.drills.application.probe import request
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize(("body", "error"), [(b"whole", ""), (b"wh", "the response ended 3 bytes early")])
 def test_only_a_complete_response_is_a_success(body: bytes, error: str) -> None:

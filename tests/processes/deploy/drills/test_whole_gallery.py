@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.gallery import PAIRS, check_pair
 
-pytestmark = [pytest.mark.release, pytest.mark.heavy]
+pytestmark = [pytest.mark.release, pytest.mark.alone]
 
 
 @pytest.fixture

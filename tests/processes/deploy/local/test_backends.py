@@ -14,7 +14,7 @@ from trivet_deploy.servers.supervisor.programs import COMMAND, Program
 pytestmark = pytest.mark.long
 
 ALL = ["redis-server", "redis-8", "valkey"]
-VALKEY_FIRST = ["valkey", *(pytest.param(name, marks=pytest.mark.long) for name in ALL[:2])]
+VALKEY_FIRST = ["valkey", *ALL[:2]]
 
 
 def program(name: str) -> str | Path:
@@ -34,7 +34,7 @@ def test_a_server_keeps_its_data_over_a_crash(name: str) -> None:
             assert client.get("cart") == b"tea"
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("name", VALKEY_FIRST)
 def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
     with LocalCluster(server=program(name)) as cluster:

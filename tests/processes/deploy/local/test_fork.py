@@ -15,6 +15,8 @@ import pytest
 from tests.support.processes import wait_until
 from trivet_deploy.servers.supervisor.processes import identify, running_since
 
+pytestmark = pytest.mark.long
+
 # Starts programs as its arguments say, prints their process IDs, and runs until its input ends.
 STARTER = """
 import json, sys

@@ -12,6 +12,8 @@ import pytest
 from tests.support.processes import wait_until
 from trivet_deploy.servers.supervisor.processes import ProcessId, age_s, how_it_ended, identify, log_tail, stop_all
 
+pytestmark = pytest.mark.long
+
 # Prints a line when it ignores SIGTERM, then sleeps.
 IGNORES_SIGTERM = """
 import signal, time

@@ -11,6 +11,8 @@ from trivet_deploy.servers.launcher.plan import PlanError, Shape
 from trivet_deploy.servers.launcher.ports import choose_ports
 from trivet_deploy.servers.supervisor.port_holders import holder_of
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize(("port", "sentinel_port"), [(0, 0), (7000, 0), (0, 26379), (0, None), (7000, 26379)])
 def test_zero_stands_for_free_ports(port: int, sentinel_port: int | None) -> None:

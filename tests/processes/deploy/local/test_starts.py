@@ -148,7 +148,7 @@ def test_further_signals_do_not_hide_a_failed_save(trivet):
     assert "has died while it saved" in trivet("up", *SMALL[1:], before=before, status=1)
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("name", ["my cluster", 'Zoë\'s "a\\b" #1 [red] :100:'])
 def test_a_folder_can_have_any_name(trivet, tmp_path, name):
     assert name in trivet("up", *SMALL, "--dir", name)

@@ -20,6 +20,8 @@ from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.plan import Shape, make_plan
 from trivet_deploy.servers.launcher.state import ClusterState
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "secret"
 PATIENCE_S = 60
 
@@ -58,7 +60,6 @@ async def metrics(folder):
         return {each.name: each.value for family in families(await monitor.sample()) for each in family.samples}
 
 
-@pytest.mark.long
 def test_the_url_outlasts_a_failover_and_a_restart(folder):
     first = up(folder, f"--no-cluster --proxy --sync --tls --password {PASSWORD} --port 0 --sentinel-port 0")
     url = url_in(first)

@@ -11,6 +11,8 @@ from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, embedded
 from trivet_deploy.network import free_port, release_ports, reserve_ports
 
+pytestmark = pytest.mark.long
+
 CONFTEST = """
 import atexit, redis
 client = redis.Redis(host="localhost", port=PORT)
@@ -139,7 +141,6 @@ def test_a_wrong_port_is_named(port):
         LocalCluster(port=port)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "options",
     [
@@ -157,13 +158,11 @@ def test_a_suite_runs_unchanged_beside_a_real_server(project, real, options):
     assert "at exit True" in output
 
 
-@pytest.mark.long
 def test_other_clients_do_not_reach_the_real_server_either(project, real):
     output = project.run(at(OTHER_CLIENTS, real), f"--trivet-at=127.0.0.1:{real}")
     assert "8 passed" in output, output
 
 
-@pytest.mark.long
 def test_a_name_is_redirected_also_after_a_look_up_and_for_the_help(project, real):
     # The resolver reads 127.1 as 127.0.0.1, without a name server.
     conftest = """
@@ -177,7 +176,6 @@ print("conftest has connected")
     assert "conftest has connected" in project.run("", f"--trivet-at=127.1:{real}", "-s", "--help")
 
 
-@pytest.mark.long
 def test_a_plugin_that_has_connected_too_early_is_named(project):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
@@ -185,7 +183,6 @@ def test_a_plugin_that_has_connected_too_early_is_named(project):
         assert "a plugin has connected" in project.run("", "-p", "early", f"--trivet-at=localhost:{port}")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=simulated", marks=pytest.mark.release)])
 def test_a_test_that_takes_the_servers_leaves_the_data_of_the_others(project, real, server):
     tests = """
@@ -237,7 +234,6 @@ def test_last():
     assert "6 passed" in output, output
 
 
-@pytest.mark.long
 def test_a_free_address_serves_all_programs(project):
     require_redis_server()
     (port,) = unused_ports(1)
@@ -253,7 +249,6 @@ def test_tool():
     assert "1 passed" in output, output
 
 
-@pytest.mark.long
 def test_seeds_strike_a_client_from_the_import(project, real):
     tests = """
 import pytest, redis
@@ -276,7 +271,6 @@ def test_afterwards():
     assert f"--trivet-at=localhost:{real}" in re.search("Replay: .*", output)[0]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("server", ["embedded", pytest.param("simulated", marks=pytest.mark.release)])
 def test_addresses_lead_to_a_cluster_and_to_sentinels(project, real, server):
     tests = """
@@ -298,7 +292,6 @@ def test_sentinels(trivet_sentinels):
 OTHER_FORMS = [pytest.param(name, marks=pytest.mark.release) for name in ("simulated", "trivet")]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("server", ["embedded", *OTHER_FORMS])
 def test_the_urls_of_a_suite_lead_to_servers_with_their_logins(project, real, server):
     urls = [
@@ -334,7 +327,6 @@ def test_sentinels():
     assert "secret" not in output
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=trivet", marks=pytest.mark.release)])
 def test_scripts_settings_and_users_of_a_session_survive_a_test_that_takes_the_servers(project, real, server):
     tests = """
@@ -393,7 +385,6 @@ def test_last():
     assert "6 passed in" in output, output
 
 
-@pytest.mark.long
 def test_the_command_in_the_manual_works(project, real):
     (command,) = examples("docs/testing.md", "sh", "A suite with a fixed address")
     tests = "import redis\ndef test_it():\n    assert redis.Redis(port=PORT).ping()"
@@ -401,7 +392,6 @@ def test_the_command_in_the_manual_works(project, real):
     assert (program, "1 passed" in project.run(at(tests, real), *options)) == ("pytest", True)
 
 
-@pytest.mark.long
 def test_down_after_ms_reaches_a_single_node(project):
     tests = """
 import time, pytest, redis

@@ -185,7 +185,7 @@ def test_the_path_of_a_server_does_not_hide_the_configuration(project: PytestPro
     assert "1 passed" in project.run_command("sh", "-c", f"{command} --shop")
 
 
-@pytest.mark.sample(3)
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("table", ["tool.pytest", "tool.pytest.ini_options"])
 @pytest.mark.parametrize("value", ["0", '"0"'])
 def test_numbers_in_pyproject_toml_need_no_quotes(project: PytestProject, table: str, value: str) -> None:

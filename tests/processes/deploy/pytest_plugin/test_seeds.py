@@ -262,7 +262,7 @@ def test_it(trivet_server, trivet_seed):
     assert notes(project) == ["0 True", "1 True", "2 True", "2 True"]
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("plugin", "marker", "backend"),
     [
@@ -296,7 +296,7 @@ async def test_it(trivet_server, client, trivet_seed):
     assert "cannot be repeated" not in output
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("name", "sign"),
     [

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.pytest_project import PytestProject
 
-pytestmark = [pytest.mark.variants, pytest.mark.long]
+pytestmark = [pytest.mark.release(but_first=1), pytest.mark.long]
 
 PASSING = """
 import pytest

@@ -12,7 +12,7 @@ from tests.support.old_releases import old_release
 from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalServer
 
-pytestmark = [pytest.mark.other_python, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 IMPORTS = """
 import threading, time, unittest
@@ -323,7 +323,7 @@ def test_that_fails(trivet_server, trivet_seed):
     assert f"test_that_fails --trivet-at=127.0.0.1:{port} --trivet-seed 2\n" in output
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("server", ["embedded", "trivet"])
 @pytest.mark.parametrize("pops", [1000, 1])
 def test_a_blocked_client_does_not_reach_the_next_test(project, server, pops):
@@ -405,7 +405,7 @@ def test_that_fails(trivet_server): assert run_job(trivet_server).is_finished
     assert re.search(f"cannot be repeated exactly. {sentence}", output)
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("options", [(), ("-x",), ("-n1",)])
 def test_a_seed_that_fails_in_a_subtest_is_shrunk_and_reported_once(project, options):
     tests = f"""{IMPORTS}
@@ -450,7 +450,7 @@ class TestShop:
     assert notes(project) == [f"8.0.0 {seed} False" for seed in range(3)]
 
 
-@pytest.mark.variants
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("core", ["ctrace", "pytrace"])
 def test_coverage_sees_each_line_of_the_application(project, core):
     (project.folder / "test_shop.py").write_text(f"""{IMPORTS.partition("def note")[0]}

@@ -2,9 +2,12 @@
 
 import time
 
+import pytest
 import redis
 
 from trivet_deploy import LocalServer
+
+pytestmark = pytest.mark.long
 
 
 def test_a_slow_subscriber_stays_connected(form):

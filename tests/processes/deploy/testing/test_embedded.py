@@ -30,6 +30,8 @@ from trivet_deploy.testing.in_process.embedded.process.runner import ThreadBacke
 from trivet_node.server.state import Server
 from trivet_wire.process import linux
 
+pytestmark = pytest.mark.long
+
 NODE = [sys.executable, "-m", "trivet_node"]
 DEBUG = {"enable-debug-command": "yes", "enable-protected-configs": "yes"}
 ENDLESS = "while true do end"
@@ -91,7 +93,6 @@ def test_a_store_keeps_its_data_and_no_password_in_its_directory(tmp_path, monke
         assert (client.get("k"), client.ttl("k") > 3000, client.lpop("list")) == (b"1", True, b"a")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("options", [(), ("--appendonly", "yes")])
 def test_a_store_and_a_node_take_turns_in_one_directory(tmp_path, options):
     for turn in (0, 2):
@@ -134,7 +135,6 @@ def test_a_snapshot_that_is_newer_than_the_append_only_file_is_kept(tmp_path):
         assert client.get("k") == b"new"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("end", "status"),
     [("pass", 0), ("os.kill(os.getpid(), 9)", -9), ("signal.default_int_handler(2, None)", -signal.SIGINT)],
@@ -156,7 +156,6 @@ client.close()
         assert client.get("n") == b"100"
 
 
-@pytest.mark.long
 def test_two_programs_cannot_share_a_directory(tmp_path):
     (tmp_path / "link").symlink_to(tmp_path / "data")
     with opened(tmp_path / "data") as client:
@@ -290,7 +289,6 @@ def test_stores_serve_threads_side_by_side():
         assert (waiting.result(), second.get("n")) == ((b"done", b"1"), None)
 
 
-@pytest.mark.long
 def test_the_child_of_a_fork_is_only_a_client(tmp_path):
     script = """
 import os, socket, sys, warnings, redis, trivet_deploy
@@ -469,7 +467,6 @@ def test_a_timeout_ends_after_the_clock_has_gone_back():
             assert waiting.result() is None
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("sync", [False, True])
 def test_a_cluster_starts_and_fails_over_while_the_clock_stands_still(sync):
     with freezegun.freeze_time("2001-01-01"), LocalCluster(server="embedded", sync=sync) as cluster:

@@ -7,6 +7,8 @@ import pytest
 from tests.support.agent_memory import MEMORIES, USERS, check_answers, converse
 from trivet_deploy import LocalCluster, LocalServer, embedded
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("client", MEMORIES)
 def test_a_store_keeps_notes_and_index_in_its_files(tmp_path, client):
@@ -24,7 +26,7 @@ def test_a_store_keeps_notes_and_index_in_its_files(tmp_path, client):
 
 
 @pytest.mark.parametrize("client", MEMORIES)
-@pytest.mark.parametrize("kind", [LocalServer, pytest.param(LocalCluster, marks=pytest.mark.long)])
+@pytest.mark.parametrize("kind", [LocalServer, LocalCluster])
 def test_a_restart_keeps_the_memory_and_cleaning_removes_it(kind, client):
     with kind(server="embedded") as servers:
         memory, notes = MEMORIES[client](servers), {}

@@ -23,6 +23,8 @@ from trivet_deploy.testing.in_process.embedded import time_of_day
 from trivet_wire.connection import encode_request
 from trivet_wire.process.open_files import raise_open_files_limit
 
+pytestmark = pytest.mark.long
+
 MODULES = "time os socket select selectors threading random secrets json heapq struct hashlib tempfile shutil pickle io"
 WORK = [
     ("SET", "k", 1, "EX", 600),
@@ -81,7 +83,6 @@ def broken(names):
             setattr(module, name, value)
 
 
-@pytest.mark.long
 def test_servers_work_while_the_standard_library_is_broken(tmp_path):
     # Other threads of this process, such as those of xdist, need the library.
     script = f"""
@@ -174,7 +175,6 @@ def test_a_request_sees_a_mock_that_begins_between_quick_requests():
                 assert client.time()[0] == 1000
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("hard_limit", [1024, 256])
 def test_no_client_hangs_at_a_limit_of_256_open_files(hard_limit):
     script = f"""
@@ -212,7 +212,6 @@ def test_servers_start_and_work_under_pyfakefs(tmp_path):
         assert call(store.port, "GET", "k") == b"2"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "patch", ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
 )
@@ -238,7 +237,6 @@ print(int(client.get("n")), server.clean())
     assert [each.name for each in tmp_path.iterdir()] == ["dump.rdb"]
 
 
-@pytest.mark.long
 def test_a_finalizer_can_use_a_server_from_any_thread():
     script = """
 import gc, threading, time, redis, time_machine, trivet_deploy
@@ -267,7 +265,6 @@ print(len(threads), client.ping())
     assert run_script(script) == ["5", "True"]
 
 
-@pytest.mark.long
 def test_the_time_is_told_while_a_finalizer_holds_one_of_the_threads():
     script = """
 import time, freezegun, redis, trivet_deploy
@@ -289,7 +286,6 @@ print(*seen)
     assert run_script(script) == ["1009843200"]
 
 
-@pytest.mark.long
 def test_servers_serve_others_while_their_owner_is_stopped_and_end_with_it():
     script = "import sys, time_machine, trivet_deploy; time_machine.travel(1e9).start()\n"
     script += "print(trivet_deploy.embedded().port, flush=True); sys.stdin.read()"
@@ -311,7 +307,6 @@ def has_ended(process):
         return True
 
 
-@pytest.mark.long
 def test_new_servers_start_after_the_helper_has_been_killed(tmp_path):
     script = """
 import os, sys, time, redis, trivet_deploy
@@ -332,7 +327,6 @@ print(server.clean(), redis.Redis.from_url(trivet_deploy.embedded(sys.argv[1]).u
     assert run_script(script, tmp_path) == ["False", "True", "True", "kept"]
 
 
-@pytest.mark.long
 def test_windows_is_told_what_to_use():
     script = """
 import sys, trivet_deploy
@@ -345,7 +339,6 @@ except trivet_deploy.LocalServerError as error:
     assert " ".join(run_script(script)) == "Trivet needs Linux or macOS. On Windows, use WSL or its container image."
 
 
-@pytest.mark.long
 def test_the_helper_is_a_python_whatever_the_executable_is():
     script = """
 import sys, redis

@@ -20,6 +20,8 @@ from tests.support.programs import require
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer, LocalServerError, Node
 from trivet_deploy.faults import disk
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "two words"
 # No test here needs a failover, and a loaded machine must not cause one.
 PATIENT = {"down_after_ms": 10_000, "password": PASSWORD}
@@ -33,17 +35,13 @@ KINDS = {
 
 
 def on(*kinds: str) -> pytest.MarkDecorator:
-    """Run a test on these kinds of groups, in each form. Of the processes, `make test` starts only a single server."""
+    """Run a test on these kinds of groups, in each form."""
     cases = [
-        pytest.param((kind, form), id=f"{kind}-{form}", marks=() if is_quick(kind, form) else pytest.mark.long)
+        pytest.param((kind, form), id=f"{kind}-{form}")
         for kind in kinds
         for form in (["redis-server"] if kind == "redis" else [*IN_PROCESS, "trivet"])
     ]
     return pytest.mark.parametrize("group", cases, indirect=True)
-
-
-def is_quick(kind: str, form: str) -> bool:
-    return form in IN_PROCESS or kind == "server"
 
 
 everywhere = on("server", "sentinels", "cluster", "redis")
@@ -193,7 +191,6 @@ def test_the_relay_passes_large_values_half_closed_connections_and_the_death_of_
         ("READONLY", "read only", True),
     ],
 )
-@pytest.mark.sweep(3)
 def test_refusals(group, client, error, text, reads):
     value = b"\r\n-NOREPLICAS Not enough good replicas to write.\r\n"
     client.config_set("maxmemory-policy", "allkeys-lru")
@@ -248,7 +245,6 @@ def test_a_lagging_replica_has_old_values(group, client, connect):
 
 
 @on("server", "sentinels", "cluster", "watched")
-@pytest.mark.sweep(2)
 def test_data_age_and_links_do_not(group, client, connect):
     client.set("k", 1, ex=3600)
     client.set("{k}later", 1, ex=7200)

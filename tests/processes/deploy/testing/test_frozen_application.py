@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.tools import ROOT
 
+pytestmark = pytest.mark.long
+
 APPLICATION = """
 import socket, sys, trivet_deploy
 with open("starts", "a") as starts:

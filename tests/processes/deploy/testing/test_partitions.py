@@ -83,9 +83,7 @@ def test_sentinels_replace_a_separated_primary_of_a_cluster(form) -> None:
         assert [node.port for node in watched.replicas_of("cart:1")] == [old.port]
 
 
-@pytest.mark.parametrize(
-    "server", [*FORMS, pytest.param("redis-server", marks=[pytest.mark.long, pytest.mark.needs("redis-server")])]
-)
+@pytest.mark.parametrize("server", [*FORMS, pytest.param("redis-server", marks=pytest.mark.needs("redis-server"))])
 def test_writes_to_a_primary_that_sentinels_cannot_reach_are_lost(server: str) -> None:
     with LocalSentinels(server=server) as group:
         old = group.primary

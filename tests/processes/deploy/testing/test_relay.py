@@ -10,6 +10,8 @@ from tests.support.processes import HOST
 from trivet_deploy.faults.ends import End
 from trivet_wire.host.sockets import set_reset_on_close
 
+pytestmark = pytest.mark.long
+
 
 async def delivered_after_cut(is_reset):
     loop = asyncio.get_running_loop()

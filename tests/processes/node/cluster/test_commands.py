@@ -10,6 +10,8 @@ from tests.support.processes import ServerProcess, call, require_redis_server, s
 from trivet_deploy import LocalCluster
 from trivet_node.cluster.slots import range_of_slots
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def node() -> TestClusterNode:

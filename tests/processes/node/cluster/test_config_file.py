@@ -4,11 +4,15 @@ import random
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.support.processes import require_redis_server, start_redis_server, wait_until
 from trivet_node.cluster.config_file import decode_config, encode_config
 from trivet_node.cluster.options import ClusterOptions
 from trivet_node.cluster.slots import ALL_SLOTS
 from trivet_node.cluster.state import ClusterState, new_state
+
+pytestmark = pytest.mark.long
 
 ME = "1" * 40
 

@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.processes import ServerProcess, start_trivet_node, wait_until
 
+pytestmark = pytest.mark.long
+
 
 def run_node(directory: Path, *options: str) -> ServerProcess:
     return start_trivet_node(directory, "--enable-debug-command", "yes", *options)

@@ -3,9 +3,13 @@
 import random
 import socket
 
+import pytest
+
 from tests.support.processes import ServerProcess, read_replies
 from trivet_node.values import long_double
 from trivet_wire.connection import encode_request
+
+pytestmark = pytest.mark.long
 
 
 def random_float(rng: random.Random) -> bytes:

@@ -21,6 +21,8 @@ from trivet_node.commands.documentation import load
 from trivet_node.commands.table import COMMANDS
 from trivet_wire.connection import encode_request
 
+pytestmark = pytest.mark.long
+
 T = TypeVar("T")
 
 # Trivet has all commands of these groups.

@@ -2,11 +2,15 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.support.node import TestNode
 from tests.support.processes import require_redis_server, start_redis_server
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.values.encoding_limits import EncodingLimits
+
+pytestmark = pytest.mark.long
 
 LIMITS = EncodingLimits()
 

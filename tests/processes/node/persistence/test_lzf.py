@@ -9,6 +9,8 @@ from tests.support.processes import ServerProcess
 from tests.support.string_samples import sample
 from trivet_node.persistence.lzf import Compressor
 
+pytestmark = pytest.mark.long
+
 
 @pytest.mark.parametrize("seed", range(scaled(3)))
 def test_equals_the_bytes_of_redis(own_redis_server: ServerProcess, seed: int) -> None:

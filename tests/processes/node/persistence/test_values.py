@@ -12,6 +12,8 @@ from tests.support.node import TestNode
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server
 from tests.support.value_samples import requests_for
 
+pytestmark = pytest.mark.long
+
 # The first seed. Test names contain the seeds.
 SEED = int(os.environ.get("TRIVET_SEED", "0"))
 

@@ -18,6 +18,8 @@ from trivet_wire.host.jobs import JobFailed
 from trivet_wire.process.child import Child
 from trivet_wire.process.job_main import job_main
 
+pytestmark = pytest.mark.long
+
 MODULE = snapshot_process.__name__
 OLD = b"old contents"
 

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.processes import HOST, ServerProcess, call, free_port, start_trivet_node
 
+pytestmark = pytest.mark.long
+
 _TIMEOUT_S = 20.0
 
 

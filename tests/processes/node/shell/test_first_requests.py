@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.processes import HOST, attempt, start_trivet_node, wait_until
 
+pytestmark = pytest.mark.long
+
 
 def first_reply_after_loading(node, request):
     """The node always has further requests to read, so it serves them as early as it can."""

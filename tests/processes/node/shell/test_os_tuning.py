@@ -18,6 +18,8 @@ from trivet_node.system.os_tuning import processors, title_of
 from trivet_wire.process import log
 from trivet_wire.process.supervision import notify_systemd, supervisor_of
 
+pytestmark = pytest.mark.long
+
 NODE = [sys.executable, "-m", "trivet_node"]
 
 

@@ -71,7 +71,6 @@ def test_a_port_in_use_ends_the_node_with_an_error(tmp_path: Path) -> None:
         (["maxclients 0"], "argument must be between 1 and 4294967295 inclusive"),
     ],
 )
-@pytest.mark.sweep(3)
 def test_a_bad_file_is_named_with_line_and_option(tmp_path: Path, lines: list[str], message: str) -> None:
     (tmp_path / "node.conf").write_text("\n".join(lines) + "\n")
     ended = run_node("node.conf", cwd=tmp_path)

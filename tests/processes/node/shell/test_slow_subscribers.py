@@ -4,8 +4,12 @@ import os
 import socket
 from pathlib import Path
 
+import pytest
+
 from tests.support.processes import ServerProcess, read_replies, start_trivet_node, wait_until
 from trivet_wire.connection import encode_request
+
+pytestmark = pytest.mark.long
 
 _TIMEOUT_S = 20.0
 

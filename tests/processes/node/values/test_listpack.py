@@ -1,8 +1,12 @@
 """Listpacks, compared with bytes from redis-server."""
 
+import pytest
+
 from tests.support.processes import ServerProcess
 from tests.support.string_samples import SAMPLES
 from trivet_node.values import listpack
+
+pytestmark = pytest.mark.long
 
 
 def test_equals_the_bytes_of_redis(own_redis_server: ServerProcess) -> None:

@@ -66,7 +66,6 @@ def test_a_primary_stays_alone_if_the_operator_takes_its_replicas_away(cluster: 
 
 @pytest.mark.parametrize("field", [HOST_ID, ZONE])
 @pytest.mark.parametrize("apart", [4, 5, 7, 8])
-@pytest.mark.sweep(7)
 def test_the_replica_that_moves_is_apart_from_the_orphan(cluster: MachineCluster, field: str, apart: int) -> None:
     orphan = cluster.nodes[0]
     # The other two primaries are apart from all replicas.

@@ -46,7 +46,7 @@ def traced(action):
         tracemalloc.stop()
 
 
-@pytest.mark.sweep(4)
+@pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("length", [2000, 20_000], ids=["text", "tree"])
 @pytest.mark.parametrize("last", "xé€😀", ids=["ascii", "latin", "euro", "emoji"])
 def test_a_document_is_counted_as_it_is_allocated(last, length):
@@ -121,7 +121,7 @@ def payload_of_lists(encoding, count):
     return json_payload(3, b"[%b]" % b",".join([b"[]"] * count))
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("encoding", [3, 4, 0], ids=["text", "cbor", "items"])
 def test_restore_has_the_same_limit_unless_it_moves_a_slot(encoding):
     node, large = limited_node(), payload_of_lists(encoding, 20_000)

@@ -199,7 +199,7 @@ def _run(seed: int) -> None:
         assert replica.run("JSON.GET k") == _text(root)
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("seed", range(scaled(12)))
 def test_commands_agree_with_the_model(seed: int) -> None:
     _run(seed)

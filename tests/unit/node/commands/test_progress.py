@@ -65,7 +65,7 @@ def reports() -> Iterator[list[None]]:
 
 
 @pytest.mark.parametrize("line", COMMANDS, ids=lambda line: line[:20])
-@pytest.mark.sweep(7)
+@pytest.mark.long(but_every=7)
 def test_long_commands_report_progress(node: TestNode, reports: list[None], line: str) -> None:
     # Some of them need a few thousand more elements for a report.
     for _ in range(20):
@@ -84,7 +84,7 @@ WITH_MANY_ARGUMENTS = [
 
 
 @pytest.mark.parametrize(("start", "words"), WITH_MANY_ARGUMENTS, ids=[start for start, _ in WITH_MANY_ARGUMENTS])
-@pytest.mark.sweep(7)
+@pytest.mark.long(but_every=7)
 def test_loops_over_arguments_report_progress(node: TestNode, reports: list[None], start: str, words: list) -> None:
     node.call(*start.split(), *words)
     assert len(reports) > 30

@@ -118,7 +118,6 @@ def change_anything(node: TestNode, rng: random.Random) -> None:
 
 
 @pytest.mark.parametrize("seed", range(scaled(20)))
-@pytest.mark.sweep(3)
 def test_changes_do_not_affect_a_snapshot(seed: int) -> None:
     rng = random.Random(seed)
     node = filled_node(rng)

@@ -19,7 +19,7 @@ from trivet_node.replication.snapshot_parser import SnapshotError, SnapshotParse
 from trivet_wire.replies import encode_command
 
 
-@pytest.mark.sweep(4)
+@pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("seed", range(10))
 def test_backlog_holds_the_last_bytes_of_the_stream(seed: int) -> None:
     rng = random.Random(seed)

@@ -42,7 +42,7 @@ def run(script):
     return state.run(state.compile(script.encode()), 0, []), server.commands
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     "catch",
     [

@@ -47,7 +47,6 @@ def node():
         "for i = 1, 1e5 do pcall(function() t[i] = i .. s end) pcall(redis.sha1hex, i) end",
     ],
 )
-@pytest.mark.sweep(3)
 def test_a_script_that_needs_too_much_fails_and_its_memory_is_freed(node, body, as_function):
     if as_function:
         node.call("FUNCTION", "LOAD", f"#!lua name=a\nredis.register_function('f', function() {START}{body} end)")

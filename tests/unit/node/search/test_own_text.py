@@ -34,7 +34,7 @@ def found(node, query, dialect=2):
     return {int(key) for key in reply[1:]}
 
 
-@pytest.mark.sweep(7)
+@pytest.mark.long(but_every=7)
 @pytest.mark.parametrize("seed", range(7))
 @pytest.mark.parametrize(
     ("options", "stop_words"),

@@ -79,7 +79,7 @@ class Shop:
         return answer([self.index], self.view(), arguments)
 
 
-@pytest.mark.sweep(4)
+@pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("seed", range(8))
 def test_without_writes_even_the_scores_are_the_same(seed):
     shop = Shop(seed)
@@ -89,7 +89,7 @@ def test_without_writes_even_the_scores_are_the_same(seed):
         assert parse_replies(finished(work) + DURATION)[0] == shop.at_once(arguments), arguments
 
 
-@pytest.mark.sweep(4)
+@pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("seed", range(8))
 def test_a_part_shows_the_documents_at_the_end_of_its_scan(seed):
     shop = Shop(seed)
@@ -100,7 +100,7 @@ def test_a_part_shows_the_documents_at_the_end_of_its_scan(seed):
         assert not shop.index.watchers
 
 
-@pytest.mark.sweep(4)
+@pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("seed", range(8))
 def test_the_parts_of_shards_merge_to_the_same_reply(seed):
     shop = Shop(seed)

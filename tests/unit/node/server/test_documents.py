@@ -150,7 +150,7 @@ def test_a_growing_document_evicts_other_keys_or_is_refused(node):
     assert node.run("JSON.SET victim $ {}") == b"OK"
 
 
-@pytest.mark.sweep(7)
+@pytest.mark.long(but_every=7)
 @pytest.mark.parametrize("line", ["UNLINK k", "FLUSHALL ASYNC", "JSON.DEL k", "JSON.SET k $ 1"])
 @pytest.mark.parametrize("shape", [lambda items: {"a": [{"b": items}]}, lambda items: {x["name"]: x for x in items}])
 def test_a_large_tree_is_freed_in_steps(line, shape):
@@ -179,7 +179,7 @@ def test_freeing_does_not_change_a_tree_that_is_still_in_use():
     assert kept.root() == records(1000)
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("seed", range(3))
 def test_a_replica_follows_from_a_snapshot_and_the_stream(seed):
     rng, primary, keys = random.Random(seed), ReplicationNode("a"), [b"k%d" % number for number in range(8)]

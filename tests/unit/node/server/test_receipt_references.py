@@ -37,7 +37,7 @@ def after_failover(link, session):
     return resume(link.replica, session, 0, 1000)
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize(
     "lines",
     [
@@ -108,7 +108,7 @@ def test_a_damaged_or_unread_reference_gives_no_receipt(link):
                 assert restore(record, link.primary.keyspace, 16).receipts() in ([], [BULK])
 
 
-@pytest.mark.sweep(4)
+@pytest.mark.long(but_every=4)
 @pytest.mark.parametrize("seed", range(10))
 def test_a_replica_has_the_true_replies_whatever_happens_between_a_read_and_a_write(seed):
     rng = random.Random(seed)

@@ -14,8 +14,6 @@ from trivet_node.keyspace.memory import MemoryUse
 from trivet_node.system.garbage import GarbageCollector, empty_free_lists
 from trivet_node.values.expiry_times import NO_EXPIRY
 
-pytestmark = pytest.mark.other_python
-
 
 class _Member:
     pass

@@ -25,7 +25,7 @@ def filled(count: int) -> Hash:
     return from_pairs([b"%d" % (number // 2) for number in range(2 * count)], LIMITS)
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("seed", range(8))
 def test_behaves_like_a_dict(seed: int) -> None:
     rng = random.Random(seed)

@@ -17,7 +17,7 @@ def walked(entries: IdMap) -> list[tuple[int, object]]:
     return found
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("seed", range(4))
 def test_behaves_like_a_dictionary(seed: int) -> None:
     rng = random.Random(seed)

@@ -107,7 +107,7 @@ def test_more_entries_than_the_header_counts() -> None:
     assert listpack.is_valid(pack)
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("seed", range(scaled(20)))
 def test_valid_listpacks_can_be_iterated(seed: int) -> None:
     rng = random.Random(seed)

@@ -61,7 +61,7 @@ def merged(request: AggregateRequest, parts: list[Table]) -> str:
     return repr(request.merge(parts, lambda: None, Random(0)))
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("seed", range(4))
 def test_shards_give_the_rows_of_one_node(seed):
     random = Random(seed)

@@ -303,7 +303,7 @@ def test_the_backlog_is_freed_after_its_time_to_live() -> None:
     assert ReplicationLink(replica, primary).outcome == FULL_RESYNC
 
 
-@pytest.mark.sweep(3)
+@pytest.mark.long(but_every=3)
 @pytest.mark.parametrize("seed", range(scaled(15)))
 def test_random_writes_and_broken_links_end_equal(seed: int) -> None:
     rng = random.Random(seed)
