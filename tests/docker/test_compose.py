@@ -27,7 +27,7 @@ from tests.support.processes import HOST, call, read_replies, require_redis_serv
 from tests.support.undo import compose_commands, with_last_entry
 from trivet_client import ConnectionLost
 from trivet_client.sync import ClusterClient
-from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.model.info import pairs
 from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.connection import encode_request
 

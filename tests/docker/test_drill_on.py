@@ -14,9 +14,9 @@ from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT
 from tests.support.processes import HOST, TRIVET, call, wait_until
 from trivet_client import Options
-from trivet_deploy.admin.monitoring.samples import NodeSample
 from trivet_deploy.drills.targets.controls import Engine
 from trivet_deploy.drills.targets.survey import identify
+from trivet_deploy.model.sample import NodeSample
 from trivet_deploy.network import free_port
 from trivet_deploy.servers.backends.compose import compose_command
 from trivet_wire.addresses import Address

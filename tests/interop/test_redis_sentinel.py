@@ -21,7 +21,7 @@ from tests.support.processes import (
     wait_until,
 )
 from tests.support.watching import DOWN_AFTER_MS, FAILOVER_DEADLINE_S, knows_all, start_watching
-from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.model.info import pairs
 
 pytestmark = [pytest.mark.long, pytest.mark.interpreted]
 

@@ -15,7 +15,7 @@ from tests.support.kubernetes_machines import NEXT_IMAGE, ZONES
 from tests.support.manual import examples
 from tests.support.processes import wait_until
 from tests.support.tools import ROOT
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, parse_nodes
+from trivet_deploy.model.cluster_nodes import NodeView, parse_nodes
 from trivet_wire.addresses import Address
 
 pytestmark = [pytest.mark.release, pytest.mark.alone]

@@ -18,7 +18,7 @@ from tests.support.forked_commands import run_forked
 from tests.support.manual import run_block, with_ports
 from tests.support.processes import HOST, ServerProcess, read_replies, start_trivet_node, wait_until
 from trivet_client.sync import ClusterClient
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, parse_nodes
+from trivet_deploy.model.cluster_nodes import NodeView, parse_nodes
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.plan import ClusterPlan
 from trivet_wire.addresses import Address

@@ -16,7 +16,7 @@ from tests.support.documented_rules import documented_rules
 from tests.support.manual import ROOT, examples, run_block, with_ports
 from tests.support.processes import HOST, TRIVET, call, free_port, require_redis_server, wait_until
 from trivet_client.sync import ClusterClient
-from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.model.info import pairs
 from trivet_deploy.servers.launcher.certificates import make_certificates
 
 pytestmark = pytest.mark.long

@@ -13,7 +13,7 @@ from tests.operation.site import Site, contents, used_site
 from tests.support.manual import examples
 from tests.support.processes import HOST, free_ports, start_sentinel, start_trivet_node
 from trivet_client.sync import ClusterClient
-from trivet_deploy.admin.queries.cluster_nodes import parse_nodes
+from trivet_deploy.model.cluster_nodes import parse_nodes
 from trivet_wire.addresses import parse_address
 
 pytestmark = pytest.mark.long

@@ -6,8 +6,8 @@ from click.testing import CliRunner
 from tests.operation.site import TIMEOUT_S, used_site
 from tests.support.manual import examples
 from tests.support.processes import HOST, wait_until
-from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.cli.cluster_nodes import remove_node
+from trivet_deploy.model.info import pairs
 from trivet_wire.addresses import Address
 
 pytestmark = pytest.mark.long

@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.releases.versions import CHECKOUT, Version, output_of
 from tests.support.processes import HOST, ServerProcess, free_port, wait_until
 from tests.support.servers import info
-from trivet_deploy.admin.queries.cluster_nodes import parse_nodes
+from trivet_deploy.model.cluster_nodes import parse_nodes
 from trivet_wire.addresses import Address
 
 TIMEOUT_S = 60

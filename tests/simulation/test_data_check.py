@@ -12,7 +12,8 @@ from tests.support.verdicts import Verdict, catch_up, meanwhile, pair_of, run, s
 from trivet_deploy import LocalCluster, LocalSentinels
 from trivet_deploy.admin.monitoring.comparison import pair, pieces, walk
 from trivet_deploy.admin.queries.connection import server_connections
-from trivet_deploy.admin.queries.key_counts import ask_difference, key_counts
+from trivet_deploy.admin.queries.sampling import ask_difference
+from trivet_deploy.model.info import key_counts
 from trivet_wire.reply_parsing import entry_fields, info_fields
 
 pytestmark = pytest.mark.long

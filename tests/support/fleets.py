@@ -2,8 +2,8 @@
 
 from attrs import evolve
 
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, SentinelSample
-from trivet_deploy.admin.queries.cluster_nodes import NodeView
+from trivet_deploy.model.cluster_nodes import NodeView
+from trivet_deploy.model.sample import FleetSample, NodeSample, SentinelSample
 from trivet_wire.addresses import Address
 
 

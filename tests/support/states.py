@@ -6,8 +6,8 @@ import time
 from tests.support.processes import wait_until
 from tests.support.verdicts import Verdict, replies_of_nodes, store_keys, wait_until_served
 from trivet_deploy import LocalCluster
-from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.faults.refusals import ERRORS
+from trivet_deploy.model.readiness import sentinel_problem
 
 KEY = "key:1"
 

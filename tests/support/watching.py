@@ -6,7 +6,7 @@ working primary counts as down if that period is not below down-after.
 """
 
 from tests.support.processes import HOST, start_redis_sentinel, start_sentinel
-from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.model.info import pairs
 
 DOWN_AFTER_MS = 1000
 # Enough for five elections.

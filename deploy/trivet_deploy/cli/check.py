@@ -9,17 +9,20 @@ import click
 import trio
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
+from trivet_deploy.admin.monitoring import report
 from trivet_deploy.admin.monitoring.comparison.walk import compare_data
-from trivet_deploy.admin.monitoring.health import report, rules
 from trivet_deploy.admin.monitoring.monitor import open_monitor
-from trivet_deploy.admin.monitoring.samples import SILENCE_MAX_MS, Comparison, FleetSample
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS
-from trivet_deploy.admin.monitoring.views import CRITICAL, OK, WARNING, colored
-from trivet_deploy.admin.queries import replaced_files
-from trivet_deploy.admin.queries.connection import describe
-from trivet_deploy.admin.queries.disks import has_tried_disk
-from trivet_deploy.admin.queries.key_counts import key_counts
+from trivet_deploy.admin.monitoring.views import colored
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
+from trivet_deploy.model import health
+from trivet_deploy.model.health import CRITICAL, OK, WARNING
+from trivet_deploy.model.info import (
+    has_tried_disk,
+    key_counts,
+    set_aside_notices,
+)
+from trivet_deploy.model.sample import SILENCE_MAX_MS, Comparison, FleetSample
 from trivet_deploy.tables import Terminal, echo, printable
 from trivet_node.system.installation import interpreted_notice
 from trivet_wire.failures import unwrap_group
@@ -65,7 +68,7 @@ def check(*, ignored: tuple[str, ...], data: bool, pause_ms: int | None, as_json
         if "certificate has expired" in describe(error):
             echo("Renew the certificate of the server or its authority. Trivet loads new files by itself.", err=True)
         raise SystemExit(_EXIT_STATUS[_UNKNOWN]) from error
-    findings = rules.check(sample, ignored)
+    findings = health.check(sample, ignored)
     if as_json:
         click.echo(json.dumps(report.document(findings, sample.comparisons), indent=2))
     else:
@@ -94,7 +97,7 @@ async def _compare(sample: FleetSample, target: Target, pause_ms: int) -> list[C
         return await compare_data(sample, target.options, pause_ms, lambda keys: progress.advance(task, keys))
 
 
-def _show(sample: FleetSample, findings: list[rules.Finding]) -> None:
+def _show(sample: FleetSample, findings: list[health.Finding]) -> None:
     console = Terminal(soft_wrap=True, highlight=False)
     console.print(f"{report.summary(findings)} (nodes: {len(sample.nodes)}, sentinels: {len(sample.sentinels)})")
     if sample.comparisons is not None:
@@ -107,7 +110,7 @@ def _show(sample: FleetSample, findings: list[rules.Finding]) -> None:
             console.print(colored(rule.severity), f"{rule.name}: {printable(finding.problem)}")
         console.print(f"  {advice}")
     for node in sample.nodes:
-        for notice in replaced_files.notices(node.address, node.info):
+        for notice in set_aside_notices(node.address, node.info):
             echo(notice)
     if count := sum(not has_tried_disk(server.info) for server in (*sample.nodes, *sample.sentinels) if server.info):
         echo(f"Disks not tried: {count}. Redis, Valkey and Trivet before 0.7 cannot do that.")

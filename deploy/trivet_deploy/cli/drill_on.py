@@ -16,7 +16,6 @@ from click.core import ParameterSource
 from rich.console import Console
 from rich.table import Table
 
-from trivet_deploy.admin.queries.sync_view import is_active
 from trivet_deploy.cli.connecting import PASSWORD_VARIABLES, address_of, client_options
 from trivet_deploy.cli.monitor_options import target_at
 from trivet_deploy.cli.server_options import ServerChoice
@@ -26,6 +25,7 @@ from trivet_deploy.drills.scenarios import Scenario
 from trivet_deploy.drills.targets.running import RunningKind, failover_timeout_s
 from trivet_deploy.drills.targets.survey import System, survey
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.info import is_active
 from trivet_deploy.tables import echo, print_table, printable_lines
 
 _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)

@@ -7,12 +7,11 @@ import click
 import trio
 
 from trivet_deploy.admin.monitoring.monitor import Monitor, open_monitor
-from trivet_deploy.admin.monitoring.samples import FleetSample
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, UnexpectedReply
 from trivet_deploy.admin.monitoring.web import Site
-from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, UNREACHABLE, UnexpectedReply, describe
 from trivet_deploy.cli.connecting import address_of
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
+from trivet_deploy.model.sample import FleetSample
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import echo
 from trivet_wire.addresses import Address

@@ -8,9 +8,9 @@ import attrs
 import click
 
 from trivet_client import Options
-from trivet_deploy.admin.monitoring.health.rules import RULES
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
+from trivet_deploy.model.health import RULES
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.servers.launcher.known import KnownCluster, NotFound, find, known_clusters

@@ -7,12 +7,11 @@ import trio
 
 from trivet_deploy.admin.cluster.replication_mode import save_settings, set_mode, wait_for_mode
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
-from trivet_deploy.admin.monitoring.health.sync import obstacles
 from trivet_deploy.admin.monitoring.monitor import open_monitor
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS
-from trivet_deploy.admin.queries.connection import describe
-from trivet_deploy.admin.queries.sync_view import ASYNC, MODE_SETTING, SYNC, member_addresses, promise
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.cli.monitor_options import Target, choose_target, target_options
+from trivet_deploy.model.health import obstacles
+from trivet_deploy.model.info import ASYNC, MODE_SETTING, SYNC, member_addresses, promise
 from trivet_deploy.tables import echo
 
 

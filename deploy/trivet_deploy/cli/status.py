@@ -11,9 +11,11 @@ import trio
 from rich import box
 from rich.table import Table
 
-from trivet_deploy.admin.queries import replaced_files
-from trivet_deploy.admin.queries.waits import distinct
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown, refuse_temporary
+from trivet_deploy.model.info import (
+    SET_ASIDE_ADVICE,
+    distinct,
+)
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.known import NotFound, find, find_temporary, read_clusters
 from trivet_deploy.servers.launcher.lifecycle import stop, wipe
@@ -63,7 +65,7 @@ def status(port: int | None, folder: Path | None, as_json: bool) -> None:
         for wait in distinct(wait for row in rows for wait in row.waits):
             echo(str(wait))
         if sentences := [sentence for row in rows for sentence in row.set_aside]:
-            for sentence in (*sentences, replaced_files.ADVICE):
+            for sentence in (*sentences, SET_ASIDE_ADVICE):
                 echo(sentence)
     if any(row.state != OK for row in rows):
         raise SystemExit(1)

@@ -9,19 +9,17 @@ import trio
 from rich.console import Console
 from rich.live import Live
 
-from trivet_deploy.admin.monitoring.failovers import failovers_view
-from trivet_deploy.admin.monitoring.health.report import findings_view
-from trivet_deploy.admin.monitoring.health.rules import check
 from trivet_deploy.admin.monitoring.hot_keys import count_hot_keys
 from trivet_deploy.admin.monitoring.monitor import Monitor, open_monitor
 from trivet_deploy.admin.monitoring.overview import overview
-from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.admin.monitoring.report import findings_view
 from trivet_deploy.admin.monitoring.screen import Screen, problem_lines
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS
-from trivet_deploy.admin.monitoring.views import View, terminal_table
-from trivet_deploy.admin.queries.connection import describe
+from trivet_deploy.admin.monitoring.views import View, failovers_view, terminal_table
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.cli.keyboard import react_to_keys
 from trivet_deploy.cli.monitor_options import Target, choose_target, ignore_option, target_options
+from trivet_deploy.model.health import check
+from trivet_deploy.model.sample import FleetSample
 from trivet_deploy.signals import until_signal
 from trivet_deploy.tables import Terminal, print_table
 from trivet_wire.failures import unwrap_group

@@ -7,8 +7,8 @@ import click
 import trio
 
 from trivet_client import Options
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, Servers, find_servers
-from trivet_deploy.admin.queries.connection import describe, server_connections
+from trivet_deploy.admin.monitoring.servers import Servers, find_servers
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe, server_connections
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import Watched, observe
 from trivet_deploy.cli.monitor_options import choose_target, find_cluster, target_options

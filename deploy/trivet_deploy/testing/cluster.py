@@ -7,10 +7,10 @@ from functools import partial
 import attrs
 
 from trivet_deploy.admin.cluster.placement import slot_ranges
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
-from trivet_deploy.admin.queries.sync_view import SENTINELS_MIN
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.slots import SlotMove
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
+from trivet_deploy.model.info import SENTINELS_MIN
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan, Shape
 from trivet_deploy.testing.blocks import Block, block

@@ -13,10 +13,10 @@ from urllib.parse import quote
 
 import attrs
 
-from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
-from trivet_deploy.admin.queries.sync_view import MODE_SETTING, SYNC, sync_problem
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults
+from trivet_deploy.model.info import MODE_SETTING, SYNC, sync_problem
+from trivet_deploy.model.readiness import sentinel_problem
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
 from trivet_deploy.servers.backends.redis import RedisBackend

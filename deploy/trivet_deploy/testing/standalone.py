@@ -5,9 +5,8 @@ import re
 from collections import Counter
 from collections.abc import Mapping
 
-from trivet_deploy.admin.queries.proxy_view import primary_of
-from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.info import pairs, primary_of
 from trivet_deploy.servers.launcher.plan import PRIMARY_NAME, Shape
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.breakable import BreakableGroup

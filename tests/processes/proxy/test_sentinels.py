@@ -8,7 +8,7 @@ from tests.support.certificates import Certificates
 from tests.support.documented_rules import documented_rules
 from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
 from tests.support.proxies import start_proxy, start_sentinel_of
-from trivet_deploy.admin.queries.proxy_view import lost_sentinels, sentinels_of
+from trivet_deploy.model.info import lost_sentinels, sentinels_of
 
 pytestmark = pytest.mark.long
 

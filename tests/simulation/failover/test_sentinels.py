@@ -6,8 +6,8 @@ import pytest
 
 from tests.simulation.operating import Counter, at, between, configure, demand, logged_at, promoted_at, run_until_logged
 from tests.support.documented_rules import documented_rules
-from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, GROUP, Deployment
+from trivet_deploy.model.info import pairs
 from trivet_sentinel.machine.election import FIRST_DELAY_MAX_MS
 from trivet_sentinel.machine.failover import RETURN_DELAY_MS
 from trivet_sentinel.machine.nodes import INFO_PERIOD_RECONFIGURATION_MS

@@ -3,8 +3,11 @@
 import pytest
 
 from tests.simulation.operating import KEY, configure, demand, logged_at, run_until_info
-from trivet_deploy.admin.queries import replaced_files
 from trivet_deploy.internal.selftest.system import Deployment
+from trivet_deploy.model.info import (
+    set_aside_notices,
+    set_aside_warnings,
+)
 from trivet_wire.addresses import Address
 
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("shards", [0, 1], ids=["sentinels", "cluster"])]
@@ -33,7 +36,7 @@ def verdict_after_return(system, node):
     system.wait_until_whole()
     address, info = Address(node.address, node.port), system.info(node)
     assert VALUE in node.storage.files()[info["replaced_files"]]
-    warnings, notices = replaced_files.warnings(address, info), replaced_files.notices(address, info)
+    warnings, notices = set_aside_warnings(address, info), set_aside_notices(address, info)
     return ["warning" for _ in warnings] + ["notice" for _ in notices]
 
 

@@ -6,12 +6,12 @@ import pytest
 
 from tests.simulation.operating import KEY, between, demand, run_until_info, send
 from tests.support.documented_rules import documented_rules
-from trivet_deploy.admin.monitoring.health.quorum import lost_voter
-from trivet_deploy.admin.monitoring.samples import FleetSample
-from trivet_deploy.admin.monitoring.sampling import sample_sentinel
 from trivet_deploy.admin.queries.connection import ServerConnection
+from trivet_deploy.admin.queries.sampling import sample_sentinel
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 from trivet_deploy.internal.selftest.tools import SimulatedRuntime
+from trivet_deploy.model.health import lost_voter
+from trivet_deploy.model.sample import FleetSample
 from trivet_deploy.servers.simulated_host.servers import SimulatedSentinel
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import as_dict

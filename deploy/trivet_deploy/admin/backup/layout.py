@@ -14,8 +14,8 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of, is_temporary
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_deploy.admin.queries.connection import ConnectionPool
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_node.cluster.slots import parse_slots, range_of_slots
 from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.addresses import Address

@@ -16,13 +16,11 @@ succession    lets a replica take the place of a node that leaves
 sentinels     waits until sentinels watch a node, or have dropped a shard
 waiting       waits until a step has had its effect
 replacement   takes nodes back that have lost their data
-spreading     changes roles so that copies are apart
 placement     chooses shards and roles by hosts and zones; no I/O
 plan          chooses the slots to move; no I/O
 costs         measures the slots: keys, memory or load
 atomic        moves slots by CLUSTER MIGRATESLOTS
 key_by_key    moves slots by CLUSTER SETSLOT and MIGRATE, and finishes such moves of others
-importing     corrects the owners of slots on nodes that have missed a failover
 view          asks all primaries for their state, and waits until they agree
 
 They reach time, tasks and servers only through a Runtime (queries/runtime.py), so that simulations can run them.

@@ -4,9 +4,10 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from trivet_deploy.admin.cluster.plan import Move, ranges_of
+from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.view import Cluster, ClusterView, Export, parse_exports
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
+from trivet_deploy.model.cluster_nodes import ranges_of
 from trivet_wire.connection import ErrorReply
 
 _POLL_INTERVAL_S: Final = 0.05

@@ -12,8 +12,9 @@ from rich.progress import Progress as Bar
 from rich.table import Table
 
 from trivet_deploy.admin.cluster.costs import SLOTS
-from trivet_deploy.admin.cluster.plan import Move, range_texts, slots_text
+from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.view import ClusterView
+from trivet_deploy.model.cluster_nodes import range_texts, slots_text
 
 
 @frozen

@@ -26,14 +26,13 @@ import attrs
 from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster import placement
 from trivet_deploy.admin.cluster.progress import Progress
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import TIMED_OUT, UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.locations import internal_address, meeting_addresses
-from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
-from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
-from trivet_deploy.admin.queries.sync_view import sync_problem
-from trivet_deploy.admin.queries.waits import waits_of_node
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_proxy
+from trivet_deploy.model.cluster_nodes import NodeView, own_view
+from trivet_deploy.model.info import primary_of, sync_problem, waits_of_node
+from trivet_deploy.model.readiness import sentinel_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group

@@ -20,14 +20,15 @@ from trivet_deploy.admin.cluster import functions, membership, preparation
 from trivet_deploy.admin.cluster.costs import SLOTS
 from trivet_deploy.admin.cluster.display import Proposal
 from trivet_deploy.admin.cluster.operation import Operation
-from trivet_deploy.admin.cluster.plan import Move, ranges_of, slots_text
+from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import Progress
 from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_dropped, wait_until_watched
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem, parse_exports
 from trivet_deploy.admin.cluster.waiting import wait_until_none
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
-from trivet_deploy.admin.queries.sync_view import sync_problem
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, ranges_of, slots_text
+from trivet_deploy.model.info import sync_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import as_dict, info_fields

@@ -8,10 +8,11 @@ from trivet_deploy.admin.cluster import placement
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S, Progress
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem
 from trivet_deploy.admin.cluster.waiting import wait_until_none
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.locations import ask_places, meeting_addresses
-from trivet_deploy.admin.queries.sync_view import sync_problem
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.model.cluster_nodes import NodeView, own_view
+from trivet_deploy.model.info import sync_problem
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.places import Place

@@ -14,8 +14,8 @@ from trivet_deploy.admin.cluster.plan import Move, plan_drain, plan_rebalancing
 from trivet_deploy.admin.cluster.rebalancing import Progress, carry_out, require_receiver, shard_of
 from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_watched
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
-from trivet_deploy.admin.queries.cluster_nodes import NodeView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
+from trivet_deploy.model.cluster_nodes import NodeView
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.slots import SLOT_COUNT

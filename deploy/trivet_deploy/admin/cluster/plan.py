@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from trivet_deploy.model.cluster_nodes import ranges_of
 from trivet_wire.slots import SLOT_COUNT
 
 # If no node is further from its share than this fraction of it, nothing moves.
@@ -17,7 +18,6 @@ THRESHOLD: Final = 0.02
 _PRECISION: Final = 0.25
 # A piece suffices if its cost differs by this fraction from the wanted one.
 _TOLERANCE: Final = 0.02
-_SHOWN_RANGES: Final = 3
 
 
 @attrs.frozen
@@ -62,29 +62,6 @@ def plan_drain(owners: Sequence[str], costs: Sequence[int], weights: Mapping[str
     draft = _Draft(owners, costs, weights)
     draft.drain()
     return draft.moves()
-
-
-def ranges_of(slots: Sequence[int]) -> list[tuple[int, int]]:
-    """Return ascending slots as ranges, each with its first and last slot."""
-    ranges: list[tuple[int, int]] = []
-    for slot in slots:
-        if ranges and ranges[-1][1] == slot - 1:
-            ranges[-1] = (ranges[-1][0], slot)
-        else:
-            ranges.append((slot, slot))
-    return ranges
-
-
-def range_texts(slots: Sequence[int]) -> list[str]:
-    """Return ascending slots as texts, such as `0-99` or `5`."""
-    return [f"{first}-{last}" if last > first else str(first) for first, last in ranges_of(slots)]
-
-
-def slots_text(slots: Sequence[int]) -> str:
-    """Return ascending slots as one short text."""
-    ranges = range_texts(slots)
-    further = len(ranges) - _SHOWN_RANGES
-    return ", ".join(ranges[:_SHOWN_RANGES]) + (f" and {further} more ranges" if further > 0 else "")
 
 
 class _Draft:

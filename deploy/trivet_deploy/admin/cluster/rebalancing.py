@@ -8,9 +8,10 @@ from typing import Final, Protocol
 
 from trivet_deploy.admin.cluster import atomic, functions, key_by_key
 from trivet_deploy.admin.cluster.atomic import MoveFailed
-from trivet_deploy.admin.cluster.plan import Move, slots_text
+from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe
+from trivet_deploy.model.cluster_nodes import slots_text
 from trivet_wire.connection import ErrorReply
 
 # How long to wait until a failover is over.

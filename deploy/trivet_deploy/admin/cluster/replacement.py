@@ -18,8 +18,9 @@ import attrs
 
 from trivet_deploy.admin.cluster import membership, preparation
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.lineage import PING_BYTES, Lineage, Position, contains

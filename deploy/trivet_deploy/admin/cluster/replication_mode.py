@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
 from trivet_deploy.admin.cluster.waiting import wait_until_none
-from trivet_deploy.admin.queries.sync_view import MODE_SETTING, SYNC, is_active, sync_problem
+from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, sync_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields

@@ -6,8 +6,8 @@ from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
 from trivet_deploy.admin.cluster.waiting import wait_until_none
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
-from trivet_deploy.admin.queries.sentinel_groups import ask_groups
-from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.admin.queries.sampling import ask_groups
+from trivet_deploy.model.info import pairs
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields

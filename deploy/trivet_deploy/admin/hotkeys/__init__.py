@@ -2,6 +2,5 @@
 
 search        chooses the method, and describes the keys
 sampling      counts by HOTKEYS on all primaries at once
-frequencies   reads the counters of the LFU policy, for servers without HOTKEYS
 report        merges the counts of all nodes; no I/O
 """

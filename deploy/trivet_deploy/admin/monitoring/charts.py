@@ -9,9 +9,9 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.admin.cluster.plan import ranges_of
 from trivet_deploy.admin.monitoring.history import KEPT_S, Period
-from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.model.cluster_nodes import ranges_of
+from trivet_deploy.model.sample import FleetSample
 from trivet_wire.slots import SLOT_COUNT
 
 # The time axis grows with the history. These are its lengths, each with the distance of its ticks.

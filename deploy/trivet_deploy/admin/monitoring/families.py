@@ -10,11 +10,10 @@ import attrs
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, InfoMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from trivet_deploy.admin.monitoring.health.rules import RULES, check
 from trivet_deploy.admin.monitoring.load import operation_counts
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample
-from trivet_deploy.admin.queries.certificates import seconds_left
-from trivet_deploy.admin.queries.proxy_view import primary_of, sentinels_of
+from trivet_deploy.model.health import RULES, check
+from trivet_deploy.model.info import primary_of, seconds_left, sentinels_of
+from trivet_deploy.model.sample import FleetSample, NodeSample
 from trivet_wire.units import US_PER_S
 
 # The ends of the histogram's buckets in microseconds: every second one of LATENCY HISTOGRAM, except the shortest.

@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.admin.monitoring.load import loads, total
-from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.model.sample import FleetSample
 from trivet_wire.addresses import Address
 
 KEPT_S: Final = 300

@@ -9,8 +9,8 @@ from trivet_deploy.admin.hotkeys.report import COMMANDS
 from trivet_deploy.admin.hotkeys.sampling import SamplingError
 from trivet_deploy.admin.hotkeys.search import Options as HotKeyOptions
 from trivet_deploy.admin.hotkeys.search import find_hot_keys
-from trivet_deploy.admin.monitoring.samples import FleetSample
 from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.model.sample import FleetSample
 from trivet_deploy.tables import key_text, printable
 
 _COUNT: Final = 10

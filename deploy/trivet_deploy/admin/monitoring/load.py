@@ -15,7 +15,7 @@ from typing import Final
 
 import attrs
 
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample
+from trivet_deploy.model.sample import FleetSample, NodeSample
 from trivet_wire import command_facts
 from trivet_wire.addresses import Address
 

@@ -1,6 +1,8 @@
 """Asks all servers for samples, and follows changes of the cluster."""
 
-from collections.abc import AsyncIterator, Sequence
+import ssl
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence, Set
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar
 
@@ -8,14 +10,28 @@ import attrs
 import trio
 
 from trivet_client import Options
-from trivet_deploy.admin.monitoring.reach import with_reach
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample, SentinelSample
-from trivet_deploy.admin.monitoring.sampling import sample_node, sample_proxy, sample_sentinel
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, Servers, find_servers, parsing_replies
-from trivet_deploy.admin.queries import certificates
-from trivet_deploy.admin.queries.connection import ConnectionPool
-from trivet_deploy.admin.queries.key_counts import ask_difference
+from trivet_deploy.admin.monitoring.servers import Servers, find_servers
+from trivet_deploy.admin.queries.connection import (
+    SERVER_ERRORS,
+    UNREACHABLE,
+    ConnectionPool,
+    ServerConnection,
+    parsing_replies,
+)
+from trivet_deploy.admin.queries.sampling import (
+    ask_cluster_nodes,
+    ask_difference,
+    ask_groups,
+    sample_node,
+    sample_proxy,
+    sample_sentinel,
+)
+from trivet_deploy.model.info import (
+    seconds_left,
+)
+from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample, Sample, SentinelSample
 from trivet_wire.addresses import Address
+from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import info_fields
 
 # How often to look for new servers.
@@ -25,6 +41,13 @@ _RATE_INTERVAL_S: Final = 1.0
 _RATE_INTERVAL_MAX_S: Final = 30.0
 
 S = TypeVar("S", bound=Sample)
+_HANDSHAKE_TIMEOUT_S: Final = 2.0
+_OUT_OF_REACH: Final = "out of reach from here"
+_CONNECT_TIMEOUT_S: Final = 1.0
+# A replica acknowledges every second.
+_LAG_MAX_S: Final = 1
+
+_Connections = Callable[[Address], ServerConnection]
 
 
 class Monitor:
@@ -99,8 +122,8 @@ class Monitor:
             if isinstance(server, NodeSample) and "trivet_version" in server.info:
                 with suppress(*SERVER_ERRORS), parsing_replies():
                     fields |= info_fields(await self._connections.get(server.address).call("INFO", "disk"))
-            if self._options.tls is not None and not certificates.seconds_left(server.info):
-                fields |= await certificates.ask_by_handshake(server.address, self._options.tls)
+            if self._options.tls is not None and not seconds_left(server.info):
+                fields |= await ask_by_handshake(server.address, self._options.tls)
             self._trials[server.address] = fields
         return attrs.evolve(server, info={**server.info, **self._trials[server.address]})
 
@@ -161,3 +184,74 @@ async def open_monitor(
         yield monitor
     finally:
         await monitor.close()
+
+
+async def ask_by_handshake(address: Address, context: ssl.SSLContext) -> dict[str, str]:
+    """Return the field of INFO for the certificate that a server presents. Redis and Trivet 0.6 do not report it.
+
+    The result is empty if the handshake fails, or if `context` verifies no certificates.
+    """
+    with suppress(*UNREACHABLE), trio.fail_after(_HANDSHAKE_TIMEOUT_S):
+        stream = await trio.open_tcp_stream(address.host, address.port)
+        async with trio.SSLStream(stream, context, server_hostname=address.host) as secured:
+            await secured.do_handshake()
+            if end := (secured.getpeercert() or {}).get("notAfter"):
+                left_s = max(0, int(ssl.cert_time_to_seconds(end) - time.time()))
+                return {"tls_server_cert_expires_in_seconds": str(left_s)}
+    return {}
+
+
+async def with_reach(sample: FleetSample, connection: _Connections) -> FleetSample:
+    """Return the sample with `is_out_of_reach` set. Asks nothing if all servers have answered.
+
+    A server is out of reach if it accepts no connection from here, while another server is connected to it.
+    """
+    suspects: set[Address] = set()
+    for servers, ask_alive in ((sample.nodes, _alive_nodes), (sample.sentinels, _alive_sentinels)):
+        if silent := {each.address for each in servers if each.problem == NO_ANSWER}:
+            with suppress(*SERVER_ERRORS), parsing_replies():
+                suspects |= silent & await ask_alive(sample, connection)
+
+    async def acquit_if_listening(address: Address) -> None:
+        with suppress(OSError), trio.move_on_after(_CONNECT_TIMEOUT_S):
+            async with await trio.open_tcp_stream(address.host, address.port):
+                suspects.discard(address)
+
+    async with trio.open_nursery() as nursery:
+        for address in list(suspects):
+            nursery.start_soon(acquit_if_listening, address)
+    return attrs.evolve(sample, nodes=_marked(sample.nodes, suspects), sentinels=_marked(sample.sentinels, suspects))
+
+
+def _marked(servers: Iterable[S], addresses: Set[Address]) -> list[S]:
+    return [
+        attrs.evolve(each, problem=_OUT_OF_REACH, is_out_of_reach=True) if each.address in addresses else each
+        for each in servers
+    ]
+
+
+async def _alive_nodes(sample: FleetSample, connection: _Connections) -> set[Address]:
+    witness = next((node for node in sample.nodes if node.view), None)
+    if witness is None:
+        return {address for node in sample.nodes for address in _replication_partners(node)}
+    known = await ask_cluster_nodes(connection(witness.address))
+    return {node.address for node in known if node.is_connected and node.is_usable and "fail?" not in node.flags}
+
+
+def _replication_partners(node: NodeSample) -> Iterable[Address]:
+    if node.info.get("master_link_status") == "up":
+        yield Address(node.info["master_host"], int(node.info["master_port"]))
+    for link in node.entries("slave").values():
+        if link.get("state") == "online" and int(link["lag"]) <= _LAG_MAX_S:
+            yield Address(link["ip"], int(link["port"]))
+
+
+async def _alive_sentinels(sample: FleetSample, connection: _Connections) -> set[Address]:
+    if witness := next((each for each in sample.sentinels if not each.problem), None):
+        peers = [peer for _, known in await ask_groups(connection(witness.address), "SENTINELS") for peer in known]
+        return {Address(peer["ip"], int(peer["port"])) for peer in peers if peer["flags"] == "sentinel"}
+    if node := next((each for each in sample.nodes if not each.problem), None):
+        # Each sentinel subscribes on each node. The node cannot tell which ones these are.
+        _, subscribers = await connection(node.address).call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
+        return {each.address for each in sample.sentinels if subscribers}
+    return set()

@@ -6,10 +6,10 @@ from typing import Final
 from rich.filesize import decimal
 
 from trivet_deploy.admin.monitoring.load import increase, loads, total
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample
-from trivet_deploy.admin.monitoring.views import OK, View
-from trivet_deploy.admin.queries.disks import CANNOT_WRITE, can_write
-from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_count, sync_state
+from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.model.health import OK
+from trivet_deploy.model.info import CANNOT_WRITE, average_wait_ms, can_write, member_count, sync_state
+from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
 from trivet_wire.slots import SLOT_COUNT
 
 _HEADINGS: Final = ("server", "role", "slots", "lag", "ops/s", "hits", "memory", "keys", "state")

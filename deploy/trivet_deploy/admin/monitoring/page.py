@@ -7,13 +7,12 @@ import jinja2
 
 from trivet_deploy.admin.monitoring import views
 from trivet_deploy.admin.monitoring.charts import history_charts, slot_shares
-from trivet_deploy.admin.monitoring.failovers import failovers_view
-from trivet_deploy.admin.monitoring.health.report import findings_view, status, summary
-from trivet_deploy.admin.monitoring.health.rules import check
 from trivet_deploy.admin.monitoring.history import Period
 from trivet_deploy.admin.monitoring.overview import overview
-from trivet_deploy.admin.monitoring.samples import FleetSample
-from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.admin.monitoring.report import findings_view, status, summary
+from trivet_deploy.admin.monitoring.views import View, failovers_view
+from trivet_deploy.model.health import check
+from trivet_deploy.model.sample import FleetSample
 from trivet_wire.slots import SLOT_COUNT
 
 _TEMPLATE: Final = jinja2.Environment(

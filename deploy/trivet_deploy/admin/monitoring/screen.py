@@ -15,12 +15,11 @@ from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions
 from rich.text import Text
 
-from trivet_deploy.admin.monitoring.failovers import failovers_view
-from trivet_deploy.admin.monitoring.health.report import findings_view, status, summary
-from trivet_deploy.admin.monitoring.health.rules import Finding
 from trivet_deploy.admin.monitoring.overview import REPLICA_PREFIX, overview
-from trivet_deploy.admin.monitoring.samples import FleetSample
-from trivet_deploy.admin.monitoring.views import OK, STATE, View, colored, is_text, terminal_cell
+from trivet_deploy.admin.monitoring.report import findings_view, status, summary
+from trivet_deploy.admin.monitoring.views import STATE, View, colored, failovers_view, is_text, terminal_cell
+from trivet_deploy.model.health import OK, Finding
+from trivet_deploy.model.sample import FleetSample
 from trivet_deploy.tables import printable, styled
 
 _KEYS: Final = "q: quit  h: hot keys"

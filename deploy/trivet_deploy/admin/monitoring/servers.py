@@ -1,30 +1,26 @@
 """Finds all nodes and sentinels of a cluster, or of a primary with its replicas, through one of them."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 import attrs
 import trio
 
-from trivet_client import ConnectionRejected, Options, open_connection
-from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes
-from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
+from trivet_client import Options, open_connection
+from trivet_deploy.admin.queries.connection import (
+    SERVER_ERRORS,
+    ServerConnection,
+    parsing_replies,
+    server_connections,
+)
 from trivet_deploy.admin.queries.locations import internal_address
-from trivet_deploy.admin.queries.sentinel_groups import ask_groups
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
-from trivet_wire.connection import ErrorReply
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import entry_fields, info_fields
 
-
-class UnexpectedReply(Exception):
-    """A reply lacks something that all known servers send, or has it in another form."""
-
-
-# All errors of find_servers().
-SERVER_ERRORS: Final = (ErrorReply, ConnectionRejected, UnexpectedReply, *UNREACHABLE)
 # Each sentinel publishes a hello message every two seconds. A busy one is late, or skips one.
 _HELLO_TIMEOUT_S: Final = 5.0
 
@@ -35,18 +31,6 @@ class Servers:
 
     nodes: tuple[Address, ...] = ()
     sentinels: tuple[Address, ...] = ()
-
-
-@contextmanager
-def parsing_replies() -> Iterator[None]:
-    """Raise UnexpectedReply if the block fails to take a reply apart."""
-    try:
-        yield
-    except SERVER_ERRORS:
-        # Some errors of TLS are ValueErrors, too.
-        raise
-    except (LookupError, ValueError, TypeError, AttributeError) as error:
-        raise UnexpectedReply(f"unexpected reply ({type(error).__name__}: {error})") from error
 
 
 async def find_servers(entry: Address, options: Options, known_sentinels: Sequence[Address] = ()) -> Servers:

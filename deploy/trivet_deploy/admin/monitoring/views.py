@@ -1,6 +1,7 @@
 """A table that the terminal and the page show alike."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from typing import Final
 
 import attrs
@@ -8,12 +9,12 @@ from rich.console import JustifyMethod
 from rich.table import Table
 from rich.text import Text
 
+from trivet_deploy.model.health import OK, WARNING
+from trivet_deploy.model.sample import Failover
 from trivet_deploy.tables import styled
+from trivet_wire.units import MS_PER_S
 
-OK: Final = "ok"
 STATE: Final = "state"
-WARNING: Final = "warning"
-CRITICAL: Final = "critical"
 SEVERITY: Final = "severity"
 # Its cells are our own text, with commands in backticks.
 ADVICE: Final = "what to do"
@@ -22,6 +23,8 @@ COLORED: Final = (STATE, SEVERITY)
 # On a narrow terminal, only these columns are folded.
 _FOLDED: Final = ("key", STATE)
 _NUMBERS: Final = ("slots", "slot", "lag", "copies", "wait", "ops/s", "hits", "memory", "keys", "size")
+_FAILOVERS_SHOWN_MAX: Final = 5
+_FAILOVER_HEADINGS: Final = ("time", "old primary", "new primary")
 
 
 @attrs.frozen
@@ -56,3 +59,11 @@ def colored(state: str) -> Text:
 
 def terminal_cell(heading: str, cell: str) -> Text:
     return colored(cell) if heading in COLORED else styled(cell, "")
+
+
+def failovers_view(failovers: Iterable[Failover]) -> View:
+    rows = [
+        [f"{datetime.fromtimestamp(each.time_ms / MS_PER_S, UTC):%Y-%m-%d %H:%M:%S} UTC", each.primary, each.successor]
+        for each in failovers
+    ]
+    return View("last failovers", _FAILOVER_HEADINGS, rows[:_FAILOVERS_SHOWN_MAX])

@@ -13,12 +13,12 @@ from prometheus_client.registry import Collector
 
 from trivet_client import Options
 from trivet_deploy.admin.monitoring.families import families
-from trivet_deploy.admin.monitoring.follower import Follower
+from trivet_deploy.admin.monitoring.history import History
 from trivet_deploy.admin.monitoring.hot_keys import count_hot_keys
 from trivet_deploy.admin.monitoring.monitor import Monitor
 from trivet_deploy.admin.monitoring.page import live_page, table_page
-from trivet_deploy.admin.monitoring.samples import FleetSample
 from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.model.sample import FleetSample
 from trivet_wire.addresses import Address
 
 _LOG: Final = logging.getLogger(__name__)
@@ -27,6 +27,10 @@ _RECEIVE_BYTES: Final = 65536
 _REQUEST_TIMEOUT_S: Final = 10.0
 # How long /hotkeys counts.
 _COUNTING_S: Final = 2.0
+_FIRST_INTERVAL_S: Final = 1.0
+_INTERVAL_S: Final = 2.0
+# A large cluster is asked less often: the work for one sample grows with the square of the nodes.
+_INTERVAL_PER_NODE_S: Final = 0.1
 
 
 @attrs.frozen
@@ -136,3 +140,41 @@ async def _receive_request(connection: h11.Connection, stream: trio.SocketStream
         if event is not h11.NEED_DATA:
             raise h11.RemoteProtocolError("the client sent no request")
         connection.receive_data(await stream.receive_some(_RECEIVE_BYTES))
+
+
+class Follower:
+    """Keeps the last two samples, and the `history`, while run() runs."""
+
+    def __init__(self) -> None:
+        self.history = History()
+        self._samples: tuple[FleetSample, FleetSample] | None = None
+        self._has_tried = trio.Event()
+
+    async def samples(self) -> tuple[FleetSample, FleetSample] | None:
+        """Return the last two samples, or None if sampling fails. Waits only for the first two."""
+        await self._has_tried.wait()
+        return self._samples
+
+    async def run(self, monitor: Monitor) -> None:
+        """Sample until cancelled, and close the monitor. An error is logged: the next attempt can succeed."""
+        try:
+            while True:
+                try:
+                    await self._follow(monitor)
+                except Exception:
+                    _LOG.exception("Failed to sample the servers for the page; trying again in %g s", _INTERVAL_S)
+                self._samples = None
+                self._has_tried.set()
+                await trio.sleep(_INTERVAL_S)
+        finally:
+            await monitor.close()
+
+    async def _follow(self, monitor: Monitor) -> None:
+        before = await monitor.sample()
+        await trio.sleep(_FIRST_INTERVAL_S)
+        while True:
+            now = await monitor.sample()
+            self.history.add(before, now)
+            self._samples, before = (before, now), now
+            self._has_tried.set()
+            await trio.sleep_until(now.time_s + max(_INTERVAL_S, _INTERVAL_PER_NODE_S * len(now.nodes)))

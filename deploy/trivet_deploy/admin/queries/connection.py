@@ -1,15 +1,16 @@
 """A connection to a server that opens when needed, and again after it broke."""
 
-from collections.abc import AsyncIterator, Iterable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from typing import Final
 
 import attrs
 import trio
 
-from trivet_client import Options, errors
+from trivet_client import ConnectionRejected, Options, errors
 from trivet_deploy.admin.queries.runtime import TRIO, Link, Runtime
 from trivet_wire.addresses import Address
-from trivet_wire.connection import Argument, Reply
+from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.reply_reader import checked
 
@@ -130,3 +131,23 @@ async def server_connections(
     finally:
         for server in opened:
             await server.close()
+
+
+class UnexpectedReply(Exception):
+    """A reply lacks something that all known servers send, or has it in another form."""
+
+
+# All errors of a question whose reply is parsed.
+SERVER_ERRORS: Final = (ErrorReply, ConnectionRejected, UnexpectedReply, *UNREACHABLE)
+
+
+@contextmanager
+def parsing_replies() -> Iterator[None]:
+    """Raise UnexpectedReply if the block fails to take a reply apart."""
+    try:
+        yield
+    except SERVER_ERRORS:
+        # Some errors of TLS are ValueErrors, too.
+        raise
+    except (LookupError, ValueError, TypeError, AttributeError) as error:
+        raise UnexpectedReply(f"unexpected reply ({type(error).__name__}: {error})") from error

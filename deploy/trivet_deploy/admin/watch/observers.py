@@ -13,11 +13,12 @@ import attrs
 import trio
 
 from trivet_client import ConnectionRejected, Options
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, ask_cluster_nodes
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.sentences import SentinelSentences, order_of_step, timeline_sentence
 from trivet_deploy.admin.watch.sentinel_events import subscribe_to_events
+from trivet_deploy.model.cluster_nodes import NodeView
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict

@@ -17,16 +17,15 @@ import attrs
 import trio
 
 from trivet_client import BaseClient, Client, ClusterClient, OptionArguments, Options, SentinelClient
-from trivet_deploy.admin.cluster.plan import ranges_of
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS
-from trivet_deploy.admin.queries.connection import describe
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.drills.keys import keys_between
 from trivet_deploy.drills.targets.controls import Control
 from trivet_deploy.drills.targets.safety import health_problems, own_groups
 from trivet_deploy.drills.targets.survey import System, connected, ready_sample, run_ids
 from trivet_deploy.drills.targets.target import Ability, Process, Target
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.cluster_nodes import ranges_of
+from trivet_deploy.model.sample import FleetSample, NodeSample
 from trivet_deploy.servers.launcher import temporary
 from trivet_deploy.signals import interrupt_delayed, run_until_signal
 from trivet_wire.failures import unwrap_group

@@ -7,10 +7,9 @@ count as a copy: the drill cannot know how old they are, or whether the node wou
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from trivet_deploy.admin.monitoring.health.quorum import no_failover
-from trivet_deploy.admin.monitoring.health.rules import check
-from trivet_deploy.admin.monitoring.samples import FleetSample, Sample, SentinelSample
 from trivet_deploy.drills.targets.controls import Control
+from trivet_deploy.model.health import check, no_failover
+from trivet_deploy.model.sample import FleetSample, Sample, SentinelSample
 from trivet_wire.addresses import Address
 
 # The health rules that make no fault of a drill more dangerous. Each scenario checks `no-failover` if it needs one.

@@ -11,15 +11,13 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.monitoring.monitor import open_monitor
-from trivet_deploy.admin.monitoring.samples import FleetSample, NodeSample, Sample
-from trivet_deploy.admin.monitoring.sampling import sample_node, sample_sentinel
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, parsing_replies
-from trivet_deploy.admin.queries.connection import ServerConnection, describe
-from trivet_deploy.admin.queries.proxy_view import ask_proxy, primary_of
-from trivet_deploy.admin.queries.sentinel_view import pairs
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ServerConnection, describe, parsing_replies
+from trivet_deploy.admin.queries.sampling import ask_proxy, sample_node, sample_sentinel
 from trivet_deploy.drills.targets.controls import Control, Engine, Fingerprint, find_up_server
 from trivet_deploy.drills.targets.safety import health_problems, lack_of_room
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.info import pairs, primary_of
+from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields

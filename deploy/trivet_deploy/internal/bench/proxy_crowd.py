@@ -16,10 +16,10 @@ from typing import Any, Final
 
 from rich.console import Console
 
-from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.calls import replies_from
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.servers import Server, running_command, wait_for
+from trivet_deploy.model.info import pairs
 from trivet_deploy.network import LOOPBACK, free_port
 from trivet_deploy.servers.launcher.certificates import NoCertificates, make_certificates
 from trivet_deploy.servers.launcher.plan import AUTHORITY, CERTIFICATE, CERTIFICATE_FOLDER, KEY

@@ -8,8 +8,8 @@ import contextlib
 import trio
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
 from trivet_deploy.servers.launcher import members, temporary
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.known import KnownCluster, TemporaryCluster

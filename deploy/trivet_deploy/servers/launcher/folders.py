@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Callable
 from pathlib import Path
 
-from trivet_deploy.admin.queries.sync_view import ASYNC, MODE_SETTING
+from trivet_deploy.model.info import ASYNC, MODE_SETTING
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.plan import (
     ClusterPlan,

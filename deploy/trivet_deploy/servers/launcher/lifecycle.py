@@ -23,7 +23,7 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_answering, wait_until_ready
 from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
-from trivet_deploy.admin.queries.sync_view import SYNC
+from trivet_deploy.model.info import SYNC
 from trivet_deploy.network import LOOPBACK, can_listen
 from trivet_deploy.servers.backends.backend import ServerSpec
 from trivet_deploy.servers.backends.trivet import TrivetBackend

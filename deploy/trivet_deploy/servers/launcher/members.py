@@ -12,7 +12,7 @@ from pathlib import Path
 
 import attrs
 
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_line
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_line
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.folders import nodes_conf_path
 from trivet_deploy.servers.launcher.plan import AddedNode, ClusterPlan, NodePlan

@@ -8,15 +8,26 @@ import trio
 from rich.table import Table
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.queries import certificates, replaced_files
-from trivet_deploy.admin.queries.cluster_nodes import ask_cluster_nodes, own_view
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
-from trivet_deploy.admin.queries.disks import CANNOT_WRITE, can_write
-from trivet_deploy.admin.queries.key_counts import ask_difference, follows
-from trivet_deploy.admin.queries.proxy_view import ask_proxy, lost_sentinels, primary_of
-from trivet_deploy.admin.queries.sentinel_view import pairs
-from trivet_deploy.admin.queries.sync_view import average_wait_ms, member_addresses, sync_state
-from trivet_deploy.admin.queries.waits import ReportedWait, waits_of_node, waits_of_sentinel
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_difference, ask_proxy
+from trivet_deploy.model.cluster_nodes import own_view
+from trivet_deploy.model.info import (
+    CANNOT_WRITE,
+    ReportedWait,
+    average_wait_ms,
+    can_write,
+    expiring,
+    follows,
+    lost_sentinels,
+    member_addresses,
+    pairs,
+    primary_of,
+    set_aside_notices,
+    set_aside_warnings,
+    sync_state,
+    waits_of_node,
+    waits_of_sentinel,
+)
 from trivet_deploy.servers.launcher.plan import ClusterPlan
 from trivet_deploy.servers.supervisor.port_holders import Holder, holder_of
 from trivet_deploy.servers.supervisor.processes import ProcessId, identify
@@ -154,9 +165,9 @@ async def _ask_status(
             elif holder is not None:
                 state = f"its port is in use by {holder}"
     disk = "" if can_write(info) else CANNOT_WRITE
-    state = _joined(state, sync_state(info), "waits" if waits else "", disk, *certificates.expiring(info))
+    state = _joined(state, sync_state(info), "waits" if waits else "", disk, *expiring(info))
     members, wait_ms = (member_addresses(info), average_wait_ms({}, info)) if role == "primary" else ((), None)
-    set_aside = [*replaced_files.warnings(server.address, info), *replaced_files.notices(server.address, info)]
+    set_aside = [*set_aside_warnings(server.address, info), *set_aside_notices(server.address, info)]
     row = ServerStatus(server.name, server.address.port, pid, role, serves, state, members, wait_ms, waits, set_aside)
     return row, info
 
@@ -194,7 +205,7 @@ async def _proxy(server: ServerConnection) -> tuple[str, str, str]:
     fields = await ask_proxy(server)
     primary, held = primary_of(fields), int(fields["held_clients"])
     problem = "knows no primary" if not primary else f"holds {held} of its clients" if held else ""
-    state = _joined(problem, lost_sentinels(fields), *certificates.expiring(fields))
+    state = _joined(problem, lost_sentinels(fields), *expiring(fields))
     return "proxy", f"for {primary}" if primary else "-", state
 
 

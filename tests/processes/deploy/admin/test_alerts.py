@@ -14,7 +14,7 @@ from tests.support.promtool import find_promtool
 from tests.support.tools import ROOT
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.load import loads, total
-from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.model.sample import FleetSample
 
 # The first run downloads promtool.
 pytestmark = pytest.mark.long

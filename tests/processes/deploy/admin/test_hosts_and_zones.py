@@ -17,7 +17,7 @@ from tests.support.forked_commands import run_forked
 from tests.support.processes import HOST, TRIVET, ServerProcess, wait_until
 from trivet_deploy.admin.cluster.formation import Layout, Member
 from trivet_deploy.admin.cluster.upkeep import Upkeep
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
 from trivet_wire.addresses import Address
 from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.reply_parsing import info_fields

@@ -9,7 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.amount import scaled
-from trivet_deploy.admin.cluster.plan import THRESHOLD, Move, plan_drain, plan_rebalancing, ranges_of
+from trivet_deploy.admin.cluster.plan import THRESHOLD, Move, plan_drain, plan_rebalancing
+from trivet_deploy.model.cluster_nodes import ranges_of
 from trivet_wire.slots import SLOT_COUNT
 
 EQUAL = [1] * SLOT_COUNT

@@ -11,7 +11,7 @@ import yaml
 from prometheus_client.metrics_core import Metric
 
 from trivet_deploy.admin.monitoring.families import families
-from trivet_deploy.admin.monitoring.samples import FleetSample
+from trivet_deploy.model.sample import FleetSample
 
 # `make test` does not install the parsers.
 pytestmark = pytest.mark.long

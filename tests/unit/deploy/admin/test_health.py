@@ -6,12 +6,11 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from trivet_deploy.admin.monitoring.failovers import Failover, merge
-from trivet_deploy.admin.monitoring.health.report import document, findings_view
-from trivet_deploy.admin.monitoring.health.rules import RULES, check
-from trivet_deploy.admin.monitoring.samples import Comparison, FleetSample, NodeSample, SentinelSample
-from trivet_deploy.admin.queries.cluster_nodes import NodeView
-from trivet_deploy.admin.queries.key_counts import proven_difference
+from trivet_deploy.admin.monitoring.report import document, findings_view
+from trivet_deploy.model.cluster_nodes import NodeView
+from trivet_deploy.model.health import RULES, check
+from trivet_deploy.model.info import proven_difference
+from trivet_deploy.model.sample import Comparison, Failover, FleetSample, NodeSample, SentinelSample, merge
 from trivet_wire.addresses import Address
 
 SLOTS = ("0-99", "100-199", "200-16383")

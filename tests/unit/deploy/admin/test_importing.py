@@ -1,7 +1,7 @@
 """Which owner `trivet cluster` tells a node that has missed a failover."""
 
-from trivet_deploy.admin.cluster.importing import newest_owners, outdated_slots
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, parse_line
+from trivet_deploy.admin.cluster.view import newest_owners, outdated_slots
+from trivet_deploy.model.cluster_nodes import NodeView, parse_line
 from trivet_wire.addresses import Address
 
 ASKED = Address("127.0.0.1", 7000)

@@ -6,7 +6,7 @@ import trio
 
 from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, wait_until_answering, wait_until_ready
 from trivet_deploy.admin.queries.runtime import TRIO
-from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
+from trivet_deploy.model.readiness import sentinel_problem
 from trivet_wire.addresses import Address
 
 TIMEOUT_S = 3

@@ -7,10 +7,10 @@ from attrs import evolve
 from rich.cells import cell_len
 
 from tests.support.fleets import changed, fleet, without
-from trivet_deploy.admin.monitoring.failovers import Failover
-from trivet_deploy.admin.monitoring.health.rules import check
 from trivet_deploy.admin.monitoring.screen import Screen
 from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.model.health import check
+from trivet_deploy.model.sample import Failover
 from trivet_deploy.tables import Terminal
 
 LONG_HOST = "trivet-{}.trivet-nodes.production.svc.cluster.local"

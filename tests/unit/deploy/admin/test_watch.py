@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from trivet_deploy.admin.queries.cluster_nodes import parse_nodes
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import Watched, changes
 from trivet_deploy.admin.watch.sentences import SentinelSentences, order_of_step, timeline_sentence
+from trivet_deploy.model.cluster_nodes import parse_nodes
 from trivet_wire.addresses import Address
 
 NAMES = {Address("127.0.0.1", 7000): "node-7000", Address("127.0.0.1", 7003): "node-7003"}

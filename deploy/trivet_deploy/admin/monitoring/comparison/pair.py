@@ -23,9 +23,9 @@ import attrs
 import trio
 
 from trivet_deploy.admin.monitoring.comparison.pieces import STEP_BYTES, Piece, Unreadable, in_steps, is_refusal
-from trivet_deploy.admin.monitoring.samples import CLOCK_TOLERANCE_S
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.admin.queries.runtime import Request
+from trivet_deploy.model.sample import CLOCK_TOLERANCE_S
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.reply_reader import checked

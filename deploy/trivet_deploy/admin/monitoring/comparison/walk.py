@@ -20,10 +20,9 @@ from trivet_deploy.admin.monitoring.comparison.pieces import (
     keyless_pieces,
     pieces_of,
 )
-from trivet_deploy.admin.monitoring.samples import Comparison, FleetSample, NodeSample
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, parsing_replies
-from trivet_deploy.admin.queries.connection import ConnectionPool, describe
-from trivet_deploy.admin.queries.key_counts import key_counts
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ConnectionPool, describe, parsing_replies
+from trivet_deploy.model.info import key_counts
+from trivet_deploy.model.sample import Comparison, FleetSample, NodeSample
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 

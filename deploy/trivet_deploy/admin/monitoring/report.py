@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import Final
 
-from trivet_deploy.admin.monitoring.health.rules import Finding
-from trivet_deploy.admin.monitoring.samples import Comparison
-from trivet_deploy.admin.monitoring.views import ADVICE, CRITICAL, OK, SEVERITY, WARNING, View
+from trivet_deploy.admin.monitoring.views import ADVICE, SEVERITY, View
+from trivet_deploy.model.health import CRITICAL, OK, WARNING, Finding
+from trivet_deploy.model.sample import Comparison
 from trivet_deploy.tables import key_text
 
 _HEADINGS: Final = (SEVERITY, "rule", "problem", ADVICE)

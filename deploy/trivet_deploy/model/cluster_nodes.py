@@ -1,11 +1,13 @@
-"""Asks a node for its view of the cluster, and parses the reply to CLUSTER NODES."""
+"""A cluster as one of its nodes sees it: members, roles and slots."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 import attrs
 
-from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_wire.addresses import Address, parse_address
+
+_SHOWN_RANGES: Final = 3
 
 
 @attrs.frozen
@@ -56,11 +58,6 @@ class NodeView:
         return {int(slot): node_id if arrow == ">" else "" for slot, arrow, node_id in entries}
 
 
-async def ask_cluster_nodes(server: ServerConnection) -> list[NodeView]:
-    """Return the nodes that a node knows, itself included. Raises what ServerConnection.call() raises."""
-    return parse_nodes(await server.call("CLUSTER", "NODES"), server.address)
-
-
 def own_view(nodes: Iterable[NodeView]) -> NodeView:
     """Return the node that was asked, from the nodes that it knows."""
     return next(node for node in nodes if node.is_myself)
@@ -93,3 +90,26 @@ def parse_ranges(texts: Iterable[str]) -> list[int]:
     """Return the numbers in ranges such as `0-99` or `5`."""
     bounds = [text.partition("-") for text in texts]
     return [number for first, _, last in bounds for number in range(int(first), int(last or first) + 1)]
+
+
+def ranges_of(slots: Sequence[int]) -> list[tuple[int, int]]:
+    """Return ascending slots as ranges, each with its first and last slot."""
+    ranges: list[tuple[int, int]] = []
+    for slot in slots:
+        if ranges and ranges[-1][1] == slot - 1:
+            ranges[-1] = (ranges[-1][0], slot)
+        else:
+            ranges.append((slot, slot))
+    return ranges
+
+
+def range_texts(slots: Sequence[int]) -> list[str]:
+    """Return ascending slots as texts, such as `0-99` or `5`."""
+    return [f"{first}-{last}" if last > first else str(first) for first, last in ranges_of(slots)]
+
+
+def slots_text(slots: Sequence[int]) -> str:
+    """Return ascending slots as one short text."""
+    ranges = range_texts(slots)
+    further = len(ranges) - _SHOWN_RANGES
+    return ", ".join(ranges[:_SHOWN_RANGES]) + (f" and {further} more ranges" if further > 0 else "")

@@ -1,22 +1,35 @@
-"""Asks one server for its sample. One that tables and metrics could not use becomes a `problem`."""
+"""Asks servers for their samples."""
 
 from collections.abc import Iterable, Mapping
-from typing import Final
+from contextlib import suppress
+from typing import Final, Literal
 
-from trivet_deploy.admin.monitoring.failovers import Failover, parse_timeline
-from trivet_deploy.admin.monitoring.samples import (
+from trivet_client import ConnectionRejected
+from trivet_deploy.admin.queries.connection import (
+    SERVER_ERRORS,
+    UNREACHABLE,
+    ServerConnection,
+    UnexpectedReply,
+    describe,
+    parsing_replies,
+)
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
+from trivet_deploy.model.info import (
+    key_counts,
+    pairs,
+    proven_difference,
+    stream_offset,
+)
+from trivet_deploy.model.sample import (
     NO_ANSWER,
     SETTINGS,
     SILENCE_MAX_MS,
+    Failover,
     NodeSample,
     Sample,
     SentinelSample,
+    parse_timeline,
 )
-from trivet_deploy.admin.monitoring.servers import SERVER_ERRORS, UnexpectedReply, parsing_replies
-from trivet_deploy.admin.queries.cluster_nodes import NodeView, own_view, parse_nodes
-from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
-from trivet_deploy.admin.queries.proxy_view import ask_proxy
-from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict, info_fields
@@ -34,6 +47,8 @@ _NODE_REQUESTS: Final = (
 _TEXTS: Final = ("redis_version", "run_id", "role", "master_replid")
 _COUNTS: Final = ("used_memory", "total_commands_processed", "keyspace_hits", "keyspace_misses", "master_repl_offset")
 _TIMES: Final = ("used_cpu_sys", "used_cpu_user")
+_TURNS: Final = 5
+_LAG_WAIT_S: Final = 0.05
 
 
 async def sample_node(server: ServerConnection) -> NodeSample:
@@ -177,3 +192,57 @@ def _durations(reply: Reply) -> dict[str, list[tuple[int, int]]]:
     histograms = {name.decode(): as_dict(histogram) for name, histogram in as_dict(reply).items()}
     levels = {name: as_dict(histogram[b"histogram_usec"]) for name, histogram in histograms.items()}
     return {name: [(int(us), int(calls)) for us, calls in each.items()] for name, each in levels.items() if each}
+
+
+async def ask_cluster_nodes(server: ServerConnection) -> list[NodeView]:
+    """Return the nodes that a node knows, itself included. Raises what ServerConnection.call() raises."""
+    return parse_nodes(await server.call("CLUSTER", "NODES"), server.address)
+
+
+async def ask_proxy(proxy: ServerConnection) -> dict[str, str]:
+    """Return the fields of PROXY INFO. Raises what ServerConnection.call() raises."""
+    # A login would wait for the primary, and so hide why the proxy has none.
+    return info_fields(await proxy.call_without_login("PROXY", "INFO"))
+
+
+async def ask_groups(
+    sentinel: ServerConnection, subcommand: Literal["REPLICAS", "SENTINELS"]
+) -> list[tuple[dict[str, str], list[dict[str, str]]]]:
+    """Return the fields of each primary, with those of its replicas or of its other sentinels. Raises as call().
+
+    A group can end between two questions: a new cluster node has one of its own until it becomes a replica.
+    """
+    groups = []
+    for primary in map(pairs, await sentinel.call("SENTINEL", "MASTERS")):
+        try:
+            members = await sentinel.call("SENTINEL", subcommand, primary["name"])
+        except ErrorReply as error:
+            if not str(error).startswith("ERR No such master"):
+                raise
+        else:
+            groups.append((primary, [pairs(each) for each in members]))
+    return groups
+
+
+async def ask_difference(
+    primary: tuple[ServerConnection, Mapping[str, str]], replica: tuple[ServerConnection, Mapping[str, str]]
+) -> str | None:
+    """Return proven_difference() of two nodes, which come with their INFO. Asks only while their numbers differ."""
+
+    async def ask(server: ServerConnection) -> Mapping[str, str]:
+        return info_fields(await server.call("INFO", "replication", "keyspace"))
+
+    before, found = primary[1], replica[1]
+    with suppress(ErrorReply, ConnectionRejected, LookupError, ValueError, *UNREACHABLE):
+        for _ in range(_TURNS):
+            if key_counts(before) == key_counts(found):
+                break
+            found = await ask(replica[0])
+            if stream_offset(found) < stream_offset(before):
+                await replica[0].runtime.sleep(_LAG_WAIT_S)
+                continue
+            after = await ask(primary[0])
+            if proof := proven_difference(before, found, after):
+                return proof
+            before = after
+    return None

@@ -1,15 +1,15 @@
 """What a node, a sentinel or a proxy says about itself at one moment."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
 
-from trivet_deploy.admin.monitoring.failovers import Failover, merge
-from trivet_deploy.admin.queries.cluster_nodes import NodeView
+from trivet_deploy.model.cluster_nodes import NodeView
 from trivet_wire.addresses import Address
+from trivet_wire.connection import Reply
 from trivet_wire.places import place_of
-from trivet_wire.reply_parsing import entry_fields
+from trivet_wire.reply_parsing import as_dict, entry_fields
 
 # The settings that decide which data survives. None of them is a secret.
 SETTINGS: Final = (
@@ -28,6 +28,43 @@ CLOCK_TOLERANCE_S: Final = 5
 # A server that leaves a PING unanswered for this long counts as not heard.
 SILENCE_MAX_MS: Final = 2000
 _COMMAND_PREFIX: Final = "cmdstat_"
+
+
+@attrs.frozen(order=True)
+class Failover:
+    """A completed failover as one server has seen it. `time_ms` is Unix time. Only nodes report an `epoch`."""
+
+    time_ms: int
+    primary: str
+    successor: str
+    epoch: str = ""
+
+
+def parse_timeline(reply: Reply, addresses: Mapping[str, str]) -> list[Failover]:
+    """Return the failovers that have a successor. `addresses` are those of the nodes, by ID."""
+    failovers = []
+    for record in map(as_dict, reply):
+        if record[b"successor"]:
+            names = record[b"primary"].decode(), record[b"successor"].decode()
+            primary, successor = (addresses.get(name, name) for name in names)
+            details = {step[b"event"]: step[b"detail"].decode() for step in map(as_dict, record[b"steps"])}
+            time_ms = record[b"start-time"] + record[b"duration"]
+            failovers.append(Failover(time_ms, primary, successor, details.get(b"promoted", "")))
+    return failovers
+
+
+def merge(reports: Iterable[Failover]) -> list[Failover]:
+    """Return each failover once, with the time of its first report, the latest first."""
+    merged: list[Failover] = []
+    for report in sorted(reports):
+        # A node cannot take over twice without being replaced in between.
+        last = next((each for each in merged if report.successor in (each.primary, each.successor)), None)
+        is_repeated = last is not None and last.successor == report.successor
+        # A node that was stopped reports an old failover late.
+        is_late = report.epoch and any(each.epoch == report.epoch for each in merged)
+        if not (is_repeated or is_late):
+            merged.insert(0, report)
+    return merged
 
 
 @attrs.frozen

@@ -1,0 +1,690 @@
+"""What endangers the data, according to a full sample of all servers.
+
+A rule is one function and one row in RULES, which has the most urgent first. The function yields a sentence for each
+case that it finds. The names of rules appear in JSON, in metrics and after `--ignore`.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+from rich.filesize import decimal
+
+from trivet_deploy.model.cluster_nodes import slots_text
+from trivet_deploy.model.info import (
+    CANNOT_WRITE,
+    CRITICAL_S,
+    MODE_SETTING,
+    ONE_COPY,
+    SENTINELS_MIN,
+    SET_ASIDE_ADVICE,
+    SYNC,
+    WARNING_S,
+    can_write,
+    distinct,
+    expiring,
+    is_active,
+    member_count,
+    set_aside_warnings,
+    sync_state,
+    waits_of_node,
+    waits_of_sentinel,
+)
+from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, SETTINGS, FleetSample, NodeSample, Sample
+from trivet_deploy.tables import key_text
+from trivet_wire.slots import SLOT_COUNT
+from trivet_wire.units import US_PER_S
+
+OK: Final = "ok"
+WARNING: Final = "warning"
+CRITICAL: Final = "critical"
+
+
+@attrs.frozen
+class Rule:
+    """CRITICAL: requests, failovers or writes to disk fail now. WARNING: one more fault can cost data or service.
+
+    A rule that `needs_all_nodes` concludes from what is missing. It cannot work while a node is out of reach.
+    """
+
+    name: str
+    severity: str
+    find: Callable[[FleetSample], Iterable[str]]
+    advice: str | Callable[[FleetSample], str]
+    needs_all_nodes: bool = False
+
+    def advice_for(self, sample: FleetSample) -> str:
+        return self.advice if isinstance(self.advice, str) else self.advice(sample)
+
+
+@attrs.frozen
+class Finding:
+    rule: Rule
+    problem: str
+    advice: str
+
+
+def check(sample: FleetSample, ignored: Collection[str] = ()) -> list[Finding]:
+    """Return what the rules find, the most urgent first. `ignored` are names of rules."""
+    has_all_nodes = not any(node.is_out_of_reach for node in sample.nodes)
+    rules = [rule for rule in RULES if rule.name not in ignored and (has_all_nodes or not rule.needs_all_nodes)]
+    return [Finding(rule, problem, rule.advice_for(sample)) for rule in rules for problem in rule.find(sample)]
+
+
+# Rules about servers that do not answer, and slots without exactly one owner.
+
+
+def server_down(sample: FleetSample) -> Iterator[str]:
+    for kind, server in sample.servers:
+        if server.problem and not server.is_out_of_reach:
+            yield f"{kind} {server.address}: {server.problem}"
+
+
+def waits_for_data(sample: FleetSample) -> Iterator[str]:
+    of_sentinels = [wait for each in sample.sentinels for wait in waits_of_sentinel(each.address, each.groups)]
+    of_nodes = [wait for node in sample.nodes for wait in waits_of_node(node.address, node.info)]
+    yield from map(str, distinct(of_sentinels + of_nodes))
+
+
+def replaced_data(sample: FleetSample) -> Iterator[str]:
+    for node in sample.nodes:
+        yield from set_aside_warnings(node.address, node.info)
+
+
+def no_primary(sample: FleetSample) -> Iterator[str]:
+    if not sample.owners:
+        yield "no primary serves keys"
+    elif all(node.view for node in sample.owners):
+        if missing := sorted(set(range(SLOT_COUNT)).difference(_claims(sample))):
+            yield f"no primary serves the slots {slots_text(missing)}"
+    else:
+        groups = (group for sentinel in sample.sentinels for group in sentinel.groups)
+        names = {group["name"] for group in groups if "o_down" in group["flags"]}
+        yield from (f"the sentinels regard the primary of {name} as down" for name in sorted(names))
+
+
+def cluster_down(sample: FleetSample) -> Iterator[str]:
+    if names := [str(node.address) for node in sample.nodes if node.cluster.get("cluster_state") == "fail"]:
+        yield f"clients get CLUSTERDOWN from {', '.join(names)}"
+
+
+def slot_conflict(sample: FleetSample) -> Iterator[str]:
+    if slots := {slot for slot, count in _claims(sample).items() if count > 1}:
+        names = [str(node.address) for node in sample.owners if node.view and slots & set(node.view.owned_slots())]
+        yield f"{' and '.join(names)} claim the slots {slots_text(sorted(slots))}"
+
+
+def open_slots(sample: FleetSample) -> Iterator[str]:
+    for node in sample.nodes:
+        if node.view and (slots := node.view.open_slots()):
+            yield f"{node.address} migrates or imports the slots {slots_text(sorted(slots))}"
+
+
+def _claims(sample: FleetSample) -> Counter[int]:
+    """Return for each slot how many primaries regard it as their own."""
+    return Counter(slot for node in sample.owners if node.view for slot in node.view.owned_slots())
+
+
+# Rules about the next failover. It needs a replica that may take over, and the votes of sentinels or primaries.
+
+
+def no_quorum(sample: FleetSample) -> Iterator[str]:
+    answering, needed = _voters(sample)
+    if len(answering) < needed:
+        yield f"a failover needs the votes of {needed} {_voter_kind(sample)}, and can get {len(answering)}"
+        return
+    # Sentinels that have all stopped cannot be found through a node.
+    replicas = [node.view for node in sample.nodes if node.view and not node.is_primary]
+    if not sample.sentinels and any(member_count(node.info) for node in sample.nodes):
+        yield "synchronous replication needs sentinels to replace or drop a member, and none was found"
+    elif replicas and not sample.sentinels and all("nofailover" in view.flags for view in replicas):
+        yield "all replicas leave failovers to sentinels, and none was found"
+    for sentinel in sample.sentinels:
+        if sentinel.without_quorum:
+            yield f"sentinel {sentinel.address} reaches too few others for {', '.join(sentinel.without_quorum)}"
+
+
+def lost_voter(sample: FleetSample) -> Iterator[str]:
+    # A voter that is only down has no successor, and server_down() reports it.
+    found = {
+        f"the voter {record['missing-voters']} is missing, and the sentinel {record['non-voters']} has no vote"
+        for sentinel in sample.sentinels
+        for record in sentinel.records
+        if all(record.get(field) for field in ("members", "missing-voters", "non-voters"))
+    }
+    yield from sorted(found)
+
+
+def no_failover(sample: FleetSample) -> Iterator[str]:
+    for primary in sample.owners:
+        obstacles = [_obstacle(sample, replica) for replica in sample.replicas_of(primary)]
+        if obstacles and all(obstacles):
+            yield f"no replica would replace {primary.address}: {obstacles[0]}"
+
+
+def no_link(sample: FleetSample) -> Iterator[str]:
+    # server_down() reports those that do not answer here either.
+    answering = {server.address for _, server in sample.servers if not server.problem}
+    for kind, server in sample.servers:
+        if silent := sorted(server.unheard & answering):
+            yield f"{kind} {server.address} gets no answer from {', '.join(map(str, silent))}"
+
+
+def voters_on_one_host(sample: FleetSample) -> Iterator[str]:
+    answering, needed = _voters(sample)
+    # Other rules report a missing quorum, and a single host.
+    if len(answering) < needed or len({node.host for node in sample.nodes}) == 1:
+        return
+    if any(voter.is_out_of_reach for voter in answering):
+        return
+    for host, count in Counter(voter.host for voter in answering).items():
+        if len(answering) - count < needed:
+            yield f"without host {host}, too few {_voter_kind(sample)} remain for a failover"
+
+
+def _obstacle(sample: FleetSample, replica: NodeSample) -> str:
+    """Return why a replica would not take over if its primary failed, or an empty text."""
+    if sample.sentinels:
+        return "replica-priority is 0" if replica.info.get("slave_priority") == "0" else ""
+    if not replica.cluster or (replica.view and "nofailover" in replica.view.flags):
+        return "only sentinels can start a failover, and none was found"
+    answering, needed = _voters(sample)
+    return "the other primaries are no majority" if len(answering) <= needed else ""
+
+
+def _voters(sample: FleetSample) -> tuple[Sequence[Sample], int]:
+    """Return the voters that answer and can save a vote, and how many votes a failover needs."""
+    if sample.sentinels:
+        quorums = [int(group["quorum"]) for sentinel in sample.sentinels for group in sentinel.groups]
+        alive = [
+            each for each in sample.sentinels if each.is_out_of_reach or (not each.problem and can_write(each.info))
+        ]
+        return alive, max([len(sample.sentinels) // 2 + 1, *quorums])
+    size = max((int(node.cluster.get("cluster_size", 0)) for node in sample.nodes), default=0)
+    return (sample.owners, size // 2 + 1) if size else ([], 0)
+
+
+def _voter_kind(sample: FleetSample) -> str:
+    return "sentinels" if sample.sentinels else "primaries"
+
+
+# Rules about replicas: whether the data has a second, recent copy on another host.
+
+
+# The nodes answer at slightly different moments, so a busy replica always seems to be a little behind.
+_LAG_MAX_BYTES: Final = 10_000_000
+# A replica acknowledges every second.
+_LAG_MAX_S: Final = 5
+# For each reason. The JSON has all keys whole.
+_KEYS_SHOWN_MAX: Final = 10
+_KEY_SHOWN_MAX_BYTES: Final = 100
+
+
+def differ(sample: FleetSample) -> Iterator[str]:
+    named = {each.replica: each for each in sample.comparisons or () if each.differences}
+    for each in named.values():
+        yield f"replica {each.replica} differs from {each.primary}: {_by_reason(each.differences)}"
+    for node in sample.nodes:
+        if node.count_difference and node.address not in named:
+            yield f"replica {node.address} has {node.count_difference}, and lag does not explain that"
+
+
+def differ_advice(sample: FleetSample) -> str:
+    first = "`trivet cluster check --data` names the keys. " if sample.comparisons is None else ""
+    return (
+        f"{first}A failover would serve the replica's data. If the primary's are right, stop the replica, move its "
+        "snapshot and append-only files away, and start it: it then copies all data anew."
+    )
+
+
+def not_compared(sample: FleetSample) -> Iterator[str]:
+    if sample.comparisons is None:
+        return
+    for each in sample.comparisons:
+        if each.obstacle:
+            yield f"the data of {each.replica} were not {'all ' if each.keys else ''}compared: {each.obstacle}"
+        if each.skipped:
+            yield f"some data of {each.replica} were not compared: {_by_reason(each.skipped)}"
+    tried = {each.replica for each in sample.comparisons}
+    for node in sample.nodes:
+        if node.info and not node.is_primary and node.address not in tried:
+            yield f"the data of {node.address} were not compared: it has become a replica meanwhile"
+
+
+def _by_reason(reasons: Mapping[tuple[int, bytes | None], str]) -> str:
+    """Return a text such as `missing on the replica (2 keys: "a", "b" in database 3); different functions`."""
+    names: dict[str, list[str]] = {reason: [] for reason in sorted(reasons.values())}
+    for (database, key), reason in reasons.items():
+        if key is not None:
+            text = key_text(key[:_KEY_SHOWN_MAX_BYTES]) + ("..." if len(key) > _KEY_SHOWN_MAX_BYTES else "")
+            names[reason].append(f'"{text}" in database {database}' if database else f'"{text}"')
+    parts = []
+    for reason, keys in names.items():
+        shown = ", ".join(sorted(keys)[:_KEYS_SHOWN_MAX]) + (", ..." if len(keys) > _KEYS_SHOWN_MAX else "")
+        parts.append(f"{reason} ({len(keys):,} {'key' if len(keys) == 1 else 'keys'}: {shown})" if keys else reason)
+    return "; ".join(parts)
+
+
+def clocks(sample: FleetSample) -> Iterator[str]:
+    for primary in sample.owners:
+        for replica in sample.replicas_of(primary):
+            times_us = [int(node.info.get("server_time_usec", 0)) for node in (primary, replica)]
+            ahead_s = (times_us[1] - times_us[0]) / US_PER_S
+            if all(times_us) and abs(ahead_s) > CLOCK_TOLERANCE_S:
+                side = "ahead of" if ahead_s > 0 else "behind"
+                yield f"the clock of replica {replica.address} is {abs(ahead_s):,.0f} s {side} its primary's"
+
+
+def no_replica(sample: FleetSample) -> Iterator[str]:
+    for primary in sample.owners:
+        if not sample.replicas_of(primary):
+            yield f"primary {primary.address} has no replica that is in sync"
+
+
+def one_host(sample: FleetSample) -> Iterator[str]:
+    primaries = defaultdict(list)
+    for primary in sample.owners:
+        if {replica.host for replica in sample.replicas_of(primary)} == {primary.host}:
+            primaries[primary.host].append(str(primary.address))
+    for host, names in primaries.items():
+        yield f"host {host} has all copies of {', '.join(names)}"
+
+
+def one_host_advice(sample: FleetSample) -> str:
+    # A node that does not answer has not told its host-id.
+    if len({node.host for node in sample.nodes if node.info}) == 1:
+        return (
+            "Give each primary a replica on a second machine. If one machine is enough, as for development, "
+            "pass `--ignore one-host`."
+        )
+    return f"Give each primary a replica on another host. {_how_to_move_replicas(sample)}"
+
+
+def one_zone(sample: FleetSample) -> Iterator[str]:
+    if len({node.zone for node in sample.nodes} - {""}) < 2:
+        return
+    for primary in sample.owners:
+        replicas = sample.replicas_of(primary)
+        # one_host() reports the others.
+        is_on_several_hosts = any(replica.host != primary.host for replica in replicas)
+        if is_on_several_hosts and primary.zone and {replica.zone for replica in replicas} == {primary.zone}:
+            yield f"zone {primary.zone} has all copies of {primary.address}"
+
+
+def one_zone_advice(sample: FleetSample) -> str:
+    return f"Give each primary a replica in another zone. {_how_to_move_replicas(sample)}"
+
+
+def _how_to_move_replicas(sample: FleetSample) -> str:
+    if any(node.cluster for node in sample.nodes):
+        return "`trivet form --spread` exchanges replicas."
+    return "Start a node there, and send it REPLICAOF."
+
+
+def not_in_sync(sample: FleetSample) -> Iterator[str]:
+    for node in sample.nodes:
+        if "master_link_error" in node.info:
+            yield f"replica {node.address} has stopped: {node.info['master_link_error']}"
+        elif node.info.get("master_sync_in_progress") == "1":
+            yield f"replica {node.address} is still copying the data of its primary"
+        elif node.info.get("master_link_status") == "down":
+            yield f"replica {node.address} has no link to {node.info['master_host']}:{node.info['master_port']}"
+
+
+def lag(sample: FleetSample) -> Iterator[str]:
+    for primary in sample.owners:
+        for replica in sample.replicas_of(primary):
+            if (behind := sample.lag_bytes(replica) or 0) > _LAG_MAX_BYTES:
+                yield f"replica {replica.address} is {decimal(behind)} behind {primary.address}"
+        for link in primary.numbered("slave").values():
+            if link["state"] == "online" and int(link["lag"]) > _LAG_MAX_S:
+                yield f"replica {link['ip']}:{link['port']} has acknowledged nothing for {link['lag']} s"
+
+
+# Rules about synchronous replication, and what prevents a switch of the mode.
+
+
+def waiting(sample: FleetSample) -> Iterator[str]:
+    for node in sample.owners:
+        if node.info.get("sync_state") == "waiting":
+            yield f"{node.address} serves no keys: {node.info.get('sync_reason')}"
+
+
+def not_begun(sample: FleetSample) -> Iterator[str]:
+    for node in sample.owners:
+        if node.info.get("sync_state") == "starting":
+            yield f"synchronous replication has not begun on {node.address}: {node.info.get('sync_reason')}"
+
+
+def one_copy(sample: FleetSample) -> Iterator[str]:
+    for node in sample.owners:
+        if sync_state(node.info) == ONE_COPY:
+            yield f"only {node.address} has all acknowledged writes of its shard"
+
+
+def no_member(sample: FleetSample) -> Iterator[str]:
+    for primary in sample.owners:
+        for replica in sample.replicas_of(primary) if is_active(primary.info) else ():
+            if replica.info.get("sync_is_member") != "1":
+                yield f"replica {replica.address} is no member, so it cannot replace {primary.address}"
+
+
+def obstacles(sample: FleetSample, mode: str) -> list[str]:
+    """Return why the servers cannot switch to `mode` now."""
+    found = [f"node {node.address}: {node.problem}" for node in sample.nodes if node.problem]
+    for node in (node for node in sample.nodes if not node.problem):
+        if node.refused:
+            found.append(f"{node.address} refuses {', '.join(node.refused)}")
+        elif mode == SYNC and MODE_SETTING not in node.settings:
+            found.append(f"{node.address} is Redis or a Trivet before 0.3: upgrade or remove it")
+        elif mode == SYNC and node.settings["appendonly"] != "yes":
+            found.append(f"{node.address} needs appendonly yes")
+    if mode == SYNC:
+        sentinels = sum("trivet_version" in sentinel.info for sentinel in sample.sentinels)
+        if sentinels < SENTINELS_MIN:
+            found.append(f"{SENTINELS_MIN} sentinels of Trivet must answer, not {sentinels}")
+        found += [
+            f"{node.address} has no replica that is in sync" for node in sample.owners if not sample.replicas_of(node)
+        ]
+    return found
+
+
+# Rules about the disk, the memory, the certificates and the settings of servers.
+
+
+_MEMORY_SHARE_MAX: Final = 0.9
+_DISK_STATUSES: Final = {
+    "aof_last_write_status": "write to the append-only file",
+    "aof_last_bgrewrite_status": "rewrite of the append-only file",
+    "rdb_last_bgsave_status": "snapshot",
+    "disk_trial_status": "trial write to the data directory",
+}
+
+
+def disk(sample: FleetSample) -> Iterator[str]:
+    for node in sample.nodes:
+        for field, operation in _DISK_STATUSES.items():
+            if node.info.get(field, "ok") != "ok":
+                yield f"the last {operation} failed on {node.address}"
+
+
+def sentinel_disk(sample: FleetSample) -> Iterator[str]:
+    for sentinel in sample.sentinels:
+        if not can_write(sentinel.info):
+            yield f"sentinel {sentinel.address} {CANNOT_WRITE}, so it cannot vote"
+
+
+def certificate_urgent(sample: FleetSample) -> Iterator[str]:
+    return _expiring(sample, 0, CRITICAL_S)
+
+
+def certificate(sample: FleetSample) -> Iterator[str]:
+    return _expiring(sample, CRITICAL_S, WARNING_S)
+
+
+def _expiring(sample: FleetSample, from_s: int, before_s: int) -> Iterator[str]:
+    for kind, server in sample.servers:
+        if texts := list(expiring(server.info, from_s, before_s)):
+            yield f"{kind} {server.address}: its {', and its '.join(texts)}"
+
+
+def no_persistence(sample: FleetSample) -> Iterator[str]:
+    for node in sample.owners:
+        if node.settings.get("appendonly") == "no" and node.settings.get("save") == "":
+            yield f"primary {node.address} writes neither an append-only file nor snapshots"
+
+
+def memory(sample: FleetSample) -> Iterator[str]:
+    for node in sample.nodes:
+        limits = [("the host's memory", _number(node, "used_memory_rss"), _number(node, "total_system_memory"))]
+        # A cache that may evict any key is meant to be full.
+        if not node.info.get("maxmemory_policy", "").startswith("allkeys"):
+            counted = _number(node, "used_memory") - _number(node, "mem_not_counted_for_evict")
+            limits.append(("maxmemory", counted, _number(node, "maxmemory")))
+        for name, used, limit in limits:
+            if limit and used >= _MEMORY_SHARE_MAX * limit:
+                yield f"{node.address} uses {100 * used // limit} % of {name} ({decimal(limit)})"
+
+
+def settings(sample: FleetSample) -> Iterator[str]:
+    shards = [[primary, *sample.replicas_of(primary)] for primary in sample.owners]
+    is_cluster = any(node.cluster for node in sample.nodes)
+    for name in SETTINGS:
+        # Shards can have different sizes. Outside a cluster, they are independent.
+        groups: Sequence[Sequence[NodeSample]] = [sample.nodes] if is_cluster and name != "maxmemory" else shards
+        for nodes in groups:
+            yield from _difference(name, nodes)
+
+
+def open_bus(sample: FleetSample) -> Iterator[str]:
+    if names := [str(node.address) for node in sample.nodes if node.has_open_bus]:
+        yield f"clients need a password, but every peer may use the cluster bus of {', '.join(names)}"
+
+
+def unchecked(sample: FleetSample) -> Iterator[str]:
+    for server in (*sample.nodes, *sample.sentinels):
+        if server.is_out_of_reach:
+            yield f"{server.address} accepts no connection from here, but other servers reach it"
+        if server.refused:
+            yield f"{server.address} refuses {', '.join(server.refused)}"
+
+
+def _difference(name: str, nodes: Sequence[NodeSample]) -> Iterator[str]:
+    by_value = defaultdict(list)
+    for node in nodes:
+        if name in node.settings:
+            by_value[node.settings[name]].append(str(node.address))
+    if len(by_value) > 1:
+        usual, *others = sorted(by_value, key=lambda value: -len(by_value[value]))
+        exceptions = "; ".join(f'"{value}" on {", ".join(by_value[value])}' for value in others)
+        yield f'{name} is {exceptions}, but "{usual}" on {by_value[usual][0]}'
+
+
+def _number(node: NodeSample, field: str) -> int:
+    return int(node.info.get(field, 0))
+
+
+# The table.
+
+
+def _advise_on_missing_primary(sample: FleetSample) -> str:
+    if any(waits_for_data(sample)):
+        return "Follow the advice of the rule waits-for-data."
+    return (
+        "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, or REPLICAOF NO ONE. "
+        "If its log says `Busy for`, wait, or send SENTINEL FAILOVER or CLUSTER FAILOVER. "
+        "If a synchronous shard has lost all members: FAILOVER ACCEPT-LOSS. "
+        "If no node of the shard is left: `trivet cluster give-up-shard`."
+    )
+
+
+_RENEW: Final = (
+    "Replace its files with renewed ones. Trivet loads them by itself, unless tls-auto-reload-interval is 0. "
+    "Otherwise send CONFIG SET tls-cert-file, or restart the server."
+)
+
+RULES: Final = (
+    Rule(
+        "waits-for-data",
+        CRITICAL,
+        waits_for_data,
+        "Start the missing node with its files, and no write is lost. Accept the loss only if they are gone for good.",
+    ),
+    Rule(
+        "no-primary",
+        CRITICAL,
+        no_primary,
+        _advise_on_missing_primary,
+        needs_all_nodes=True,
+    ),
+    Rule(
+        "cluster-down",
+        CRITICAL,
+        cluster_down,
+        "Start the missing primaries. Check that the nodes reach each other's bus ports.",
+    ),
+    Rule(
+        "slot-conflict",
+        CRITICAL,
+        slot_conflict,
+        "Restore the network between these nodes. The older claim then loses its writes.",
+    ),
+    Rule(
+        "sync-waiting",
+        CRITICAL,
+        waiting,
+        "Start the missing member or sentinels. If all members are lost, FAILOVER ACCEPT-LOSS promotes another node.",
+    ),
+    Rule(
+        "no-quorum",
+        CRITICAL,
+        no_quorum,
+        "Start the missing voters, let them write their files, or restore the network between them.",
+        needs_all_nodes=True,
+    ),
+    Rule(
+        "disk",
+        CRITICAL,
+        disk,
+        "Read the node's log. Free or repair its disk, then send BGSAVE or BGREWRITEAOF.",
+    ),
+    Rule("sentinel-disk", CRITICAL, sentinel_disk, "Read the sentinel's log. Free or repair its disk."),
+    Rule("copies-differ", CRITICAL, differ, differ_advice),
+    Rule("certificate-urgent", CRITICAL, certificate_urgent, _RENEW),
+    Rule(
+        "replaced-data",
+        WARNING,
+        replaced_data,
+        SET_ASIDE_ADVICE,
+    ),
+    Rule(
+        "server-down",
+        WARNING,
+        server_down,
+        "Read its log, and start it. `trivet cluster remove-node` removes a lost node.",
+    ),
+    Rule(
+        "no-replica",
+        WARNING,
+        no_replica,
+        "Start its replica, or add one: `trivet cluster add-node --replica-of`, or REPLICAOF without a cluster.",
+        needs_all_nodes=True,
+    ),
+    Rule(
+        "sync-starting",
+        WARNING,
+        not_begun,
+        "Run three sentinels of Trivet that reach the node, or set replication-mode async.",
+    ),
+    Rule(
+        "one-copy",
+        WARNING,
+        one_copy,
+        "Start or add a replica. Until then, a failure of this node stops its shard.",
+    ),
+    Rule(
+        "no-member",
+        WARNING,
+        no_member,
+        "If it lasts, check that the replica has replication-mode sync, and that most sentinels run.",
+    ),
+    Rule(
+        "lost-voter",
+        WARNING,
+        lost_voter,
+        "If the voter is gone or has lost its file, send one sentinel SENTINEL VOTERS NAME REPLACE OLD-ID NEW-ID.",
+    ),
+    Rule(
+        "no-failover",
+        WARNING,
+        no_failover,
+        "Run three sentinels and a replica-priority above 0, or three primaries and cluster-replica-no-failover no.",
+        needs_all_nodes=True,
+    ),
+    Rule(
+        "no-link",
+        WARNING,
+        no_link,
+        "If it lasts, check the network and the passwords between these servers. A failover may need this link.",
+    ),
+    Rule(
+        "not-in-sync",
+        WARNING,
+        not_in_sync,
+        "If it lasts, read the replica's log. Check the network and masterauth.",
+    ),
+    Rule(
+        "lag",
+        WARNING,
+        lag,
+        "Check the replica's CPU time, disk and network. A failover would lose what it lacks.",
+    ),
+    Rule(
+        "clocks",
+        WARNING,
+        clocks,
+        "Synchronize the clocks of the hosts. After a failover, keys would expire too early or too late.",
+    ),
+    Rule("certificate", WARNING, certificate, _RENEW),
+    Rule(
+        "open-slots",
+        WARNING,
+        open_slots,
+        "If no tool is moving them, `trivet cluster rebalance` completes the move.",
+    ),
+    Rule(
+        "memory",
+        WARNING,
+        memory,
+        "Give it more memory, delete keys, or add a shard with `trivet cluster add-node`.",
+    ),
+    Rule(
+        "settings",
+        WARNING,
+        settings,
+        "Choose one value, and set it with CONFIG SET and in the configuration files.",
+    ),
+    Rule("no-persistence", WARNING, no_persistence, "Set appendonly yes, unless a restart may lose all keys."),
+    Rule(
+        "open-bus",
+        WARNING,
+        open_bus,
+        "Require a cluster-secret (docs/security.md has the steps), or set tls-cluster yes.",
+    ),
+    Rule(
+        "one-host",
+        WARNING,
+        one_host,
+        one_host_advice,
+        needs_all_nodes=True,
+    ),
+    Rule(
+        "one-zone",
+        WARNING,
+        one_zone,
+        one_zone_advice,
+        needs_all_nodes=True,
+    ),
+    Rule(
+        "voters-on-one-host",
+        WARNING,
+        voters_on_one_host,
+        "Spread the voters over at least three hosts.",
+        needs_all_nodes=True,
+    ),
+    Rule(
+        "not-compared",
+        WARNING,
+        not_compared,
+        "These data may differ. Remove the cause, and check again. Data that change all the time need a greater "
+        "--pause-ms, or a quieter hour.",
+    ),
+    Rule(
+        "unchecked",
+        WARNING,
+        unchecked,
+        "Permit refused commands to the user. For a server out of reach, run this in its network, or give it an "
+        "external-endpoint. Until then, some rules cannot work.",
+    ),
+)
