@@ -17,8 +17,16 @@ from tests.support.processes import wait_until
 from trivet_deploy.cli.simulate import simulate
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load.receipts import NOT_RUN, RECOVERED
-from trivet_deploy.internal.selftest.seeds.plan import RECEIPTS, THEMES, plan_of, plan_without_sessions
+from trivet_deploy.internal.selftest.seeds.plan import (
+    RECEIPTS,
+    THEMES,
+    plan_of,
+    plan_with_short_timeouts,
+    plan_without_sessions,
+)
 from trivet_deploy.internal.selftest.seeds.run import run_plan
+from trivet_deploy.internal.selftest.system import GROUP, Deployment, System
+from trivet_deploy.model.settings import SHIPPED
 from trivet_wire.build import BUILD
 from trivet_wire.host.steps import declared_steps
 
@@ -94,21 +102,43 @@ def test_a_rare_case(case):
 
 @pytest.mark.long
 def test_a_disk_fails_between_a_write_without_a_reply_and_the_ping_after_it():
-    check(run_plan(plan_of(52000823)))
+    check(run_plan(plan_with_short_timeouts(52000823)))
 
 
 @pytest.mark.long
 def test_a_replaced_primary_does_not_win_with_the_epoch_of_its_last_import():
-    check(run_plan(plan_of(537072673)))
+    check(run_plan(plan_with_short_timeouts(537072673)))
 
 
 @pytest.mark.long
 def test_a_replica_that_has_reached_the_returned_primary_vouches_for_no_stale_one():
-    check(run_plan(plan_of(537072787)))
+    check(run_plan(plan_with_short_timeouts(537072787)))
 
 
 def test_the_quick_seeds_have_each_topology_in_each_mode():
     assert set(map(kind_of, SEEDS)) == set(KINDS)
+
+
+def test_seeds_draw_each_shipped_configuration():
+    assert {plan_of(seed).shape.shipped for seed in range(150)} == {None, *SHIPPED}
+
+
+@pytest.mark.long
+def test_simulated_servers_run_with_the_settings_of_production():
+    wanted = {
+        b"shutdown-on-sigterm": b"failover",
+        b"aof-history-seconds": b"3600",
+        b"cluster-require-full-coverage": b"yes",
+        b"cluster-secret-required": b"yes",
+        b"cluster-node-timeout": b"5000",
+        b"repl-timeout": b"60",
+    }
+    with System(0, Deployment(shards=1, shipped="trivet configure")) as system:
+        system.form()
+        assert dict(system.call(system.nodes[0], "CONFIG", "GET", name) for name in wanted) == wanted
+        assert f"sentinel replace-lost-voters {GROUP} yes" in system.sentinels[0].lines
+        system.operator.password = ""
+        assert {system.call(server, "PING").code for server in system.servers} == {"NOAUTH"}
 
 
 def test_plans_aim_at_every_named_step():

@@ -13,6 +13,7 @@ import attrs
 import click
 
 from trivet_deploy.cli.directory_options import errors_shown
+from trivet_deploy.model.settings import SHIPPED, Configuration
 from trivet_deploy.servers.launcher.folders import write_private
 from trivet_deploy.tables import echo
 from trivet_node.commands.table import COMMANDS
@@ -24,8 +25,6 @@ _NAME: Final = "trivet"
 _NODE_PORTS: Final = (7001, 7002)
 _SENTINEL_PORT: Final = 26379
 _PROXY_PORT: Final = 6379
-_QUORUM: Final = 2
-_DOWN_AFTER_MS: Final = 2000
 _PROXY_FILE: Final = "proxy/proxy.conf"
 _SECOND_NODE_FILE: Final = f"node-{_NODE_PORTS[1]}/node.conf"
 
@@ -36,7 +35,7 @@ class _Host:
 
     name: str
     hosts: Sequence[str]
-    has_proxy: bool
+    configuration: Configuration
     password: str
     cluster_secret: str
     settings: str
@@ -45,47 +44,25 @@ class _Host:
         """Return the text of each file by its relative path."""
         first, second = _NODE_PORTS
         files = {f"node-{first}/node.conf": self._node(first), "sentinel/sentinel.conf": self._sentinel()}
-        return files | ({_PROXY_FILE: self._proxy()} if self.has_proxy else {_SECOND_NODE_FILE: self._node(second)})
+        if self.configuration.has_proxy:
+            return files | {_PROXY_FILE: self._proxy()}
+        return files | {_SECOND_NODE_FILE: self._node(second)}
 
     def _node(self, port: int) -> str:
-        lines: list[Line] = [
-            ("port", port),
-            ("bind", "*", "-::*"),
-            ("requirepass", self.password),
-            ("masterauth", self.password),
-            ("replica-announce-ip", self.name),
-            ("replication-mode", "sync"),
-            ("appendonly", "yes"),
-            ("aof-history-seconds", 3600),
-            ("save", ""),
-            ("repl-backlog-size", "16mb"),
-            ("shutdown-on-sigterm", "failover"),
-        ]
-        if not self.has_proxy:
-            lines += [
-                ("cluster-enabled", "yes"),
-                ("cluster-announce-ip", self.name),
-                ("cluster-secret", self.cluster_secret or self.password),
-                ("cluster-secret-required", "yes"),
-                ("cluster-node-timeout", 5000),
-                ("cluster-isolation-timeout", _DOWN_AFTER_MS),
-                ("cluster-replica-no-failover", "yes"),
-            ]
+        shared = self.configuration.node_settings(self.password, self.cluster_secret)
+        lines: list[Line] = [("port", port), ("bind", "*", "-::*"), *shared.items(), ("replica-announce-ip", self.name)]
+        if self.configuration.shape.is_cluster:
+            lines.append(("cluster-announce-ip", self.name))
         elif self.name != self.hosts[0]:
             lines.append(("replicaof", self.hosts[0], port))
         return config_lines(*lines) + self.settings
 
     def _sentinel(self) -> str:
-        monitor = "monitor" if self.has_proxy else "monitor-cluster"
         return config_lines(
             ("port", _SENTINEL_PORT),
-            ("requirepass", self.password),
             ("sentinel", "announce-hostnames", "yes"),
             ("sentinel", "announce-ip", self.name),
-            ("sentinel", monitor, _NAME, self.hosts[0], _NODE_PORTS[0], _QUORUM),
-            ("sentinel", "auth-pass", _NAME, self.password),
-            ("sentinel", "down-after-milliseconds", _NAME, _DOWN_AFTER_MS),
-            ("sentinel", "replace-lost-voters", _NAME, "yes"),
+            *self.configuration.sentinel_lines(_NAME, Address(self.hosts[0], _NODE_PORTS[0]), self.password),
         )
 
     def _proxy(self) -> str:
@@ -128,7 +105,8 @@ def configure(
     _check_hosts(name, hosts)
     if not password:
         raise click.UsageError("other hosts can reach these servers, so set TRIVET_PASSWORD or --password")
-    host = _Host(name, hosts, proxy, password, cluster_secret, "".join(map(_setting_line, settings)))
+    configuration = SHIPPED["trivet configure --proxy" if proxy else "trivet configure"]
+    host = _Host(name, hosts, configuration, password, cluster_secret, "".join(map(_setting_line, settings)))
     with errors_shown():
         if (other := directory / (_SECOND_NODE_FILE if proxy else _PROXY_FILE)).exists():
             raise click.ClickException(f"this host was configured {'without' if proxy else 'with'} --proxy: {other}")

@@ -10,10 +10,10 @@ import click
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import NotReady
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.settings import PlanError
 from trivet_deploy.servers.launcher.control import ControlError
 from trivet_deploy.servers.launcher.known import NotFound, find_temporary
 from trivet_deploy.servers.launcher.lifecycle import LaunchError, StopError
-from trivet_deploy.servers.launcher.plan import PlanError
 from trivet_deploy.servers.launcher.state import StateError
 from trivet_deploy.servers.launcher.temporary import NAMING_ADVICE
 from trivet_wire.connection import ErrorReply

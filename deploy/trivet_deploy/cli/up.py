@@ -18,6 +18,7 @@ from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import observe
 from trivet_deploy.cli.directory_options import errors_shown, refuse_temporary
 from trivet_deploy.cli.server_options import parse_setting, server_options
+from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher import members, renames, settings
 from trivet_deploy.servers.launcher import state as state_file
@@ -40,8 +41,6 @@ from trivet_deploy.servers.launcher.plan import (
     TLS_PORT_OFFSET,
     ClusterPlan,
     Options,
-    PlanError,
-    Shape,
     check_ports,
     make_plan,
     proxy_obstacle,

@@ -12,12 +12,15 @@ from typing import Final, Self
 import attrs
 
 from trivet_deploy.internal.selftest.excuses import Excuses
+from trivet_deploy.model.settings import SHIPPED, Configuration, Purpose, Shape
 from trivet_deploy.servers.simulated_host.clients import REPLY_LIMIT_MS, Activity, ClientMachine
 from trivet_deploy.servers.simulated_host.machine import JOB_S, BrokenRule, Machine, World
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
 from trivet_node.server.shutdown_state import NOT_REQUESTED
 from trivet_node.server.synchronous.info import in_sync_fields
 from trivet_node.values.progress import PROGRESS
+from trivet_wire.addresses import Address
+from trivet_wire.config_text import config_line
 from trivet_wire.connection import Argument, Reply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import SLOT_COUNT
@@ -33,7 +36,7 @@ class Deployment:
 
     `replicas` is for the first shard; the others have one. Without `appendfsync`, nodes have no append-only file.
     `settings` go to all nodes, and `sentinel_lines` to all sentinels. With `has_priorities`, `replica-priority` prefers
-    the earlier nodes of a shard.
+    the earlier nodes of a shard. `shipped` names the configuration in SHIPPED whose settings and timeouts apply.
     """
 
     shards: int = 0
@@ -44,6 +47,19 @@ class Deployment:
     settings: Mapping[str, object] = attrs.field(factory=dict)
     sentinel_lines: tuple[str, ...] = ()
     has_priorities: bool = False
+    shipped: str | None = None
+
+    @property
+    def configuration(self) -> Configuration:
+        if self.shipped is not None:
+            return SHIPPED[self.shipped]
+        shape = Shape(self.shards or 1, self.replicas, self.sentinels, DOWN_AFTER_MS, is_cluster=self.shards > 0)
+        return Configuration(shape, Purpose.SIMULATION)
+
+    @property
+    def time_scale(self) -> int:
+        """How many times longer than DOWN_AFTER_MS the servers wait. Faults last longer by the same factor."""
+        return self.configuration.shape.down_after_ms // DOWN_AFTER_MS
 
     @property
     def has_files(self) -> bool:
@@ -54,7 +70,8 @@ class Deployment:
         storage = f"appendfsync {self.appendfsync}" if self.appendfsync else "snapshots only"
         storage = storage if self.has_files else "no files"
         replicas = f"{self.replicas} replicas{' with priorities' * self.has_priorities}"
-        return f"{nodes}, {replicas}, {self.sentinels} sentinels, {self.mode}, {storage}"
+        origin = f", the settings of `{self.shipped}`" if self.shipped else ""
+        return f"{nodes}, {replicas}, {self.sentinels} sentinels, {self.mode}, {storage}{origin}"
 
 
 class System:
@@ -63,6 +80,7 @@ class System:
     def __init__(self, seed: int, shape: Deployment) -> None:
         self.shape = shape
         self.mode = shape.mode
+        self.password = "simulated" if shape.configuration.spans_hosts else ""
         # Whether each mode has been in use at some time.
         self.was_sync, self.was_async = shape.mode == "sync", shape.mode == "async"
         self.excuses = Excuses()
@@ -73,17 +91,13 @@ class System:
         for index, shard in enumerate(self.shards):
             for _ in range(1 + (min(1, shape.replicas) if index else shape.replicas)):
                 self.add_node(shard)
-        monitor = "monitor-cluster" if shape.shards else "monitor"
-        lines = [
-            f"sentinel {monitor} {GROUP} {self.nodes[0].address} {NODE_PORT} {shape.sentinels // 2 + 1}",
-            f"sentinel down-after-milliseconds {GROUP} {DOWN_AFTER_MS}",
-            *shape.sentinel_lines,
-        ]
+        shared = shape.configuration.sentinel_lines(GROUP, Address(self.nodes[0].address, NODE_PORT), self.password)
+        lines = [*(config_line(*line) for line in shared), *shape.sentinel_lines]
         self.sentinels = [
             SimulatedSentinel(self.world, f"sentinel{number}", f"127.2.0.{number}", lines)
             for number in range(1, shape.sentinels + 1)
         ]
-        self.operator = ClientMachine(self.world, "operator", "127.3.0.1")
+        self.operator = ClientMachine(self.world, "operator", "127.3.0.1", self.password)
 
     def __enter__(self) -> Self:
         return self
@@ -99,24 +113,13 @@ class System:
         letter = chr(ord("a") + index)
         number = 1 + sum(machine.address.startswith(f"127.1.{index}.") for machine in self.world.machines)
         settings: dict[str, object] = {
+            **shape.configuration.node_settings(self.password),
             "replication-mode": self.mode,
-            "appendonly": "yes" if shape.appendfsync else "no",
             "appendfsync": shape.appendfsync or "everysec",
-            "save": "" if shape.appendfsync else "2 1",
             "enable-debug-command": "yes",
-            "repl-ping-replica-period": 1,
-            "repl-timeout": 5,
-            "shutdown-timeout": 2,
         }
-        if shape.shards:
-            settings |= {
-                "cluster-enabled": "yes",
-                "cluster-node-timeout": DOWN_AFTER_MS * (3 if shape.sentinels else 1),
-                "cluster-allow-replica-migration": "no",
-                "cluster-require-full-coverage": "no",
-            }
-            if shape.sentinels:
-                settings |= {"cluster-replica-no-failover": "yes", "cluster-isolation-timeout": DOWN_AFTER_MS // 2}
+        if not shape.appendfsync:
+            settings |= {"appendonly": "no", "save": "2 1"}
         if shape.has_priorities:
             settings["replica-priority"] = number
         settings |= shape.settings

@@ -71,12 +71,12 @@ class SimulatedRuntime(Runtime):
         return [address]
 
     async def connect(self, address: Address, options: Options) -> Link:
-        host = self.machine.process
-        return _SimulatedLink(self, address, Stream(host, await host.connect(address.host, address.port, options.tls)))
+        stream = await self.machine.open_stream(address.host, address.port, logs_in=options.password is not None)
+        return _SimulatedLink(self, address, stream)
 
     async def call_without_login(self, address: Address, options: Options, request: Request, timeout_s: float) -> Reply:
         with self.fail_after(timeout_s):
-            link = await self.connect(address, options)
+            link = await self.connect(address, Options())
             try:
                 (reply,) = await link.exchange([request])
             finally:
@@ -131,6 +131,7 @@ class Tools:
         self._migrate_timeout_ms = migrate_timeout_ms
         self._keys_at_once = keys_at_once
         self._machine = machine
+        self._options = Options(password=machine.password or None)
 
     async def form(
         self,
@@ -142,7 +143,7 @@ class Tools:
         primaries = [Member(shard[0].name, address_of(shard[0])) for shard in shards]
         replicas = [Member(node.name, address_of(node), shard[0].name) for shard in shards for node in shard[1:]]
         named = tuple((each.name, address_of(each)) for each in sentinels)
-        layout = Layout((*primaries, *replicas), named, runtime=self.runtime)
+        layout = Layout((*primaries, *replicas), named, options=self._options, runtime=self.runtime)
         await Upkeep(layout, None, False, self.note).run_once(timeout_s)
 
     async def add_node(
@@ -231,7 +232,7 @@ class Tools:
 
     @contextlib.asynccontextmanager
     async def _cluster_at(self, entry: Address) -> AsyncIterator[Cluster]:
-        cluster = Cluster(entry, Options(), self.note, self.runtime)
+        cluster = Cluster(entry, self._options, self.note, self.runtime)
         cluster.migrate_timeout_ms = self._migrate_timeout_ms
         cluster.keys_at_once = self._keys_at_once
         try:

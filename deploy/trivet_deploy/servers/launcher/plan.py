@@ -1,7 +1,6 @@
 """Plans the ports, folders and configuration files of a cluster's processes.
 
-Nodes have consecutive ports, primaries first. The primary of replica i is i modulo the number of primaries. With
-sentinels, only they start failovers (`cluster-replica-no-failover yes`). Without, the primaries vote for a replica.
+Nodes have consecutive ports, primaries first. The primary of replica i is i modulo the number of primaries.
 """
 
 import re
@@ -13,10 +12,11 @@ import attrs
 
 from trivet_client import Options as ClientOptions
 from trivet_deploy.admin.queries.sync_view import SENTINELS_MIN
+from trivet_deploy.model.settings import Configuration, PlanError, Purpose
+from trivet_deploy.model.settings import Shape as Shape  # noqa: PLC0414 (a plan's users need its shape)
 from trivet_deploy.network import LOOPBACK
 from trivet_wire.addresses import BUS_PORT_OFFSET, Address, is_loopback
 from trivet_wire.config_text import Line, config_lines, quoted
-from trivet_wire.slots import SLOT_COUNT
 
 CLUSTER_NAME = "trivet"
 # The name of the primary for sentinels without a cluster. Examples of Redis clients use it.
@@ -41,43 +41,6 @@ PLANNED_SETTINGS = {
 
 # A name of redis.conf, and its value as it is written there.
 Setting = tuple[str, str]
-
-
-class PlanError(ValueError):
-    """There can be no such cluster. The message contains the reason."""
-
-
-@attrs.frozen
-class Shape:
-    """The size and options of a cluster. `replicas` is the number for each primary.
-
-    Without `is_cluster`, there is one primary with replicas, and clients need no support for clusters.
-    """
-
-    primaries: int = 3
-    replicas: int = 1
-    sentinels: int = 3
-    down_after_ms: int = 2000
-    persistent: bool = True
-    is_cluster: bool = True
-
-    def __attrs_post_init__(self) -> None:
-        if not self.is_cluster and self.primaries != 1:
-            raise PlanError("without a cluster there is exactly one primary")
-        if self.primaries < 1 or self.replicas < 0 or self.sentinels < 0:
-            raise PlanError("a cluster needs at least one primary; other numbers must not be negative")
-        if self.primaries > SLOT_COUNT:
-            raise PlanError(f"there are only {SLOT_COUNT} slots, and each primary needs one")
-
-    @property
-    def node_count(self) -> int:
-        """Return the number of primaries and replicas together."""
-        return self.primaries * (1 + self.replicas)
-
-    @property
-    def quorum(self) -> int:
-        """Return how many sentinels must agree that a primary is down: a majority."""
-        return self.sentinels // 2 + 1
 
 
 @attrs.frozen
@@ -292,50 +255,19 @@ def check_ports(plan: ClusterPlan) -> None:
 
 def node_config(node: NodePlan, plan: ClusterPlan, folder: Path) -> str:
     """Return a node's configuration file. `folder` is for its data."""
-    shape = plan.shape
-    lines: list[Line] = [
-        ("port", node.port),
-        ("bind", LOOPBACK),
-        ("dir", folder),
-        ("save", ""),
-        ("appendonly", "yes" if shape.persistent else "no"),
-    ]
-    if plan.proxies:
-        # After a failover, watches and subscriptions continue from the backlog.
-        lines.append(("repl-backlog-size", "16mb"))
-    if shape.is_cluster:
-        lines += [("cluster-enabled", "yes"), ("cluster-config-file", "nodes.conf"), *failover_settings(shape)]
+    settings = Configuration(plan.shape, Purpose.LOCAL, has_proxy=bool(plan.proxies)).node_settings()
+    lines: list[Line] = [("port", node.port), ("bind", LOOPBACK), ("dir", folder), *settings.items()]
+    if plan.shape.is_cluster:
+        lines.append(("cluster-config-file", "nodes.conf"))
     elif node.primary:
         lines.append(("replicaof", LOOPBACK, plan.link_port(plan.nodes[0])))
     return config_lines(*lines)
 
 
-def failover_settings(shape: Shape) -> list[Line]:
-    """Return the settings that decide when and by whom a primary of a cluster is replaced."""
-    if not shape.sentinels:
-        return [("cluster-node-timeout", shape.down_after_ms), ("cluster-replica-no-failover", "no")]
-    return [
-        # It is long enough for the sentinels' failover before the nodes mark a primary as failed. Such a mark would end
-        # the service of all shards.
-        ("cluster-node-timeout", max(5000, 3 * shape.down_after_ms)),
-        # A primary that is cut off refuses writes when the sentinels replace it.
-        ("cluster-isolation-timeout", shape.down_after_ms),
-        ("cluster-replica-no-failover", "yes"),
-    ]
-
-
 def sentinel_config(sentinel: ServerPlan, plan: ClusterPlan, folder: Path, name: str = "") -> str:
-    """Return a sentinel's configuration file. It only names the first node, which knows the others."""
-    name = name or plan.monitored_name
-    monitor = "monitor-cluster" if plan.shape.is_cluster else "monitor"
-    lines: list[Line] = [
-        ("port", sentinel.port),
-        ("bind", LOOPBACK),
-        ("dir", folder),
-        ("sentinel", monitor, name, LOOPBACK, plan.link_port(plan.nodes[0]), plan.shape.quorum),
-        ("sentinel", "down-after-milliseconds", name, plan.shape.down_after_ms),
-    ]
-    return config_lines(*lines)
+    first_node = Address(LOOPBACK, plan.link_port(plan.nodes[0]))
+    lines = Configuration(plan.shape, Purpose.LOCAL).sentinel_lines(name or plan.monitored_name, first_node)
+    return config_lines(("port", sentinel.port), ("bind", LOOPBACK), ("dir", folder), *lines)
 
 
 def proxy_config(proxy: ServerPlan, folder: Path) -> str:

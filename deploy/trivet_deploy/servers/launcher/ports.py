@@ -5,13 +5,12 @@ from collections.abc import Sequence
 
 import attrs
 
+from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.network import LOOPBACK, can_listen, free_port, reserve_port, reserve_ports
 from trivet_deploy.servers.launcher.plan import (
     TLS_PORT_OFFSET,
     ClusterPlan,
-    PlanError,
     ServerPlan,
-    Shape,
     consecutive_ports,
     on_ports,
     proxy_on,

@@ -29,8 +29,9 @@ class Activity:
 
 
 class ClientMachine(Machine):
-    def __init__(self, world: World, name: str, address: str) -> None:
+    def __init__(self, world: World, name: str, address: str, password: str = "") -> None:
         super().__init__(world, name, address)
+        self.password = password
         self.start()
 
     @property
@@ -62,10 +63,20 @@ class ClientMachine(Machine):
     async def sleep(self, duration_ms: float) -> None:
         await self.process.sleep(duration_ms / MS_PER_S)
 
+    async def open_stream(self, host: str, port: int, *, logs_in: bool = True) -> Stream:
+        """Connect, and log in if the machine has a password. There is no time limit. Raises OSError."""
+        stream = Stream(self.process, await self.process.connect(host, port, None))
+        async with contextlib.AsyncExitStack() as on_failure:
+            await on_failure.enter_async_context(stream)
+            if self.password and logs_in and (reply := await Connection(stream).call("AUTH", self.password)) != b"OK":
+                raise BrokenRule(f"refused login: {host} answers {reply!r}")
+            on_failure.pop_all()
+        return stream
+
     @contextlib.asynccontextmanager
     async def connection(self, server: SimulatedServer) -> AsyncIterator[Connection]:
         """Connect to a server, without a time limit. Raises OSError."""
-        async with Stream(self.process, await self.process.connect(server.address, server.port, None)) as stream:
+        async with await self.open_stream(server.address, server.port) as stream:
             yield Connection(stream)
 
     async def call(self, server: SimulatedServer, *request: Argument, limit_ms: float = REPLY_LIMIT_MS) -> Reply:

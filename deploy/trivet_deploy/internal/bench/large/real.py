@@ -18,10 +18,10 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.large.figures import SENTINELS, Figures, Load, PeerLoad
 from trivet_deploy.internal.bench.servers import Server, require_compiled, running_command, wait_for
+from trivet_deploy.model.settings import Configuration, Purpose, Shape
 from trivet_deploy.network import LOOPBACK, free_port
 from trivet_deploy.servers.launcher import lifecycle
 from trivet_deploy.servers.launcher import state as state_file
-from trivet_deploy.servers.launcher.plan import Shape, failover_settings
 from trivet_deploy.servers.launcher.state import ClusterState
 from trivet_deploy.servers.supervisor.processes import kill_all
 from trivet_deploy.testing.cluster import LocalCluster
@@ -99,7 +99,7 @@ def _accepts_write(node: Server) -> bool:
 def measure_peer(count: int, program: str, idle_s: float) -> PeerLoad:
     """Watch `count` nodes of Redis or Valkey for `idle_s`, alone and with sentinels. Raises BenchError."""
     shape = Shape(count // 2, sentinels=SENTINELS)
-    node_timeout_ms = next(line[1] for line in failover_settings(shape) if line[0] == "cluster-node-timeout")
+    node_timeout_ms = Configuration(shape, Purpose.LOCAL).failover_settings()["cluster-node-timeout"]
     cluster = LocalCluster(shape.primaries, 1, 0, int(str(node_timeout_ms)), server=program)
     # The nodes of `trivet up` have no relay either. For 100 nodes, it would need 20,000 sockets.
     cluster.uses_links = False

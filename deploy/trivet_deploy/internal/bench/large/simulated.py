@@ -23,7 +23,7 @@ from trivet_deploy.admin.cluster.placement import slot_ranges
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.large.figures import SENTINELS, Figures, Load
 from trivet_deploy.internal.bench.large.stand_ins import StandIn
-from trivet_deploy.servers.launcher.plan import Shape, failover_settings
+from trivet_deploy.model.settings import Configuration, Purpose, Shape
 from trivet_deploy.servers.simulated_host.clients import ClientMachine
 from trivet_deploy.servers.simulated_host.machine import BrokenRule, World
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
@@ -189,7 +189,7 @@ class LargeSystem:
         if is_cluster:
             settings |= {
                 "cluster-enabled": "yes",
-                **{str(name): value for name, value in failover_settings(self.shape)},
+                **Configuration(self.shape, Purpose.LOCAL).failover_settings(),
             }
         self.nodes += [_Node(self.world, f"node{number}", _address(number), settings) for number in numbers]
 

@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterable
 from typing import Final
 
-from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, System
+from trivet_deploy.internal.selftest.system import System
 from trivet_deploy.servers.simulated_host.machine import Machine
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
 from trivet_node.replication.role import Cause
@@ -31,6 +31,7 @@ class Conditions:
     def __init__(self, system: System) -> None:
         self._system = system
         self._world = system.world
+        self._down_after_ms = system.shape.configuration.shape.down_after_ms
         self._fault_ms: dict[SimulatedServer, float] = {}
         self._disturbed_ms: dict[SimulatedNode, float] = {}
         self._hosts: dict[SimulatedServer, object] = {each: each.host for each in system.servers}
@@ -146,12 +147,12 @@ class Conditions:
         if node.is_running:
             self._running_ms[node] = now_ms
         if (
-            now_ms - self._sound_ms.get(node, now_ms) < DOWN_AFTER_MS
+            now_ms - self._sound_ms.get(node, now_ms) < self._down_after_ms
             or not system.sentinels
             or not self.has_followed(node)
         ):
             return
-        is_down = now_ms - self._running_ms.get(node, now_ms) > 2 * DOWN_AFTER_MS + _SIGHTING_MS
+        is_down = now_ms - self._running_ms.get(node, now_ms) > 2 * self._down_after_ms + _SIGHTING_MS
         for primary in filter(self.is_leader, system.shard_of(node)):
             if primary.is_running and primary.is_primary:
                 self._missed[node] = node.server.replication.history.id, primary.server.replication.history.offset

@@ -61,7 +61,7 @@ class Load:
     def __init__(self, system: System, workloads: Sequence[str] = (), *, has_sessions: bool = False) -> None:
         self.system = system
         self.world = system.world
-        self.machine = ClientMachine(self.world, "clients", "127.4.0.1")
+        self.machine = ClientMachine(self.world, "clients", "127.4.0.1", system.password)
         self.slots = list(_TAGS)[: max(1, system.shape.shards)]
         self.counts: Counter[str] = Counter()
         self.histories = [History("0", system.mode == "sync")]

@@ -70,8 +70,7 @@ class Links:
 
     async def open_stream(self, node: SimulatedNode) -> Stream:
         """Raises OSError."""
-        host = self.machine.process
-        return Stream(host, await host.connect(node.address, node.port, None))
+        return await self.machine.open_stream(node.address, node.port)
 
     async def connect(self, node: SimulatedNode) -> Link:
         """Raises OSError."""

@@ -106,7 +106,7 @@ def abandon(strike: Strike) -> bool:
             strike.lasts("is killed", peer.start, peer, random.randint(_SOON_MS, 300))
         else:
             far = random.choice(([strike.node], system.nodes))
-            duration_ms = random.randint(DOWN_AFTER_MS, 3 * DOWN_AFTER_MS)
+            duration_ms = random.randint(DOWN_AFTER_MS, 3 * DOWN_AFTER_MS) * system.shape.time_scale
             strike.lasts(f"is cut off from {far}", system.world.cut([peer], far), peer, duration_ms)
     strike.later(random.uniform(0, random.choice((_SOON_MS, 10 * _SOON_MS))), partial(kill, strike))
     return True

@@ -36,6 +36,7 @@ def check_heavy_work(system: System, work: str, random: Random) -> None:
     system.expect(lambda: is_calm(system), "the end of all suspicions")
     primary = next(node for node in system.nodes if node.claims(key_slot(_KEY.encode())))
     shard = system.shard_of(primary)
+    work_ms = _WORK_MS * system.shape.time_scale
     first_line = len(world.timeline)
 
     def is_unsuspected() -> bool:
@@ -48,7 +49,7 @@ def check_heavy_work(system: System, work: str, random: Random) -> None:
 
     def run_until(condition: Callable[[], object], what: str) -> None:
         if random.random() < 0.5:
-            world.after(random.uniform(0, _WORK_MS / 2), lambda: _reset_sentinel_links(system))
+            world.after(random.uniform(0, work_ms / 2), lambda: _reset_sentinel_links(system))
         system.expect(lambda: is_unsuspected() and condition(), what)
         for line in world.timeline[first_line:]:
             # The event has the role, the name and the address of its instance.
@@ -59,9 +60,9 @@ def check_heavy_work(system: System, work: str, random: Random) -> None:
         offset = primary.server.replication.history.offset
         return all(node.is_ready and node.server.replication.history.offset >= offset for node in shard)
 
-    world.note(f"works for {_WORK_MS} ms on {work}", primary.name, "fault")
+    world.note(f"works for {work_ms} ms on {work}", primary.name, "fault")
     for node in shard:
-        node.slow_down(_WORK_MS / _WRITES)
+        node.slow_down(work_ms / _WRITES)
     endings: list[str] = []
     for requests in WORKS[work]:
         system.operator.begin(_send(system, primary, requests, endings))
@@ -72,7 +73,7 @@ def check_heavy_work(system: System, work: str, random: Random) -> None:
         world.note("restarts, and loads slowly", replica.name, "fault")
         replica.kill()
         # Its file also has all earlier writes, many of which are quick in reality.
-        replica.slow_down(min(_WORK_MS / _WRITES, DOWN_AFTER_MS / 128))
+        replica.slow_down(min(work_ms / _WRITES, DOWN_AFTER_MS / 128))
         replica.start()
         run_until(is_copied, f"{replica.name} to load its data")
     for node in shard:

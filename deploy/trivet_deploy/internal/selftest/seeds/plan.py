@@ -8,6 +8,7 @@ faults around them. It lasts until the servers that it has stopped are back.
 
 Two in three plans with synchronous replication also get sessions, and further faults at the steps of their receipts.
 In some plans, work takes time during the faults, and some end with heavy work for the healed system.
+Half of the plans that fit a shipped configuration run with its settings, and not with the short timeouts of the others.
 """
 
 from collections.abc import Callable, Sequence
@@ -22,6 +23,7 @@ from trivet_deploy.internal.selftest.seeds.heavy_work import WORKS
 from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES
 from trivet_deploy.internal.selftest.seeds.strike import Strike
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS, Deployment
+from trivet_deploy.model.settings import SHIPPED
 from trivet_wire.host.steps import declared_steps
 
 FAULTS_MS: Final = 5000
@@ -200,6 +202,20 @@ class Plan:
 
 
 def plan_of(seed: int) -> Plan:
+    plan, random = plan_with_short_timeouts(seed), Random(f"{seed} configuration")
+    shape = plan.shape
+    kind = (shape.shards > 0, shape.sentinels, shape.mode == "sync")
+    names = [
+        name for name, each in SHIPPED.items() if (each.shape.is_cluster, each.shape.sentinels, each.is_sync) == kind
+    ]
+    if not names or shape.appendfsync not in ("everysec", "always") or random.random() < 0.5:
+        return plan
+    shape = attrs.evolve(shape, shipped=random.choice(names))
+    later = tuple(attrs.evolve(fault, time_ms=fault.time_ms * shape.time_scale) for fault in plan.faults)
+    return attrs.evolve(plan, shape=shape, faults=later, duration_ms=plan.duration_ms * shape.time_scale)
+
+
+def plan_with_short_timeouts(seed: int) -> Plan:
     plan = _add_work(plan_without_work(seed), Random(f"{seed} work"))
     return _add_absence(plan, Random(f"{seed} absence"))
 

@@ -23,6 +23,7 @@ from trivet_deploy.internal.selftest.seeds.strike import Imposition, Scene, Stri
 from trivet_deploy.internal.selftest.system import HEALED_LIMIT_MS, System
 from trivet_deploy.servers.simulated_host.machine import BrokenRule, Line, Machine
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
+from trivet_wire.units import MS_PER_S
 
 _WARM_UP_MS: Final = 200
 # The load goes on for this time after the faults, while late bytes arrive.
@@ -236,7 +237,19 @@ class _Run:
                 scene.operator.start(scene.operator.finish_moves())
             return not scene.operator.running
 
-        if not self._world.run_until(has_settled, HEALED_LIMIT_MS, 100):
+        def has_waiting_move() -> bool:
+            """A source whose target has gone waits for `repl-timeout`, but must not hold requests meanwhile."""
+            servers = [node.server for node in system.nodes if node.is_ready and node not in gone]
+            return any(each.slot_exports for each in servers) and all(
+                1 not in each.pauses.held_slots for each in servers
+            )
+
+        is_settled = self._world.run_until(has_settled, HEALED_LIMIT_MS, 100)
+        rest_ms = system.nodes[0].server.config.repl_timeout * MS_PER_S - HEALED_LIMIT_MS
+        if not is_settled and gone and rest_ms > 0 and has_waiting_move():
+            self._world.run_until(lambda: not has_waiting_move(), rest_ms, 100)
+            is_settled = self._world.run_until(has_settled, _WAIT_MS, 100)
+        if not is_settled:
             operator = scene.operator
             stuck = [f"the operator cannot {name}: {operator.problem}" for name in operator.running]
             raise BrokenRule(f"not healed: {'; '.join(filter(None, [system.defect(gone), *stuck]))}")

@@ -70,7 +70,7 @@ class Strike:
         self.scene.timers.append(self.system.world.after(delay_ms, action))
 
     def duration_ms(self) -> int:
-        return self.random.randint(*self.random.choice(_DURATIONS_MS))
+        return self.random.randint(*self.random.choice(_DURATIONS_MS)) * self.system.shape.time_scale
 
     def lasts(self, text: str, end: Callable[[], object], machine: Machine | None = None, duration_ms: int = 0) -> bool:
         """Record a fault, and call `end` after some time. Return True."""
