@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import attrs
 import click
 
-from trivet_deploy.admin.queries.sync_view import MODE_SETTING, SENTINELS_MIN
+from trivet_deploy.model.info import MODE_SETTING, SENTINELS_MIN
 from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.servers.launcher.plan import PLANNED_SETTINGS, setting_options
 from trivet_node.config.loading import ConfigError, load_config

@@ -13,11 +13,11 @@ import trio
 from click.core import ParameterSource
 
 from trivet_deploy.admin.cluster.formation import NotReady
-from trivet_deploy.admin.queries.sync_view import ASYNC, SYNC, promise
 from trivet_deploy.admin.watch.event_writer import EventWriter
 from trivet_deploy.admin.watch.observers import observe
 from trivet_deploy.cli.directory_options import errors_shown, refuse_temporary
 from trivet_deploy.cli.server_options import parse_setting, server_options
+from trivet_deploy.model.info import ASYNC, SYNC, promise
 from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher import members, renames, settings

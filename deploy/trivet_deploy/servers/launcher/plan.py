@@ -11,7 +11,7 @@ from typing import Any
 import attrs
 
 from trivet_client import Options as ClientOptions
-from trivet_deploy.admin.queries.sync_view import SENTINELS_MIN
+from trivet_deploy.model.info import SENTINELS_MIN
 from trivet_deploy.model.settings import Configuration, PlanError, Purpose
 from trivet_deploy.model.settings import Shape as Shape  # noqa: PLC0414 (a plan's users need its shape)
 from trivet_deploy.network import LOOPBACK

@@ -13,11 +13,11 @@ from typing import Final
 
 import psutil
 
-from trivet_deploy.admin.queries.sentinel_view import sentinel_problem
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.large.figures import SENTINELS, Figures, Load, PeerLoad
 from trivet_deploy.internal.bench.servers import Server, require_compiled, running_command, wait_for
+from trivet_deploy.model.readiness import sentinel_problem
 from trivet_deploy.model.settings import Configuration, Purpose, Shape
 from trivet_deploy.network import LOOPBACK, free_port
 from trivet_deploy.servers.launcher import lifecycle
