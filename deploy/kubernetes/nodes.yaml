@@ -29,6 +29,7 @@ metadata:
   name: trivet
   labels: {app.kubernetes.io/name: trivet}
 spec:
+  # Kubernetes does not know the shards, so any two nodes could be both copies of one.
   maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: trivet, app.kubernetes.io/component: node}
@@ -88,9 +89,11 @@ spec:
             # If a shard is lost, the others serve their keys and stay ready.
             - --cluster-require-full-coverage
             - "no"
-            # Less than half of the memory limit: a replica loads a snapshot beside its old data.
+            # It must fit the memory below, by the rule in docs/operation.md#memory-limit.
             - --maxmemory
             - 800mb
+            - --repl-backlog-size
+            - 16mb
             - --cluster-announce-ip
             - $(POD).trivet-nodes.$(NAMESPACE).svc
             - --replica-announce-ip
@@ -133,8 +136,9 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           resources:
-            requests: {cpu: 100m, memory: 256Mi}
-            limits: {memory: 2Gi}
+            # With a request below the limit, a host could get more nodes than it has memory for, and evict them.
+            requests: {cpu: 100m, memory: 2400Mi}
+            limits: {memory: 2400Mi}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

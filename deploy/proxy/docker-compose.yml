@@ -28,12 +28,12 @@ services:
 
   node-1:
     <<: *server
-    command: node /data/node.conf --replica-announce-ip node-1
+    command: node /data/node.conf --shutdown-on-sigterm failover --replica-announce-ip node-1
     volumes: ["node-1:/data", "./node.conf:/etc/trivet/node.conf:ro"]
 
   node-2:
     <<: *server
-    command: node /data/node.conf --replica-announce-ip node-2
+    command: node /data/node.conf --shutdown-on-sigterm failover --replica-announce-ip node-2
     environment:
       <<: *environment
       # Only for its first start. Afterwards the sentinels decide.

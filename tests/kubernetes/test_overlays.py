@@ -287,6 +287,8 @@ def test_one_host_can_be_drained_but_no_second(trivet):
             path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{name}/eviction"
             done = trivet.kubernetes.follow(f"echo '{eviction}' | kubectl create --raw {path} --filename=-")
             assert "disruption budget" in done.stderr
+        assert trivet.kubernetes.follow(DRAIN, HOST=other).returncode != 0
+        assert not any("deletionTimestamp" in pod["metadata"] for pod in trivet.pods_on(other).values())
         wait_for_writes()
         trivet.follow(UNCORDON, HOST=host)
 

@@ -1,12 +1,4 @@
 # Changes to deploy/kubernetes/nodes.yaml.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: trivet
-spec:
-  # Both nodes of one host. With 1, a drain would never end, because the first evicted node has no other host to go to.
-  maxUnavailable: 2
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -31,6 +23,7 @@ spec:
           args: [
             node, /etc/trivet/node.conf,
             --cluster-require-full-coverage, "no",
+            --repl-backlog-size, 16mb,
             --maxmemory, 800mb,
             --cluster-announce-ip, $(POD).trivet-nodes.$(NAMESPACE).svc,
             --replica-announce-ip, $(POD).trivet-nodes.$(NAMESPACE).svc,

@@ -1,7 +1,7 @@
 """The settings of nodes and sentinels: a shape and a purpose give them, and each difference has its reason here.
 
 `trivet up`, the test kit, `trivet configure` and `trivet simulate` add addresses, paths and the user's own settings.
-tests/unit/deploy/test_shipped_settings.py compares the files for Docker and Kubernetes with SHIPPED.
+tests/processes/deploy/test_shipped_settings.py compares the files for Docker and Kubernetes with SHIPPED.
 """
 
 from enum import Enum, auto
