@@ -20,6 +20,7 @@ $..['a','s'].*
 $.a[?(@ > 1 && @ <= 3.5 || (@ == null))]
 $..[?(@.n != $.a[0] && @['s'])]
 $..[?(@ =~ "(?i)^(f|x)[^a-c[:digit:]]{1,3}\\s*\\b(?:bar)?.+$")]
+$..[?(@ =~ "[\\x41-\\U0010FFFF]\\u00e9|\\x{7FFFFFFF}")]
 """
 EXAMPLES: Final = [path + b"\n" + _TEXT for path in _PATHS.strip().splitlines()]
 # Each request gets the key and the path after its name.

@@ -171,7 +171,11 @@ class _Parser:
         """Read what follows a backslash, and return it in the syntax of `re`."""
         code = self._match(_CODE)
         if code is not None:
-            return f"\\U{int(code[code.lastindex or 0], 16):08x}"
+            number = int(code[code.lastindex or 0], 16)
+            if number >= 1 << 31:
+                # `re` would overflow. It calls the smaller codes beyond Unicode invalid.
+                _refuse("character codes of 32 bits")
+            return f"\\U{number:08x}"
         character = self._take()
         if character in "pP":
             _refuse("Unicode classes")

@@ -141,6 +141,14 @@ def test_what_a_pattern_cannot_have_is_refused_by_name(pattern: str) -> None:
         _matches(pattern, "a")
 
 
+@pytest.mark.parametrize("pattern", [r"\x{FFFFFFFF}", r"\U80000000", r"[a-\u{FFFFFFFF}]"])
+def test_a_huge_character_code_is_a_plain_error(pattern):
+    with pytest.raises(JsonError, match="character codes"):
+        _matches(pattern, "a")
+    assert _matches(r"\x{10FFFF}", "\U0010ffff")
+    assert not _matches(r"a|\x{7FFFFFFF}", "a")
+
+
 def _random_pattern(rng: random.Random, depth: int) -> str:
     parts = []
     for _ in range(rng.randint(1, 3)):
