@@ -40,6 +40,7 @@ GROUPS = {
         "wire/trivet_wire/errors.py",
         "wire/trivet_wire/glob.py",
         "wire/trivet_wire/host/acceptor.py",
+        "wire/trivet_wire/option_keys.py",
         "wire/trivet_wire/process/clock.py",
         "wire/trivet_wire/pushes.py",
         "wire/trivet_wire/quoting.py",

@@ -15,6 +15,7 @@ from trivet_node.metrics.histogram import Histogram
 from trivet_wire.acl.categories import all_categories
 from trivet_wire.errors import CommandError as CommandError  # noqa: PLC0414 (handlers import it with their rows)
 from trivet_wire.errors import c_string
+from trivet_wire.option_keys import KEY_FINDERS, KeyFinder
 
 if TYPE_CHECKING:
     # Both import this module.
@@ -94,8 +95,6 @@ _NUMBER: Final = re.compile(rb"\s*\+?[0-9]{1,18}(?![0-9])")
 
 # handler(server, client, arguments)
 Handler = Callable[["Server", "Client", list[bytes]], None]
-# Returns the keys among the arguments, for commands that no KeySpec can describe.
-KeyFinder = Callable[[list[bytes]], list[bytes]]
 
 
 @final
@@ -111,7 +110,9 @@ class KeySpec:
     With a `keynum` of 0 or more, the request contains the number of keys, `keynum` arguments after the beginning. The
     first key is `first` arguments after the beginning.
 
-    Every `step`th argument is a key. `is_unknown`: a KeyFinder must find the keys.
+    Every `step`th argument is a key. `is_unknown`: no such rule describes the keys.
+
+    `keyword`, `limit` and `is_unknown` only inform clients. Such a command needs a finder in option_keys.py.
 
     `flags` are those of Redis, such as `RW access update`.
     (Redis: "Command key specifications", db.c getKeysUsingKeySpecs.)
@@ -139,7 +140,6 @@ class KeySpec:
         self.keynum: int = keynum
         self.first: int = first
         self.is_unknown: bool = is_unknown
-        self._is_plain_range: bool = self.is_range() and limit <= 1 and begin > 0
 
     def is_range(self) -> bool:
         """Return whether fixed positions limit the keys: no keyword, no number of keys."""
@@ -147,19 +147,17 @@ class KeySpec:
 
     def positions(self, arguments: list[bytes]) -> range:
         """Return the indices of the keys, none if the arguments are malformed."""
-        begin = self._begin_index(arguments)
-        if begin <= 0 or begin >= len(arguments):
+        begin = self.begin
+        if begin >= len(arguments):
             return range(0)
         if self.keynum >= 0:
             return self._counted_positions(arguments, begin)
         last = begin + self.last if self.last >= 0 else len(arguments) + self.last
-        if self.last < 0 and self.limit > 1:
-            last = begin + (len(arguments) - begin) // self.limit + self.last
         return range(begin, last + 1, self.step) if last < len(arguments) else range(0)
 
     def add_keys(self, arguments: list[bytes], keys: list[bytes]) -> None:
         """Append the arguments at positions() to `keys`."""
-        if not self._is_plain_range:
+        if self.keynum >= 0:
             keys.extend([arguments[position] for position in self.positions(arguments)])
             return
         # A cluster node needs the keys of each request, and a `range` object costs more than this loop.
@@ -170,26 +168,6 @@ class KeySpec:
         while index <= last < count:
             keys.append(arguments[index])
             index += self.step
-
-    def is_unbalanced(self, arguments: list[bytes]) -> bool:
-        """Return whether keys and their values do not pair, as in `STREAMS a b 0`."""
-        if self.limit <= 1:
-            return False
-        begin = self._begin_index(arguments)
-        return begin > 0 and (len(arguments) - begin) % self.limit != 0
-
-    def _begin_index(self, arguments: list[bytes]) -> int:
-        if self.is_unknown:
-            return 0
-        if not self.keyword:
-            return self.begin
-        word = self.keyword.encode()
-        backwards = self.begin < 0
-        positions = range(len(arguments) + self.begin, 1, -1) if backwards else range(self.begin, len(arguments) - 1)
-        for position in positions:
-            if arguments[position].upper() == word:
-                return position + 1
-        return 0
 
     def _counted_positions(self, arguments: list[bytes], begin: int) -> range:
         position = begin + self.keynum
@@ -224,7 +202,6 @@ class Command:
         flags: int,
         categories: str = "",
         *keys: KeySpec,
-        find_keys: KeyFinder | None = None,
         subcommands: "tuple[Command, ...]" = (),
         last_option: bytes = b"",
         like: "Command | None" = None,
@@ -234,7 +211,8 @@ class Command:
         self.handler: Handler = handler
         self.flags: i64 = flags
         self.key_specs: tuple[KeySpec, ...] = keys
-        self.find_keys: KeyFinder | None = find_keys
+        self.find_keys: KeyFinder | None = KEY_FINDERS.get(name.encode())
+        assert like or self.find_keys is not None or not any(spec.keyword or spec.is_unknown for spec in keys), name
         self.last_option: bytes = last_option
         self.subcommands: dict[bytes, Command] = {}
         for command in subcommands:
@@ -243,10 +221,8 @@ class Command:
         # It runs or manages scripts.
         self.is_scripting: bool = "scripting" in self.categories
         # The first argument is the only key. The slot check of cluster mode has a fast path for these commands.
-        self.has_single_key: bool = (
-            like.has_single_key if like else find_keys is None and len(keys) == 1 and self.key_range() == (1, 1, 1)
-        )
-        self.is_keyless: bool = not keys and find_keys is None
+        self.has_single_key: bool = like.has_single_key if like else len(keys) == 1 and self.key_range() == (1, 1, 1)
+        self.is_keyless: bool = not keys
         # Its reply shows no data, and so does not wait for the members of synchronous replication.
         self.is_dataless: bool = (
             self.is_keyless and flags & (WRITE | READONLY | MAY_REPLICATE) == 0 and name not in _SHOWING_DATA
@@ -273,7 +249,6 @@ class Command:
             int(self.flags),
             "",
             *self.key_specs,
-            find_keys=self.find_keys,
             subcommands=tuple(map(Command.copy, self.subcommands.values())) if self.subcommands else (),
             last_option=self.last_option,
             like=self,
@@ -305,17 +280,19 @@ class Command:
         If keys and values do not pair, return none: the command itself then replies with the error.
         """
         if self.find_keys is not None:
-            return self.find_keys(arguments)
+            positions = self.find_keys(arguments)
+            limit = self.key_specs[0].limit
+            if limit > 1 and positions and (len(arguments) - positions[0]) % limit != 0:
+                return []
+            return [arguments[position] for position in positions]
         keys: list[bytes] = []
         for spec in self.key_specs:
-            if spec.is_unbalanced(arguments):
-                return []
             spec.add_keys(arguments, keys)
         return keys
 
     def has_keys(self) -> bool:
         """Return whether the command can have keys."""
-        return (bool(self.key_specs) and not self.uses_shard_channels) or self.find_keys is not None
+        return bool(self.key_specs) and not self.uses_shard_channels
 
     def key_range(self) -> tuple[int, int, int]:
         """Return the first key, last key and step of COMMAND INFO, zeros if no range describes the keys.
@@ -372,7 +349,7 @@ def _run_container(server: object, client: object, arguments: list[bytes]) -> No
 def keys_with_flags(command: Command, request: list[bytes]) -> list[tuple[bytes, str]]:
     """Return the keys of a request, each with the flags of its key specification. The arity must be right."""
     if command.find_keys is not None:
-        return _add_flags(command, command.find_keys(request))
+        return _add_flags(command, [request[position] for position in command.find_keys(request)])
     found: list[tuple[bytes, str]] = []
     for spec in command.key_specs:
         positions = spec.positions(request)

@@ -79,7 +79,22 @@ def test_keys_are_those_that_the_server_names(line: str, table: CommandTable, re
 
 
 @pytest.mark.parametrize(
-    "line", ["GET", "EVAL script", "EVAL script x a", "XREAD COUNT 5", "OBJECT", "MGET", "", "EVAL s 9 a"]
+    ("line", "expected"),
+    [
+        ("GEORADIUS k 1 2 3 m STORE a STORE b", "k a b"),
+        ("SORT k BY store STORE get STORE b", "k b"),
+        ("XREADGROUP COUNT 1 GROUP streams c STREAMS a >", "a"),
+        ("MIGRATE h 1  0 9 KEYS a keys b", "a keys b"),
+        ("MIGRATE h 1 k 0 9 AUTH2 keys password", "k"),
+    ],
+)
+def test_options_may_repeat_and_values_may_look_like_options(line, expected, table):
+    assert keys(table, split(line)) == split(expected)
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["SORT", "MIGRATE h", "GET", "EVAL script", "EVAL script x a", "XREAD COUNT 5", "OBJECT", "MGET", "", "EVAL s 9 a"],
 )
 def test_commands_that_lack_arguments_do_no_harm(line: str, table: CommandTable) -> None:
     arguments = split(line)

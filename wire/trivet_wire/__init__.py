@@ -7,6 +7,7 @@ decimals         converts between doubles and their texts
 pushes           encodes messages to subscribers
 bookmarks        encodes the pushes from which a client continues after a break
 command_facts    the keys and flags of a node's commands (generated)
+option_keys      the keys that a request names in its options
 waits            the timeouts of requests that block
 help             encodes the replies to CONTAINER HELP
 server_info      the fields of INFO server that nodes and sentinels share

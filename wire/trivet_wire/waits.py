@@ -3,6 +3,7 @@
 import re
 from typing import Final, final
 
+from trivet_wire.option_keys import STREAM_OPTIONS
 from trivet_wire.units import MS_PER_S
 
 # The index of the timeout. These commands take an element, and count in seconds.
@@ -15,12 +16,6 @@ _REPLICA_WAITS: Final = (b"wait", b"waitaof")
 _STREAM_READS: Final = (b"xread", b"xreadgroup")
 NAMES: Final[tuple[bytes, ...]] = (*_POPS, *_REPLICA_WAITS, *_STREAM_READS)
 
-# The options of XREAD and XREADGROUP, with the numbers of their values.
-_STREAM_OPTIONS: Final[dict[bytes, int]] = {
-    **dict.fromkeys([b"block", b"claim", b"count", b"maxcount", b"maxsize"], 1),
-    b"group": 2,
-    b"noack": 0,
-}
 # Redis 7.0 rounds 0.001 seconds down to no timeout.
 SHORTEST_MS: Final = 2
 _SECONDS: Final = re.compile(rb"([0-9]{1,12}(\.[0-9]*)?|\.[0-9]+)([eE][-+]?0?[0-9])?")
@@ -90,5 +85,5 @@ def _stream_wait(arguments: list[bytes]) -> Wait | None:
         if word == b"block":
             timeout_at = at + 1
         # A newer server may have further options.
-        at += 1 + _STREAM_OPTIONS.get(word, 0)
+        at += 1 + STREAM_OPTIONS.get(word, 0)
     return None

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from attrs import field, frozen
 
+from trivet_wire.option_keys import KEY_FINDERS
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import Reply
 
@@ -91,11 +92,9 @@ class CommandInfo:
 
     def key_positions(self, arguments: Sequence[bytes]) -> list[int]:
         """Return the indices of the keys in `arguments`, the command's name included."""
-        positions = [position for spec in self.key_specs for position in spec.positions(arguments)]
-        if arguments[0].upper() == b"MIGRATE":
-            # If the usual key argument is empty, the keys follow the word KEYS.
-            positions = [position for position in positions if arguments[position]]
-        return positions
+        if (find_keys := KEY_FINDERS.get(arguments[0].lower())) is not None:
+            return find_keys(arguments)
+        return [position for spec in self.key_specs for position in spec.positions(arguments)]
 
 
 class CommandTable:

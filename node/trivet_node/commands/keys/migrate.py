@@ -166,19 +166,6 @@ def _parse_port(text: bytes) -> int:
     return port if port is not None and 0 <= port <= _PORT_MAX else 0
 
 
-def find_migrated_keys(arguments: list[bytes]) -> list[bytes]:
-    """Return the keys of a MIGRATE, none if they are given in both ways. (Redis: db.c migrateGetKeys.)"""
-    position = _FIRST_OPTION
-    while position < len(arguments):
-        word = option(arguments[position])
-        if word == b"KEYS":
-            if arguments[3]:
-                return []
-            return arguments[position + 1 :] or [arguments[3]]
-        position += 1 + _FOLLOWING.get(word, 0)
-    return [arguments[3]]
-
-
 COMMANDS: Final[tuple[Command, ...]] = (
     Command(
         "migrate",
@@ -188,6 +175,5 @@ COMMANDS: Final[tuple[Command, ...]] = (
         "keyspace dangerous",
         KeySpec("RW access delete", begin=3),
         KeySpec("RW access delete incomplete", keyword="KEYS", begin=-2, last=-1),
-        find_keys=find_migrated_keys,
     ),
 )

@@ -29,8 +29,6 @@ from trivet_wire import errors
 _NOT_A_NUMBER: Final = b"ERR One or more scores can't be converted into double"
 _SPACES: Final = b" \t\n\v\f\r"
 _SMALLEST_NORMAL: Final = 2.0**-1022
-# The number of arguments after these options.
-_FOLLOWING: Final[dict[bytes, int]] = {b"LIMIT": 2, b"GET": 1, b"BY": 1}
 
 
 @final
@@ -291,23 +289,6 @@ def _text_weights(
     return weights
 
 
-def find_sort_keys(arguments: list[bytes]) -> list[bytes]:
-    """Return the sorted key and the one after the last STORE. (Redis: db.c sortGetKeys.)"""
-    keys = [arguments[1]]
-    position = 2
-    while position < len(arguments):
-        word = option(arguments[position])
-        if word == b"STORE" and position + 1 < len(arguments):
-            keys = [arguments[1], arguments[position + 1]]
-        position += 1 + _FOLLOWING.get(word, 0)
-    return keys
-
-
-def find_sort_ro_keys(arguments: list[bytes]) -> list[bytes]:
-    """Return the sorted key."""
-    return [arguments[1]]
-
-
 COMMANDS: Final[tuple[Command, ...]] = (
     Command(
         "sort",
@@ -318,7 +299,6 @@ COMMANDS: Final[tuple[Command, ...]] = (
         KeySpec("RO access"),
         KeySpec("RO access", is_unknown=True),
         KeySpec("OW update", is_unknown=True),
-        find_keys=find_sort_keys,
     ),
     Command(
         "sort_ro",
@@ -328,6 +308,5 @@ COMMANDS: Final[tuple[Command, ...]] = (
         "set sortedset list dangerous",
         KeySpec("RO access"),
         KeySpec("RO access", is_unknown=True),
-        find_keys=find_sort_ro_keys,
     ),
 )

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.node import TestNode, parse_replies
-from trivet_node.commands.keys.migrate import find_migrated_keys
+from trivet_node.commands.keys.migrate import COMMANDS
 from trivet_node.config.settings import Config
 from trivet_node.server.drivers import ANSWERED, NOT_CONNECTED, NOT_READ, NOT_WRITTEN, MigrateResult
 
@@ -135,4 +135,4 @@ def test_cluster_nodes_send_restore_asking() -> None:
 def test_the_keys_of_a_request_are_found(words: str, keys: list[str]) -> None:
     key, *options = words.replace("''", "\0").split()
     arguments = ["migrate", "host", "1", key.strip("\0"), "0", "10", *options]
-    assert find_migrated_keys([word.encode() for word in arguments]) == [key.encode() for key in keys]
+    assert COMMANDS[0].keys([word.encode() for word in arguments]) == [key.encode() for key in keys]
