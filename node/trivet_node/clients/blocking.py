@@ -235,6 +235,14 @@ class BlockedClients:
             wait.time_out()
             self.release(wait, size)
 
+    def set_timeout(self, wait: Wait, timeout_at_ms: int) -> None:
+        """Change the timeout of a blocked client, which keeps its place among the others."""
+        if wait.timeout_at_ms != FOREVER:
+            self._timeouts.pop(_ticket(wait))
+        wait.timeout_at_ms = timeout_at_ms
+        if timeout_at_ms != FOREVER:
+            self._timeouts.put(_ticket(wait), wait)
+
     def move_timeouts(self, jump_ms: int) -> None:
         """Add `jump_ms` to the time of each timeout."""
         self._timeouts = IdMap()

@@ -9,6 +9,7 @@ from collections.abc import Callable, Generator
 from itertools import islice
 from typing import Any, Final, TypeAlias, TypeVar, final
 
+from trivet_node.metrics.clock import Clock
 from trivet_node.values.progress import PROGRESS
 
 T = TypeVar("T")
@@ -16,6 +17,8 @@ Work: TypeAlias = Generator[None, None, T]
 
 # A turn also ends after one piece for this many microseconds, because the clock of a simulation stands still.
 _PIECE_US: Final = 500
+# Work that has not ended after this many turns is long.
+_SHORT_TURNS_MAX: Final = 15
 # Work that had to begin again this often no longer pauses. Otherwise a series of slot moves could keep it from ending.
 _RESTARTS_MAX: Final = 2
 _SORTED_AT_ONCE: Final = 4096
@@ -28,16 +31,22 @@ _FREED_AT_ONCE: Final = 2048
 class Turns:
     """The work of one query between its turns. Dropping this object closes the generator."""
 
-    def __init__(self, lap_us: Callable[[], int]) -> None:
-        self._lap_us = lap_us
-        self.begin_us = lap_us()
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self.begin_us = clock.lap_us()
+        # Long work waits for older long work. The caller sets this if an attempt without turns has shown it.
+        self.is_long = False
+        self._count = 0
+        self._earlier_turns_ms = 0
+        self._turn_begin_ms = 0
         self._work: Work[Any] | None = None
         self._basis: object = None
         self._restarts = 0
         self.result: Any = None
 
-    def has_begun(self) -> bool:
-        return self._work is not None
+    def worked_ms(self) -> int:
+        """Return the time of all turns so far, without the pauses. Call this during a turn."""
+        return self._earlier_turns_ms + self._clock.monotonic_ms() - self._turn_begin_ms
 
     def advance(self, basis: object, begin: Callable[[], Work[Any]], turn_us: int) -> bool:
         """Work for one turn. Return whether `result` is there.
@@ -45,6 +54,7 @@ class Turns:
         `basis` is all that must stay equal between the turns, such as the index and the user's rights. If it has
         changed, the work begins again.
         """
+        self._turn_begin_ms = self._clock.monotonic_ms()
         if self._work is None or basis != self._basis:
             if self._work is not None:
                 self._work.close()
@@ -53,15 +63,18 @@ class Turns:
         if self._restarts >= _RESTARTS_MAX:
             self.result = finished(self._work)
             return True
-        end_us = self._lap_us() + turn_us
+        end_us = self._clock.lap_us() + turn_us
         try:
             for _ in range(turn_us // _PIECE_US):
                 next(self._work)
-                if self._lap_us() >= end_us:
+                if self._clock.lap_us() >= end_us:
                     break
         except StopIteration as end:
             self.result = end.value
             return True
+        self._earlier_turns_ms = self.worked_ms()
+        self._count += 1
+        self.is_long = self.is_long or self._count >= _SHORT_TURNS_MAX
         return False
 
 

@@ -67,6 +67,56 @@ def test_a_write_between_the_turns_of_a_shard_is_in_the_result(large, monkeypatc
     assert (deleted, int(reply[1][1] if query == SUM else reply[0])) == ([True], COUNT + len(YEARS) - 1)
 
 
+def slow_down(monkeypatch, turn_s):
+    """Let each node pause after each turn. Return the list of the turns of parts and merges, with their servers."""
+    take_turn, taken = queries.take_turn, []
+
+    def take_slow_turn(server, turns, *arguments):
+        has_ended = take_turn(server, turns, *arguments)
+        taken.append((server, turns))
+        server.drivers.process.sleep(turn_s)
+        return has_ended
+
+    monkeypatch.setattr(queries, "take_turn", take_slow_turn)
+    return taken
+
+
+def test_long_queries_wait_for_older_ones_beyond_their_limit_and_short_ones_pass(large, monkeypatch):
+    assert large.call(large.primaries[0], SUM) == RESULT
+    slow_down(monkeypatch, 0.05)
+    calls = [large.ask(node, f"{SUM} TIMEOUT 100") for node in large.primaries * 5]
+    large.system.expect(lambda: any(call.is_done for call in calls), "the first reply")
+    assert len(large.primaries[0].server.search.indexes.live[b"books"].index.watchers) <= 2
+    assert large.call(large.replicas[0], "FT.INFO books")[:2] == [b"index_name", b"books"]
+    assert sum(call.is_done for call in calls) < 8
+    large.system.expect(lambda: all(call.is_done for call in calls), "the replies")
+    assert [call.value for call in calls] == [RESULT] * len(calls)
+
+
+def test_a_shard_drops_the_long_queries_of_clients_that_have_left(large, monkeypatch):
+    shard, coordinator = large.primaries[0], large.replicas[1]
+    assert large.call(coordinator, SUM) == RESULT
+    taken = slow_down(monkeypatch, 0.05)
+    for _ in range(20):
+        large.ask(coordinator, SUM)
+    large.system.expect(lambda: taken, "the first turn")
+    assert large.call(coordinator, "CLIENT KILL TYPE normal") >= 20
+    assert large.call(coordinator, SUM) == RESULT
+    assert len({turns for server, turns in taken if server is shard.server}) < 10
+
+
+def test_a_coordinator_of_release_0_7_gets_an_error_before_it_gives_up(large, monkeypatch):
+    assert large.call(large.primaries[0], SUM) == RESULT
+    within = commands._within
+    monkeypatch.setattr(commands, "_within", lambda *arguments: within(*arguments)._replace(accepts_working=False))
+    slow_down(monkeypatch, 0.05)
+    calls = [large.ask(large.replicas[0], f"{SUM} TIMEOUT 300") for _ in range(15)]
+    large.system.expect(lambda: all(call.is_done for call in calls), "the replies")
+    errors = [str(call.value) for call in calls if call.value != RESULT]
+    assert 0 < len(errors) < len(calls)
+    assert all(error.endswith("has too many queries to run") for error in errors)
+
+
 @pytest.mark.interpreted
 def test_searches_and_counts_go_on_while_the_shards_rebuild_after_ft_alter(large, monkeypatch):
     node = large.primaries[2]

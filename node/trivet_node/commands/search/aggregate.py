@@ -80,6 +80,8 @@ def _read_here(
     request, rights = batch.unread.request, rights_of(client, [b"FT.AGGREGATE", arguments[2]])
     make: cursors.MakeRows = cursors.unpack
     ready = None
+    is_large = min(batch.count, batch.before) > cursors.READ_AT_ONCE and may_block(server)
+    turns = (waiting.turns_of(server, client) or queries.new_turns(server)) if is_large else None
     if request is not None:
         # A full synchronization can replace an index by another of the same name.
         entry = server.search.catalog.find(INDEX, request.definition.name)
@@ -88,16 +90,14 @@ def _read_here(
         ready = queries.ready_index(server, client, upkeep.open_index(server, entry), request, arguments)
         if ready is None:
             return None
-        make = partial(request.rows_of, ready.index, queries.view_of(server, request, ready, rights))
+        make = partial(request.rows_of, ready.index, queries.view_of(server, request, ready, rights, turns=turns))
     begin = partial(batch.complete, make, client.reply.protocol)
-    if min(batch.count, batch.before) <= cursors.READ_AT_ONCE or not may_block(server):
+    if turns is None:
         queries.guarded(server, lambda: finished(begin()))
         return batch
-    turns = waiting.turns_of(server, client) or queries.new_turns(server)
     if queries.take_turn(server, turns, (ready, batch.before), begin):
         return cast("Batch", turns.result)
-    timeout_ms = server.config.search_timeout if request is None else queries.timeout_of(server, request)
-    waiting.wait_for_turn(server, client, arguments[2], arguments, timeout_ms, turns=turns)
+    waiting.wait_for_turn(server, client, arguments[2], arguments, turns)
     return None
 
 

@@ -4,8 +4,11 @@ A query reads database 0, whichever one its client has selected. It records no a
 
 Nobody can tell in advance how long a query takes, and working in turns costs up to several times as much. So each query
 first runs at once. If that proves long, its work is dropped, and it begins again in turns.
+
+The time limit counts only a query's own turns. Otherwise queries that are each within it would time out together.
 """
 
+import weakref
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast, final
@@ -36,10 +39,12 @@ class TooLong(CommandError):
 
 @final
 class _TimeLimit:
-    """The time limit of a request that begins to run now. Its checks also count as progress."""
+    """The time limit of a request that runs at once from now on, or in `turns`. Its checks also count as progress."""
 
-    def __init__(self, server: Server, timeout_ms: int, is_attempt: bool) -> None:
+    def __init__(self, server: Server, timeout_ms: int, is_attempt: bool, turns: "Turns | None") -> None:
         self._server: Server = server
+        # The work of `turns` refers to this object. A circle would keep an abandoned query's rows and scans alive.
+        self._turns: Callable[[], Turns | None] | None = None if turns is None else weakref.ref(turns)
         self._timeout_ms: int = timeout_ms
         self._begin_ms: int = server.stopwatch.clock.monotonic_ms()
         self._is_attempt: bool = is_attempt
@@ -47,7 +52,9 @@ class _TimeLimit:
 
     def check(self) -> None:
         PROGRESS.report()
-        if 0 < self._timeout_ms < self._server.stopwatch.clock.monotonic_ms() - self._begin_ms:
+        turns = None if self._turns is None else self._turns()
+        worked_ms = self._server.stopwatch.clock.monotonic_ms() - self._begin_ms if turns is None else turns.worked_ms()
+        if 0 < self._timeout_ms < worked_ms:
             raise CommandError(waiting.TIMED_OUT)
         self.expect(0)
 
@@ -85,11 +92,12 @@ def run_local_query(
             result = guarded(server, partial(_run_alone, server, client, request, ready, view))
         except TooLong:
             turns = new_turns(server)
-    if turns is not None:
-        if not _take_turn_alone(server, client, ready, request, rights, turns=turns):
-            waiting.wait_for_turn(server, client, live.entry.name, arguments, timeout_of(server, request), turns=turns)
-            return
+            turns.is_long = True
+    elif _take_turn_alone(server, client, ready, request, rights, turns=turns):
         result = turns.result
+    if turns is not None and result is None:
+        waiting.wait_for_turn(server, client, live.entry.name, arguments, turns)
+        return
     if command == b"FT.INFO":
         result.is_indexing = not upkeep.is_complete(server, live)
         result.percent_indexed = live.built_share()
@@ -128,7 +136,7 @@ def _take_turn_alone(
     """Run one turn of a query for which this node has all documents. Return whether it has ended."""
     from trivet_node.search.answering import answer_alone  # noqa: PLC0415 (loaded at first use)
 
-    view = view_of(server, request, live, rights, is_only_part=True)
+    view = view_of(server, request, live, rights, is_only_part=True, turns=turns)
     begin = partial(answer_alone, request, live.index, view, server.random, int(client.reply.protocol))
     return take_turn(server, turns, (live, rights), begin)
 
@@ -136,7 +144,7 @@ def _take_turn_alone(
 def new_turns(server: Server) -> "Turns":
     from trivet_node.search.turns import Turns  # noqa: PLC0415 (loaded at first use)
 
-    return Turns(partial(_lap_us, server))
+    return Turns(server.stopwatch.clock)
 
 
 def _lap_us(server: Server) -> int:
@@ -148,9 +156,9 @@ def take_turn(server: Server, turns: "Turns", basis: object, begin: Callable[[],
     return bool(guarded(server, partial(turns.advance, basis, begin, TURN_US)))
 
 
-def time_check(server: Server, request: "Request[Any, Any]") -> Callable[[], None]:
-    """Return a function that raises CommandError when the time limit of a request has passed from now on."""
-    return _TimeLimit(server, timeout_of(server, request), False).check
+def time_check(server: Server, request: "Request[Any, Any]", turns: "Turns | None" = None) -> Callable[[], None]:
+    """Return a function that raises CommandError when a request has used up its time, from now on or in `turns`."""
+    return _TimeLimit(server, timeout_of(server, request), False, turns).check
 
 
 def merge_parts(server: Server, request: "Request[Any, Any]", parts: list[Any]) -> Any:
@@ -200,12 +208,13 @@ def view_of(
     hidden: list[bytes] | None = None,
     is_only_part: bool = False,
     is_attempt: bool = False,
+    turns: "Turns | None" = None,
 ) -> "View":
-    """Return what a request may see, with a time limit that begins now. The view of an attempt can raise TooLong."""
+    """Return what a request may see, with the limit of time_check(). The view of an attempt can raise TooLong."""
     from trivet_node.search.views import View  # noqa: PLC0415 (loaded at first use)
 
     may_see = key_filter(rights, live.definition.prefixes)
-    limit = _TimeLimit(server, timeout_of(server, request), is_attempt)
+    limit = _TimeLimit(server, timeout_of(server, request), is_attempt, turns)
     return View(
         live.visible_value, hidden, slots, may_see, limit.check, is_only_part=is_only_part, expect_work=limit.expect
     )

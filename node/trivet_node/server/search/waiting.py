@@ -4,7 +4,8 @@ The client is blocked while the ticks build the index. Then its command is admit
 role, the user's rights or the index may have changed meanwhile. A transaction or a script cannot wait: its command
 finishes the build itself. Both end with an error at their time limit.
 
-A long query waits in the same way between its turns: each tick runs its command again, which continues the work.
+A long query waits in the same way between its turns: each tick runs its command again, which continues the work. Only
+the oldest long queries get turns. If all did, all would hold their rows in memory, and end as late as the last one.
 """
 
 from typing import TYPE_CHECKING, Final, final
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
     from trivet_node.server.search.live import LiveIndex
 
 TIMED_OUT: Final = b"Timeout limit was reached"
+# With only one, a query of minutes would hold up all other long ones.
+LONG_QUERIES_AT_ONCE: Final = 2
 
 
 @final
@@ -60,7 +63,9 @@ def is_ready(server: Server, client: Client, live: "LiveIndex", arguments: list[
     if upkeep.catch_up(server, live):
         return True
     if may_block(server):
-        _block(server, client, live.entry.name, arguments, timeout_ms)
+        wait = _block(server, client, live.entry.name, arguments)
+        if timeout_ms != 0 and wait.timeout_at_ms == FOREVER:
+            server.blocking.set_timeout(wait, int(server.keyspace.now_ms) + timeout_ms)
         return False
     clock = server.stopwatch.clock
     begin_ms = clock.monotonic_ms()
@@ -77,22 +82,20 @@ def turns_of(server: Server, client: Client) -> "Turns | None":
     return wait.turns if isinstance(wait, IndexWait) else None
 
 
-def wait_for_turn(
-    server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int, *, turns: "Turns"
-) -> None:
-    """Block the client. The next tick runs its handler again."""
-    wait = _block(server, client, name, arguments, timeout_ms)
+def wait_for_turn(server: Server, client: Client, name: bytes, arguments: list[bytes], turns: "Turns") -> None:
+    """Block the client without a timeout. A later tick runs its handler again."""
+    wait = _block(server, client, name, arguments)
     wait.turns, wait.is_between_turns = turns, True
+    server.blocking.set_timeout(wait, FOREVER)
 
 
-def _block(server: Server, client: Client, name: bytes, arguments: list[bytes], timeout_ms: int) -> IndexWait:
-    """Let the client wait. If it has waited before for the same command, its time limit stays."""
+def _block(server: Server, client: Client, name: bytes, arguments: list[bytes]) -> IndexWait:
+    """Let the client wait. If it has waited before for the same command, its place and its timeout stay."""
     wait = server.blocking.wait_of(client.id)
     if isinstance(wait, IndexWait):
         wait.name, wait.continues, wait.is_between_turns = name, True, False
         return wait
-    timeout_at_ms = FOREVER if timeout_ms == 0 else int(server.keyspace.now_ms) + timeout_ms
-    new_wait = IndexWait(server, client, timeout_at_ms, name)
+    new_wait = IndexWait(server, client, FOREVER, name)
     new_wait.arguments = arguments
     server.blocking.block(new_wait)
     server.search.has_waits = True
@@ -107,9 +110,14 @@ def tick(server: Server) -> bool:
     if server.search.has_waits and server.checks & CHECK_LOADING == 0:
         waits = [wait for wait in server.blocking.keyless_waits() if isinstance(wait, IndexWait)]
         server.search.has_waits = len(waits) != 0
+        long_count = 0
         for wait in waits:
-            if server.blocking.wait_of(wait.client.id) is wait and _is_due(server, wait):
-                has_more = _try_again(server, wait) or has_more
+            is_long = wait.is_between_turns and wait.turns is not None and wait.turns.is_long
+            if is_long and long_count == LONG_QUERIES_AT_ONCE:
+                continue
+            if server.blocking.wait_of(wait.client.id) is wait and _is_due(server, wait) and _try_again(server, wait):
+                has_more = True
+                long_count += int(is_long)
     return has_more
 
 

@@ -182,8 +182,9 @@ def _query(
     is_info = shard_request.arguments[0] == b"FT.INFO"
     serving = upkeep.serving_index(server, live, request.needed_fields)
     if not upkeep.catch_up(server, serving) and not is_info:
-        return None if turns.has_begun() else _BUILDING
-    live.uses += shard_request.role == AS_OWNER and shard_request.cursor_keys is None and not turns.has_begun()
+        # A long query keeps its work after many writes. The wait for a build needs the coordinator's time limit.
+        return None if turns.is_long and serving.built_share() == 1 else _BUILDING
+    live.uses += shard_request.role == AS_OWNER and shard_request.cursor_keys is None and not turns.is_long
     if shard_request.may_defer_rows and request.cursor is not None:
         request.defer_rows()
         response = response._replace(has_deferred_rows=request.defers_rows)
@@ -210,7 +211,7 @@ def _encoded_part(
     view_of = partial(
         queries.view_of, server, request, live, shard_request.rights, slots=slots, hidden=shard_request.hidden
     )
-    if not turns.has_begun():
+    if not turns.is_long:
         # The part of a source must be of the same moment as the keys that it names, so it takes no turns.
         with suppress(queries.TooLong):
             part = queries.run_local_part(server, request, live, view_of(is_attempt=is_owner and not is_info))
@@ -218,9 +219,11 @@ def _encoded_part(
                 # The other figures are those of the whole index, which this node gives as an owner.
                 part.counts = Counter(documents=part.counts["documents"])
             return bytes(request.encode_part(part))
+        turns.is_long = True
+        return None
     from trivet_node.search.answering import encoded_part  # noqa: PLC0415 (needs the extra)
 
-    begin = partial(encoded_part, request, live.index, view_of())
+    begin = partial(encoded_part, request, live.index, view_of(turns=turns))
     return turns.result if queries.take_turn(server, turns, (live, shard_request.slots), begin) else None
 
 

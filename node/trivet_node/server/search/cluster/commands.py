@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from trivet_node.clients.client import Client
 from trivet_node.cluster.state import ClusterState
 from trivet_node.command import CommandError
+from trivet_node.search.turns import Turns
 from trivet_node.server.execution import receipts
 from trivet_node.server.execution.blocking import may_block
 from trivet_node.server.search import queries, upkeep
@@ -34,7 +35,7 @@ Finish = Callable[["Request[Any, Any]", Any], None]
 
 # For how long a command tries again at most, for example while a shard fails over.
 _RETRY_MAX_MS: Final = 3000
-# How much longer than its time limit a query waits for an answer. The shard itself reports a query that is too slow.
+# How much longer than its time limit a query waits for a message. The shard itself reports a query that is too slow.
 _TRANSFER_MS: Final = 1000
 # For a query without a time limit, and for deleting documents. A node that is alive may still have dropped an answer.
 _UNLIMITED: Final = Limits(_RETRY_MAX_MS, 60_000, 2**62)
@@ -58,9 +59,9 @@ def start_query(server: Server, client: Client, arguments: list[bytes], finish: 
     request = _parse_known(server, shard_request)
     timeout_ms = shard_request.timeout_ms if request is None or request.timeout_ms is None else request.timeout_ms
 
-    turns, is_info = queries.new_turns(server), arguments[0] == b"FT.INFO"
+    is_info = arguments[0] == b"FT.INFO"
 
-    def reply(job: Job) -> bool:
+    def reply(job: Job, turns: Turns) -> bool:
         answers: list[ShardResponse] = _result_of(job)
         definition = answers[0].definition
         parsed: Any = (
@@ -74,7 +75,7 @@ def start_query(server: Server, client: Client, arguments: list[bytes], finish: 
 
             if answers[0].has_deferred_rows:
                 parsed.defer_rows()
-            check_time = queries.time_check(server, parsed)
+            check_time = queries.time_check(server, parsed, turns)
             begin = partial(answer_from, parsed, encoded, check_time, server.random, client.reply.protocol)
             if not queries.take_turn(server, turns, None, begin):
                 return False
@@ -88,7 +89,7 @@ def start_query(server: Server, client: Client, arguments: list[bytes], finish: 
         return True
 
     limits = _limits_of_query(timeout_ms)
-    plan = plans.query(state, catalog, shard_request._replace(queue_limit_ms=_queue_limit_ms(limits)))
+    plan = plans.query(state, catalog, _within(limits, shard_request))
     _start(server, client, Job(plan, limits), reply)
 
 
@@ -98,25 +99,24 @@ def start_read(
     """Block the client, or keep it blocked, until the shards have sent the rows of a batch. Then call `finish`."""
     if not isinstance(server.blocking.wait_of(client.id), ShardsWait):
         _state_for_waiting(server, [b"FT.CURSOR READ"])
-    request, keys, turns = batch.unread.request, batch.next_items(), queries.new_turns(server)
+    request, keys = batch.unread.request, batch.next_items()
     assert request is not None
     assert server.cluster is not None
     timeout_ms = queries.timeout_of(server, request)
     limits = _limits_of_query(timeout_ms)
     # An alias may name another index by now. Without a version, each answer has the shard's definition.
     arguments = [b"FT.AGGREGATE", request.definition.name, *request.arguments[2:]]
-    shard_request = ShardRequest(arguments, rights_of(client, arguments), b"", request.dialect, timeout_ms)._replace(
-        queue_limit_ms=_queue_limit_ms(limits), cursor_keys=keys
-    )
+    shard_request = ShardRequest(arguments, rights_of(client, arguments), b"", request.dialect, timeout_ms)
+    shard_request = _within(limits, shard_request._replace(cursor_keys=keys))
 
-    def reply(job: Job) -> bool:
+    def reply(job: Job, turns: Turns) -> bool:
         from trivet_node.search.aggregation.cursors import not_found  # noqa: PLC0415 (needs the extra)
         from trivet_node.search.answering import continue_batch  # noqa: PLC0415 (needs the extra)
 
         answers: list[ShardResponse] = _result_of(job)
         if not request.definition.is_part_of(answers[0].definition or []):
             raise not_found(cursor_id)
-        encoded, check_time = [answer.part for answer in answers], queries.time_check(server, request)
+        encoded, check_time = [answer.part for answer in answers], queries.time_check(server, request, turns)
         begin = partial(continue_batch, batch, keys, encoded, check_time, client.reply.protocol)
         if not queries.take_turn(server, turns, None, begin):
             return False
@@ -135,8 +135,8 @@ def _limits_of_query(timeout_ms: int) -> Limits:
     return Limits(min(timeout_ms, _RETRY_MAX_MS), timeout_ms + _TRANSFER_MS, timeout_ms) if timeout_ms else _UNLIMITED
 
 
-def _queue_limit_ms(limits: Limits) -> int:
-    return limits.answer_ms - _TRANSFER_MS // 2
+def _within(limits: Limits, shard_request: ShardRequest) -> ShardRequest:
+    return shard_request._replace(queue_limit_ms=limits.answer_ms - _TRANSFER_MS // 2, accepts_working=True)
 
 
 def start_change(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -148,7 +148,7 @@ def start_change(server: Server, client: Client, arguments: list[bytes]) -> None
     if change is None:
         change = plans.Change(server.drivers.process.random_bytes(_CHANGE_ID_BYTES).hex().encode(), arguments)
 
-    def reply(job: Job) -> bool:
+    def reply(job: Job, turns: Turns) -> bool:
         if isinstance(job.error, OutOfTime) and change.has_begun:
             coordinator.keep_unsettled(change)
             text = b"ERR Only some shards may have the change, because %b. Send the command again"
@@ -173,13 +173,13 @@ def _state_for_waiting(server: Server, arguments: list[bytes]) -> ClusterState:
 
 
 def _start(
-    server: Server, client: Client, job: Job, finish: Callable[[Job], bool], change: plans.Change | None = None
+    server: Server, client: Client, job: Job, finish: Callable[[Job, Turns], bool], change: plans.Change | None = None
 ) -> None:
     wait = server.blocking.wait_of(client.id)
     if isinstance(wait, ShardsWait):
-        wait.job, wait.finish = job, finish
+        wait.job, wait.finish, wait.turns = job, finish, queries.new_turns(server)
     else:
-        wait = ShardsWait(client, job, finish, change)
+        wait = ShardsWait(client, job, finish, queries.new_turns(server), change)
         server.blocking.block(wait)
     coordinator = coordinator_of(server)
     coordinator.jobs.start(job)

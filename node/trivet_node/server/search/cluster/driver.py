@@ -10,11 +10,14 @@ message does. This holds for the answers of a node to itself, too. `now_ms` is t
 
 Answers are read at once, and questions wait in a queue. A query that has waited for too long is refused without work.
 Otherwise an overloaded node would only work for coordinators that have given up, and their retries would add to that.
-A long query returns to the end of the queue after each turn. Its merge takes turns in a queue of its own.
+
+A query that proves long moves to a second queue, of which only the oldest take turns. Long merges do the same in a
+third. A merge begins when it has all its parts, so nothing that takes turns waits for a node, and there is no deadlock.
 """
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import islice
 from typing import Final
 
 from trivet_node.clients.client import Client
@@ -32,21 +35,24 @@ from trivet_node.server.search.cluster import answers, plans
 from trivet_node.server.search.cluster.jobs import Job, Limits, about
 from trivet_node.server.search.cluster.messages import (
     Answer,
+    Cancel,
     Later,
     Question,
     Refused,
     ShardRequest,
     Store,
+    Working,
     decode,
     encode,
 )
 from trivet_node.server.search.cluster.state import Coordinator, QueuedQuestion, ShardsWait, coordinator_of
 from trivet_node.server.search.queries import new_turns
-from trivet_node.server.search.waiting import TIMED_OUT
+from trivet_node.server.search.waiting import LONG_QUERIES_AT_ONCE, TIMED_OUT
 from trivet_node.server.state import CHECK_LOADING, Server
 
 # After this time, further questions wait until the clients have had their turn.
 _TURN_US: Final = 2000
+_WORKING_INTERVAL_MS: Final = 250
 # A node answers Later while so much waits for the coordinator's link.
 _WAITING_MAX_BYTES: Final = 64 * 1024 * 1024
 # How much a link gets at once, unless cluster-link-sendbuf-limit is small.
@@ -62,11 +68,16 @@ def work(server: Server, state: ClusterState, now_ms: int) -> None:
     end_us = clock.lap_us() + _TURN_US
     _update_digest(server, state, coordinator, announces=True)
     while state.search.inbox:
-        _read_message(server, coordinator, *state.search.inbox.popleft(), now_ms)
-    for _ in range(len(coordinator.questions)):
-        _answer_oldest(server, state, coordinator, now_ms)
+        _read_message(server, state, *state.search.inbox.popleft(), now_ms)
+    while coordinator.questions:
+        queued = coordinator.questions.popleft()
+        if not _drop_if_late(state, queued, now_ms) and not _try_to_answer(server, state, queued):
+            coordinator.long_parts[queued.link, queued.number] = queued
         if clock.lap_us() >= end_us:
             break
+    coordinator.turn_count += 1
+    if coordinator.long_parts:
+        _continue_long_parts(server, state, coordinator, now_ms)
     if state.search.differing and coordinator.pull is None:
         _start_pull(server, state, coordinator)
     for job, wait in list(coordinator.waits.items()):
@@ -75,12 +86,12 @@ def work(server: Server, state: ClusterState, now_ms: int) -> None:
             coordinator.jobs.cancel(job)
             del coordinator.waits[job]
     if coordinator.merges:
-        _finish(server, *coordinator.merges.popleft())
+        _continue_merges(server, coordinator)
     for job in coordinator.jobs.advance(state, now_ms):
         if job is coordinator.pull:
             coordinator.pull = None
-        else:
-            _finish(server, coordinator.waits.pop(job), job)
+        elif not _try_to_finish(server, wait := coordinator.waits.pop(job)):
+            coordinator.merges.append(wait)
 
 
 def send(server: Server, state: ClusterState) -> None:
@@ -92,7 +103,8 @@ def send(server: Server, state: ClusterState) -> None:
 def next_deadline(server: Server, state: ClusterState) -> int:
     """Return a monotonic time, 0 for "at once", or NEVER."""
     coordinator = coordinator_of(server)
-    if state.search.inbox or coordinator.questions or coordinator.merges or search_transport.can_send(state):
+    has_work = coordinator.questions or coordinator.long_parts or coordinator.merges
+    if has_work or state.search.inbox or search_transport.can_send(state):
         return 0
     if coordinator.announced_generation != server.search.catalog.generation and server.role.is_primary:
         return 0
@@ -123,7 +135,8 @@ def _start_pull(server: Server, state: ClusterState, coordinator: Coordinator) -
     coordinator.jobs.start(coordinator.pull)
 
 
-def _read_message(server: Server, coordinator: Coordinator, link: int, data: bytes, now_ms: int) -> None:
+def _read_message(server: Server, state: ClusterState, link: int, data: bytes, now_ms: int) -> None:
+    coordinator = coordinator_of(server)
     if data == search_transport.REJECTED:
         coordinator.jobs.receive_rejection(link)
         return
@@ -134,29 +147,71 @@ def _read_message(server: Server, coordinator: Coordinator, link: int, data: byt
         return
     if isinstance(message, Answer):
         coordinator.jobs.receive(link, number, message)
+    elif isinstance(message, Working):
+        if not coordinator.jobs.keep_waiting(link, number, now_ms) and _is_open(state, link):
+            search_transport.enqueue(state, link, encode(number, Cancel()))
+    elif isinstance(message, Cancel):
+        coordinator.long_parts.pop((link, number), None)
     else:
         coordinator.questions.append(QueuedQuestion(link, number, message, now_ms, new_turns(server)))
 
 
-def _answer_oldest(server: Server, state: ClusterState, coordinator: Coordinator, now_ms: int) -> None:
-    queued = coordinator.questions.popleft()
-    link, number, question, arrived_ms, turns = queued
-    if link != search_transport.OWN_LINK and link not in state.links:
-        return
-    if isinstance(question, ShardRequest) and 0 < question.queue_limit_ms < now_ms - arrived_ms:
+def _is_open(state: ClusterState, link: int) -> bool:
+    return link == search_transport.OWN_LINK or link in state.links
+
+
+def _drop_if_late(state: ClusterState, queued: QueuedQuestion, now_ms: int) -> bool:
+    """Return whether the coordinator is gone, or is about to give up. In the second case, tell it why."""
+    link, number, question, silent_since_ms, _ = queued
+    if not _is_open(state, link):
+        return True
+    if isinstance(question, ShardRequest) and 0 < question.queue_limit_ms < now_ms - silent_since_ms:
         error = b"%b: %b" % (TIMED_OUT, about(state.myself, b"has too many queries to run"))
         search_transport.enqueue(state, link, encode(number, Refused(error)))
-        return
+        return True
+    return False
+
+
+def _continue_long_parts(server: Server, state: ClusterState, coordinator: Coordinator, now_ms: int) -> None:
+    parts = coordinator.long_parts
+    for key, queued in list(parts.items()):
+        if (
+            isinstance(queued.question, ShardRequest)
+            and queued.question.accepts_working
+            and _is_open(state, queued.link)
+        ):
+            if now_ms - queued.silent_since_ms >= _WORKING_INTERVAL_MS:
+                search_transport.enqueue(state, queued.link, encode(queued.number, Working()))
+                parts[key] = queued._replace(silent_since_ms=now_ms)
+        elif _drop_if_late(state, queued, now_ms):
+            del parts[key]
+    if running := list(islice(parts, LONG_QUERIES_AT_ONCE)):
+        key = running[coordinator.turn_count % len(running)]
+        if _try_to_answer(server, state, parts[key]):
+            del parts[key]
+
+
+def _continue_merges(server: Server, coordinator: Coordinator) -> None:
+    running = [wait for wait in coordinator.merges if wait.turns.is_long][:LONG_QUERIES_AT_ONCE]
+    running += [wait for wait in coordinator.merges if not wait.turns.is_long]
+    wait = running[coordinator.turn_count % len(running)]
+    if _try_to_finish(server, wait):
+        coordinator.merges.remove(wait)
+
+
+def _try_to_answer(server: Server, state: ClusterState, queued: QueuedQuestion) -> bool:
+    """Return False if the question needs a further turn."""
+    link, number, question, _, turns = queued
     answer = _answer(server, state, link, question, turns)
     if answer is None:
-        coordinator.questions.append(queued)
-        return
+        return False
     # The coordinator sends the same entries to the other primaries.
-    _update_digest(server, state, coordinator, announces=not isinstance(question, Store))
+    _update_digest(server, state, coordinator_of(server), announces=not isinstance(question, Store))
     if isinstance(answer, Later):
         search_transport.enqueue(state, link, encode(number, answer))
     else:
         cluster.enqueue_answer(server, link, encode(number, answer))
+    return True
 
 
 def _answer(server: Server, state: ClusterState, link: int, question: Question, turns: Turns) -> Answer | None:
@@ -208,20 +263,20 @@ def _is_waiting(server: Server, wait: ShardsWait) -> bool:
     return server.blocking.wait_of(wait.client.id) is wait
 
 
-def _finish(server: Server, wait: ShardsWait, job: Job) -> None:
+def _try_to_finish(server: Server, wait: ShardsWait) -> bool:
+    """Use the result of a job that has ended. Return False if that needs a further turn."""
     if not _is_waiting(server, wait):
-        return
-    client = wait.client
+        return True
+    client, job = wait.client, wait.job
     size = len(client.reply)
     server.caller = client
     with _as_command(server):
         error = _append_reply(server, wait, job)
         server.caller = None
     if wait.job is not job:
-        return
+        return True
     if error is None:
-        coordinator_of(server).merges.append((wait, job))
-        return
+        return False
     if error:
         client.reply.truncate(size)
         client.reply.error(error)
@@ -231,6 +286,7 @@ def _finish(server: Server, wait: ShardsWait, job: Job) -> None:
     if wait.change is not None:
         _end_change(server, client)
     server.blocking.release(wait, size)
+    return True
 
 
 def _end_change(server: Server, client: Client) -> None:
@@ -245,7 +301,7 @@ def _end_change(server: Server, client: Client) -> None:
 def _append_reply(server: Server, wait: ShardsWait, job: Job) -> bytes | None:
     """Return the error that must replace the reply, empty if there is none, or None if the merge is unfinished."""
     try:
-        return b"" if wait.finish(job) else None
+        return b"" if wait.finish(job, wait.turns) else None
     except CommandError as error:
         return error.text
     except Exception:

@@ -115,6 +115,14 @@ class Jobs:
         if not job.unanswered:
             job.due_ms = 0
 
+    def keep_waiting(self, link: int, number: int, now_ms: int) -> bool:
+        """A node is still working on a question. Return whether a job needs the answer."""
+        call = self._calls.get(number)
+        if call is None or call.link != link:
+            return False
+        call.job.due_ms = now_ms + call.job.limits.answer_ms
+        return True
+
     def receive_rejection(self, link: int) -> None:
         """The node behind a link has dropped questions."""
         for number, call in list(self._calls.items()):

@@ -10,10 +10,13 @@
 The answer to any question can also be Later. A message is a RESP array: the number of the question, the name of the
 class, and its fields in the order below. Numbers are decimal, sets of slots are ranges, and a list is a RESP array
 inside one string. A reader skips further fields.
+
+Until a primary can answer a long query, it sends Working, so that the coordinator keeps waiting. A coordinator that no
+longer needs the answer replies Cancel. Both have the number of the question.
 """
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple, NewType
+from typing import Any, Final, NamedTuple, NewType, get_args
 
 from trivet_node.cluster.slots import format_slots, parse_slots
 from trivet_node.search.catalog import Entry
@@ -69,6 +72,8 @@ class ShardRequest(NamedTuple):
     may_defer_rows: bool = False
     # For a read of such a cursor: the keys whose rows are wanted.
     cursor_keys: list[bytes] | None = None
+    # Whether the coordinator understands Working. Releases up to 0.7 neither send nor read this field.
+    accepts_working: bool = False
 
 
 class Confirm(NamedTuple):
@@ -76,6 +81,14 @@ class Confirm(NamedTuple):
 
 
 class Same(NamedTuple):
+    pass
+
+
+class Working(NamedTuple):
+    pass
+
+
+class Cancel(NamedTuple):
     pass
 
 
@@ -120,11 +133,9 @@ class ShardResponse(NamedTuple):
 
 Question = Compare | Store | Decide | ShardRequest | Confirm
 Answer = Same | Entries | Refused | Later | ShardResponse
+Message = Question | Answer | Working | Cancel
 
-_KINDS: Final[dict[bytes, Any]] = {
-    kind.__name__.upper().encode(): kind
-    for kind in (Compare, Store, Decide, ShardRequest, Confirm, Same, Entries, Refused, Later, ShardResponse)
-}
+_KINDS: Final[dict[bytes, Any]] = {kind.__name__.upper().encode(): kind for kind in get_args(Message)}
 # The number of fields that release 0.6 sends. The others then have their defaults.
 _OLDEST_SIZES: Final[dict[Any, int]] = {Decide: 2, ShardRequest: 9, ShardResponse: 11}
 _EMPTY_LIST: Final = b"*0\r\n"
@@ -135,14 +146,14 @@ def version_of(entry: Entry | None) -> bytes:
     return b"" if entry is None else b"%d %b %b" % (entry.counter, entry.origin, entry.name)
 
 
-def encode(number: int, message: Question | Answer) -> bytes:
+def encode(number: int, message: Message) -> bytes:
     """Return the bytes of a question with this number, or of its answer."""
     kinds = type(message).__annotations__.values()
     fields = [_CODECS[kind][0](value) for kind, value in zip(kinds, message, strict=True)]
     return encode_command([b"%d" % number, type(message).__name__.upper().encode(), *fields])
 
 
-def decode(data: bytes) -> tuple[int, Question | Answer]:
+def decode(data: bytes) -> tuple[int, Message]:
     """Return the number of the question, and the message. Raises ValueError."""
     number, name, *fields = _decode_list(data)
     if name not in _KINDS:

@@ -19,14 +19,17 @@ class ShardsWait(Wait):
     """A client that waits for a job, which has its own time limits.
 
     `finish` appends the reply and returns True, or raises its error. If it returns False, it needs a further turn.
-    It can also give the wait a further job, with a new `finish`.
+    It can also give the wait a further job, with a new `finish` and new `turns`.
     """
 
-    def __init__(self, client: Client, job: Job, finish: Callable[[Job], bool], change: Change | None) -> None:
+    def __init__(
+        self, client: Client, job: Job, finish: Callable[[Job, Turns], bool], turns: Turns, change: Change | None
+    ) -> None:
         super().__init__(client, FOREVER)
         self.can_be_unblocked = False
         self.job = job
         self.finish = finish
+        self.turns = turns
         # None for a query.
         self.change = change
 
@@ -35,8 +38,8 @@ class QueuedQuestion(NamedTuple):
     link: int
     number: int
     question: Question
-    # Monotonic time.
-    arrived_ms: int
+    # The monotonic time of its arrival, or of the latest Working.
+    silent_since_ms: int
     # The work that a long query has done so far.
     turns: Turns
 
@@ -44,10 +47,14 @@ class QueuedQuestion(NamedTuple):
 class Coordinator:
     def __init__(self) -> None:
         self.questions: deque[QueuedQuestion] = deque()
+        # The questions that have proved long, oldest first, by their links and numbers.
+        self.long_parts: dict[tuple[int, int], QueuedQuestion] = {}
         self.jobs = Jobs()
         self.waits: dict[Job, ShardsWait] = {}
-        # The jobs that have ended, and whose results are still being merged.
-        self.merges: deque[tuple[ShardsWait, Job]] = deque()
+        # The clients whose jobs have ended, and whose results are still being merged, oldest first.
+        self.merges: list[ShardsWait] = []
+        # Decides which of the running parts and merges get the next turn.
+        self.turn_count = 0
         # The job that takes entries from another primary.
         self.pull: Job | None = None
         # The generation of the catalog whose digest the heartbeats have.

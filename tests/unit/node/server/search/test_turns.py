@@ -16,9 +16,13 @@ GROUPS = "FT.AGGREGATE docs * GROUPBY 1 @tag REDUCE COUNT 0 AS count REDUCE SUM 
 
 
 class SlowMachine(Clock):
-    """While `lap_step_us` is large, each query seems to take long."""
+    """While `lap_step_us` is large, each query seems to take long. With `step_ms`, it uses up its time limit."""
 
-    lap_step_us = laps_us = 0
+    lap_step_us = laps_us = step_ms = steps_ms = 0
+
+    def monotonic_ms(self):
+        self.steps_ms += self.step_ms
+        return super().monotonic_ms() + self.steps_ms
 
     def lap_us(self):
         self.laps_us += self.lap_step_us
@@ -48,6 +52,7 @@ def begun(node, line):
     replies = client.run_all(line)
     node.server.stopwatch.clock.lap_step_us = 0
     assert replies == []
+    node.tick(0)
     return client
 
 
@@ -140,9 +145,36 @@ def test_turns_give_the_rows_of_a_small_index(shared):
 
 
 @pytest.mark.long
+def test_two_long_queries_run_at_a_time_and_their_waiting_does_not_count(shared):
+    expected = at_once(shared, GROUPS)
+    clients = [begun(shared, f"{GROUPS} TIMEOUT 50") for _ in range(6)]
+    assert shared.run("FT.SEARCH docs @tag:{none}") == [0]
+    answered = []
+    while len(answered) < len(clients):
+        assert len(watchers(shared)) <= 2
+        shared.server.stopwatch.clock.steps_ms += 100
+        shared.tick(100)
+        answered += [(client, reply) for client in clients for reply in client.read()]
+    assert answered == [(client, expected) for client in clients]
+
+
+@pytest.mark.long
+def test_the_limit_of_the_wait_for_an_index_ends_with_that_wait(shared):
+    shared.first.run_all("SWAPDB 0 1\r\nSWAPDB 0 1")
+    client = begun(shared, f"{GROUPS} TIMEOUT 50")
+    while not watchers(shared):
+        assert shared.tick(0)
+    shared.tick(100)
+    settle(shared)
+    assert client.read() == [at_once(shared, GROUPS)]
+
+
+@pytest.mark.long
 def test_a_query_that_ends_early_leaves_nothing(shared):
     client = begun(shared, f"{GROUPS} TIMEOUT 50")
-    shared.tick(50)
+    shared.server.stopwatch.clock.step_ms = 1
+    settle(shared)
+    shared.server.stopwatch.clock.step_ms = 0
     assert (client.read(), watchers(shared)) == (["Timeout limit was reached"], {})
     shared.disconnect(begun(shared, GROUPS))
     assert watchers(shared) == {}
