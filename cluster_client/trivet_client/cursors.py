@@ -1,8 +1,8 @@
 """Iterates over the rows of an aggregation with a cursor.
 
-A cursor lives on the node that has made it, and each read moves it. So all reads go to that node, and none is sent
-twice. After a lost reply or a failover, the iteration fails: to go on would skip rows, and to begin again would repeat
-some.
+A cursor lives on the node that has made it, and each read moves it. So all reads go to that node, and none runs twice.
+After a lost reply or a failover of that node, the iteration fails: to go on would skip rows, and to begin again would
+repeat some. A read that gets CLUSTERDOWN, because another shard is failing over, has not run and is retried.
 """
 
 from collections import deque
@@ -73,7 +73,7 @@ class Rows:
 
     def _cursor_call(self, subcommand: str) -> Call:
         call = self._dispatcher.calls.call(("FT.CURSOR", subcommand, self._request[1], self._cursor))
-        call.node = self._node
+        call.node, call.waits_for_cluster = self._node, True
         return call
 
 

@@ -30,8 +30,9 @@ def test_search_needs_all_primaries_to_be_upgraded(name, tmp_path):
 
 
 @pytest.mark.release
-def test_cursors_work_on_each_node_while_one_has_release_0_6(tmp_path):
-    with cluster_of(install("0.6"), tmp_path, 2, 0) as (first, second):
+@pytest.mark.parametrize("name", RELEASES[RELEASES.index("0.6") :])
+def test_cursors_work_on_each_node_while_one_has_an_earlier_release(name, tmp_path):
+    with cluster_of(install(name), tmp_path, 2, 0) as (first, second):
         upgrade(first)
         wait_until(lambda: is_ok(first) and is_ok(second), TIMEOUT_S, "both nodes to serve")
         wait_until(lambda: first.call(*CREATE) == b"OK", TIMEOUT_S, "the index")
@@ -44,3 +45,6 @@ def test_cursors_work_on_each_node_while_one_has_release_0_6(tmp_path):
                 batch, cursor = node.call("FT.CURSOR", "READ", "books", cursor)
                 rows += batch[1:]
             assert rows == [[b"year", b"%d" % year, b"n", b"%d" % (2 * year)] for year in range(9)]
+        _, cursor = first.call(*CURSOR.split())
+        batch, _ = first.call("EVAL", "return redis.call('FT.CURSOR', 'READ', 'books', ARGV[1])", 0, cursor)
+        assert batch[1:] == rows[2:4]

@@ -427,7 +427,7 @@ class Batch(Job):
         if not all(call.asking_at for call in self._tried if call.decision is not _RETURN or call.is_lost):
             self.machine.discovery.request()
         for call in self._tried:
-            if call.node is not None and call.decision is Decision.RETRY_LATER:
+            if call.decision is Decision.RETRY_LATER and not call.may_be_retried:
                 order.give_up(call, "could not be done")
         if self._postponed and any(call.decision is _RETURN for call in self._open):
             self._open, self._postponed = self._postponed, ()

@@ -77,6 +77,8 @@ class Call:
     primary_only = False
     # Send the call only to this node, and do not retry it.
     node: Address | None = None
+    # Retry the call on `node` after all, for as long as that node answers CLUSTERDOWN.
+    waits_for_cluster = False
     # The node that an ASK error named. The call must follow ASKING there.
     asking_at: Address | None = None
     # One of the copies of a command for all primaries. They do not depend on each other.
@@ -112,6 +114,12 @@ class Call:
     @property
     def may_run_long(self) -> bool:
         return self.name in _LONG_COMMANDS
+
+    @property
+    def may_be_retried(self) -> bool:
+        return self.node is None or (
+            self.waits_for_cluster and not self.may_have_run and "CLUSTERDOWN" in self.last_cause
+        )
 
     @property
     def sent_to(self) -> Address | None:

@@ -10,7 +10,7 @@ from operator import itemgetter
 from random import Random
 from typing import Any
 
-from trivet_node.search.aggregation.cursors import Batch, Unread, pack, unpack
+from trivet_node.search.aggregation.cursors import Batch, Prefetch, Unread, pack, unpack
 from trivet_node.search.aggregation.request import AggregateRequest
 from trivet_node.search.aggregation.steps import Table
 from trivet_node.search.index import Index
@@ -65,13 +65,13 @@ def answer_from(
 
 
 def continue_batch(
-    batch: Batch, keys: list[bytes], encoded: list[bytes], check_time: Callable[[], None], protocol: int
+    batch: Batch | Prefetch, keys: list[bytes], encoded: list[bytes], check_time: Callable[[], None], protocol: int
 ) -> Work[None]:
     """Add the rows that the shards have sent for some keys. Encode the batch if it needs no more."""
     request = batch.unread.request
     assert request is not None
     batch.add(keys, request.rows_from((yield from _decoded(request, encoded)), keys, check_time))
-    if not batch.next_items():
+    if isinstance(batch, Batch) and not batch.next_items():
         yield from batch.encode(protocol)
 
 

@@ -33,7 +33,7 @@ class Turns:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self.begin_us = clock.lap_us()
+        self.begin_us = int(clock.lap_us())
         # Long work waits for older long work. The caller sets this if an attempt without turns has shown it.
         self.is_long = False
         self._count = 0

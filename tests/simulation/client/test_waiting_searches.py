@@ -7,9 +7,9 @@ import anyio
 import pytest
 
 from tests.simulation.client.applications import connect, machine_of, together
-from trivet_client import ServerError
+from trivet_client import ClientError, ServerError
 from trivet_client.events import ConnectionFailed, Retry
-from trivet_client.search import TagField
+from trivet_client.search import NumericField, SortBy, TagField
 from trivet_node.server.search import upkeep
 
 pytestmark = [
@@ -89,6 +89,38 @@ async def test_a_read_of_a_cursor_gets_its_rows(shell, trivet_server):
             return await anext(rows)
 
         assert (await together(build_slowly, read))[1] == {}
+
+
+async def begun_cursor(client, cluster, maxmemory):
+    """Return a cursor whose numbers 1 to 29 are unread, and a key of another shard than the cursor's."""
+    await client.ft_create("numbers", NumericField("n", sortable=True))
+    for number in range(30):
+        await client.hset(str(number), "n", number)
+    for node in cluster.nodes:
+        await client.execute_on((node.host, node.port), "CONFIG", "SET", "maxmemory", maxmemory)
+    rows = client.ft_aggregate_iter("numbers", "*", SortBy("@n", 99), count=4)
+    await anext(rows)
+    return rows, next(key for key in "abc" if cluster.primary_of(key).port != rows._node.port)
+
+
+@pytest.mark.long
+@pytest.mark.trivet_cluster(down_after_ms=4000)
+@pytest.mark.parametrize("maxmemory", [0, 8000], ids=["rows", "keys"])
+async def test_a_cursor_gives_all_rows_while_another_shard_fails_over(shell, trivet_cluster, maxmemory):
+    async with connect(shell, trivet_cluster) as client:
+        rows, key = await begun_cursor(client, trivet_cluster, maxmemory)
+        trivet_cluster.kill(trivet_cluster.primary_of(key))
+        assert [int(row["n"]) async for row in rows] == list(range(1, 30))
+
+
+@pytest.mark.long
+async def test_a_cursor_without_its_rows_gives_up_on_a_shard_that_stays_down(shell, trivet_cluster):
+    async with connect(shell, trivet_cluster, retry_timeout_s=1) as client:
+        rows, key = await begun_cursor(client, trivet_cluster, 8000)
+        for node in [*trivet_cluster.replicas_of(key), trivet_cluster.primary_of(key)]:
+            trivet_cluster.kill(node)
+        with pytest.raises(ClientError, match="Search needs all shards"):
+            _ = [row async for row in rows]
 
 
 async def test_deleting_the_documents_waits_without_a_limit(shell, trivet_server):

@@ -2,9 +2,12 @@
 
 import pytest
 
+from tests.simulation.failover_rules import voting_cluster
 from tests.simulation.operating import pipeline
-from tests.simulation.search.library import BY_YEAR, YEARS
+from tests.simulation.search.library import BY_YEAR, YEARS, Library
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT
+from trivet_node.search.aggregation import cursors
+from trivet_node.server.search.cluster import answers
 
 AGGREGATE = "FT.AGGREGATE {} * LOAD 1 @year WITHCURSOR COUNT 5"
 
@@ -22,6 +25,18 @@ def read_all(library, node, first):
         batch, cursor = library.call(node, f"FT.CURSOR READ books {cursor}")
         batches.append(batch[1:])
     return batches
+
+
+def years_in(*batches):
+    return sorted(int(row[1]) for batch in batches for row in batch)
+
+
+def leave_room_for_keys_only(library, node):
+    assert library.call(node, "CONFIG SET maxmemory 4000") == b"OK"
+
+
+def in_transaction(library, node, line):
+    return pipeline(library.system, node, ["MULTI"], line.split(), ["EXEC"])[-1][0]
 
 
 @pytest.mark.long(but_every=3)
@@ -47,12 +62,15 @@ def test_a_cursor_over_large_documents_needs_little_memory(library):
         library.system.call(library.owner(key), "HSET", key, "text", "x" * 100_000)
     assert library.call(node, "CONFIG SET maxmemory 3000000") == b"OK"
     first = library.call(node, "FT.AGGREGATE books * LOAD 1 text WITHCURSOR COUNT 1")
+    assert node.server.search.cursors.used_bytes < 1000
     assert read_all(library, node, first) == [[[b"text", b"x" * 100_000]]] * len(YEARS)
 
 
 def test_a_read_shows_the_current_documents_on_their_current_shards(library):
     source, target, node = library.primaries
+    leave_room_for_keys_only(library, node)
     first = library.call(node, "FT.AGGREGATE books '@year:[0 3000]' SORTBY 1 @year MAX 99 WITHCURSOR COUNT 3")
+    library.call(node, "CONFIG SET maxmemory 0")
     library.open_slot(source, target)
     library.migrate(source, target, BY_YEAR[3])
     for key, year in ((BY_YEAR[4], 4000), (BY_YEAR[5], 1)):
@@ -64,6 +82,7 @@ def test_a_read_shows_the_current_documents_on_their_current_shards(library):
 
 def test_a_read_that_fails_loses_no_rows(library):
     node = library.primaries[0]
+    leave_room_for_keys_only(library, node)
     _, cursor = library.call(node, "FT.AGGREGATE books * SORTBY 1 @year MAX 99 WITHCURSOR COUNT 6")
     library.call(library.primaries[1], "CLIENT PAUSE 3500")
     assert library.error(node, f"FT.CURSOR READ books {cursor}").startswith("CLUSTERDOWN Search needs all shards")
@@ -72,9 +91,67 @@ def test_a_read_that_fails_loses_no_rows(library):
     assert ([int(row[1]) for row in batch[1:]], cursor) == (list(range(1906, 1912)), 0)
 
 
-def test_a_read_in_a_transaction_is_refused_as_in_redis_and_loses_no_rows(library):
+def test_a_transaction_and_a_script_read_a_cursor_while_the_other_shards_are_down(simulate):
+    library = Library(simulate(voting_cluster(3, 0))).filled()
+    node, *others = library.primaries
+    first, cursor = library.call(node, AGGREGATE.format("books"))
+    for other in others:
+        other.kill()
+    library.system.expect(lambda: not node.state.healthy, "the failure")
+    second, _ = in_transaction(library, node, f"FT.CURSOR READ books {cursor}")
+    third, cursor = library.system.call(
+        node, "EVAL", "return redis.call('FT.CURSOR', 'READ', 'books', ARGV[1])", 0, cursor
+    )
+    assert (years_in(first[1:], second[1:], third[1:]), cursor) == (sorted(YEARS.values()), 0)
+    assert node.server.search.cursors.used_bytes == 0
+
+
+@pytest.mark.parametrize("call", [Library.call, in_transaction])
+def test_a_transaction_reads_a_cursor_from_the_time_of_a_single_shard(simulate, call):
+    library = Library(simulate(voting_cluster(1, 0))).filled()
+    (node,) = library.primaries
+    first, cursor = call(library, node, AGGREGATE.format("books"))
+    library.open_slot(node, library.add_primary())
+    rest, _ = in_transaction(library, node, f"FT.CURSOR READ books {cursor} COUNT 99")
+    assert years_in(first[1:], rest[1:]) == sorted(YEARS.values())
+
+
+def test_prefetched_rows_give_way_to_new_cursors(library):
     node = library.primaries[0]
+    library.call(node, "CONFIG SET maxmemory 10000")
+    firsts = [library.call(node, AGGREGATE.format("books")) for _ in range(5)]
+    assert node.server.search.cursors.used_bytes <= 2500
+    assert "exceed the limit" in library.error(node, AGGREGATE.format("books"))
+    assert [years_in(*read_all(library, node, first)) for first in firsts] == [sorted(YEARS.values())] * 5
+    assert node.server.search.cursors.used_bytes == 0
+
+
+def test_a_prefetch_that_fails_leaves_its_error_to_the_read(library):
+    node, last = library.primaries[0], max(YEARS)
+    for key in YEARS:
+        library.system.call(library.owner(key), "HSET", key, "n", "text" if key == last else 1)
+    first = library.call(node, "FT.AGGREGATE books * LOAD 2 year n APPLY @n*2 AS n WITHCURSOR COUNT 1")
+    assert "to a number" in library.error(node, f"FT.CURSOR READ books {first[1]} COUNT 99")
+    library.system.call(library.owner(last), "HSET", last, "n", 1)
+    assert years_in(*read_all(library, node, first)) == sorted(YEARS.values())
+
+
+def test_a_slow_prefetch_ends_before_clients_give_up(library, monkeypatch):
+    node, answer = library.replicas[0], answers.answer
+    monkeypatch.setattr(cursors, "_PREFETCH_MS", 0)
+    monkeypatch.setattr(
+        answers, "answer", lambda server, *rest: server.drivers.process.sleep(0.2) or answer(server, *rest)
+    )
+    first = library.call(node, "FT.AGGREGATE books * LOAD 1 year WITHCURSOR COUNT 1 TIMEOUT 50")
+    assert "needs other shards" in str(in_transaction(library, node, f"FT.CURSOR READ books {first[1]}"))
+    assert years_in(*read_all(library, node, first)) == sorted(YEARS.values())
+
+
+def test_a_read_that_needs_shards_is_refused_in_a_transaction_and_loses_no_rows(library):
+    node = library.primaries[0]
+    leave_room_for_keys_only(library, node)
     first = library.call(node, AGGREGATE.format("books"))
+    library.call(node, "CONFIG SET maxmemory 0")
     *_, (refused,) = pipeline(library.system, node, ["MULTI"], ["FT.CURSOR", "READ", "books", first[1]], ["EXEC"])
     assert "needs other shards" in str(refused)
     assert sorted(int(row[1]) for batch in read_all(library, node, first) for row in batch) == sorted(YEARS.values())
@@ -82,6 +159,7 @@ def test_a_read_in_a_transaction_is_refused_as_in_redis_and_loses_no_rows(librar
 
 def test_a_cursor_is_not_idle_while_its_read_waits(library):
     node = library.primaries[0]
+    leave_room_for_keys_only(library, node)
     _, cursor = library.call(node, AGGREGATE.format("books") + " MAXIDLE 500")
     library.call(library.primaries[1], "CLIENT PAUSE 1200")
     assert library.call(node, f"FT.CURSOR READ books {cursor}")[1] == cursor
@@ -91,6 +169,7 @@ def test_a_cursor_is_not_idle_while_its_read_waits(library):
 
 def test_two_connections_never_get_the_same_rows(library):
     node = library.primaries[0]
+    leave_room_for_keys_only(library, node)
     _, cursor = library.call(node, AGGREGATE.format("books"))
     calls = [library.ask(node, f"FT.CURSOR READ books {cursor}") for _ in range(2)]
     library.world.run(100)

@@ -1,6 +1,7 @@
 """FT.AGGREGATE and FT.CURSOR. search/aggregation/ does their work, and is loaded at first use."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -18,7 +19,7 @@ from trivet_node.server.state import Server
 from trivet_wire.errors import CommandError
 
 if TYPE_CHECKING:
-    from trivet_node.search.aggregation.cursors import Batch, Cursors
+    from trivet_node.search.aggregation.cursors import Batch, Cursors, Prefetch
 
 # Unread rows cause no evictions, so they come on top of maxmemory. They may take at most this part of it.
 _PARTS_OF_MAXMEMORY: Final = 4
@@ -29,7 +30,11 @@ def aggregate(server: Server, client: Client, arguments: list[bytes]) -> None:
     owner = _owner(client, arguments[1])
 
     def open_cursor(request: Any, batch: "Batch") -> None:
-        batch.write(client.reply, _cursors(server).open(request.definition.name, owner, batch, request.cursor))
+        cursor_id = _cursors(server).open(request.definition.name, owner, batch, request.cursor)
+        if cursor_id and request.defers_rows and server.cluster is not None:
+            _prefetch_and_reply(server, client, request, batch, cursor_id)
+        else:
+            batch.write(client.reply, cursor_id)
 
     def finish(request: Any, result: Any) -> None:
         if request.cursor is None:
@@ -37,7 +42,7 @@ def aggregate(server: Server, client: Client, arguments: list[bytes]) -> None:
         elif result.encoded:
             open_cursor(request, result)
         else:
-            _ask_shards(server, client, result, 0, partial(open_cursor, request))
+            _ask_shards(server, client, result, 0, partial(open_cursor, request, result))
 
     run_query(server, client, [b"FT.AGGREGATE", *arguments[1:]], finish)
 
@@ -50,8 +55,8 @@ def cursor_read(server: Server, client: Client, arguments: list[bytes]) -> None:
     def finish(complete: "Batch") -> None:
         complete.write(client.reply, _cursors(server).end_read(cursor_id, _owner(client, arguments[2]), complete))
 
-    if batch.unread.request is not None and needs_shards(server, client, False):
-        _ask_shards(server, client, batch, cursor_id, finish)
+    if batch.unread.request is not None and batch.unread.prefetched is None and needs_shards(server, client, False):
+        _ask_shards(server, client, batch, cursor_id, partial(finish, batch))
     elif complete := _read_here(server, client, batch, cursor_id, arguments):
         finish(complete)
 
@@ -62,12 +67,42 @@ def cursor_del(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.ok()
 
 
+def _prefetch_and_reply(server: Server, client: Client, request: Any, first: "Batch", cursor_id: int) -> None:
+    """An error only ends the prefetch. If it lasts, the read that needs those rows reports it."""
+    prefetch = _cursors(server).begin_prefetch(cursor_id, first, queries.timeout_of(server, request))
+
+    def reply() -> None:
+        server.search.expire_cursors(server.keyspace.now_ms)
+        prefetch.end()
+        first.write(client.reply, cursor_id)
+
+    if not prefetch.next_items():
+        reply()
+    elif may_block(server):
+        _ask_shards(server, client, prefetch, cursor_id, reply, is_optional=True)
+    else:
+        # This node has all slots and has just run the query, but a slot can begin to move before the next read.
+        live = upkeep.open_index(server, upkeep.resolve(server, b"FT.AGGREGATE", request.definition.name))
+        ready = upkeep.serving_index(server, live, request.needed_fields)
+        view = queries.view_of(server, request, ready, rights_of(client, request.arguments))
+        with suppress(CommandError):
+            while keys := prefetch.next_items():
+                prefetch.add(keys, queries.guarded(server, partial(request.rows_of, ready.index, view, keys)))
+        reply()
+
+
 def _ask_shards(
-    server: Server, client: Client, batch: "Batch", cursor_id: int, finish: "Callable[[Batch], None]"
+    server: Server,
+    client: Client,
+    batch: "Batch | Prefetch",
+    cursor_id: int,
+    finish: Callable[[], None],
+    *,
+    is_optional: bool = False,
 ) -> None:
     from trivet_node.server.search.cluster.commands import start_read  # noqa: PLC0415 (loaded at first use)
 
-    start_read(server, client, batch, cursor_id, finish)
+    start_read(server, client, batch, cursor_id, finish, is_optional=is_optional)
 
 
 def _read_here(
@@ -82,7 +117,9 @@ def _read_here(
     ready = None
     is_large = min(batch.count, batch.before) > cursors.READ_AT_ONCE and may_block(server)
     turns = (waiting.turns_of(server, client) or queries.new_turns(server)) if is_large else None
-    if request is not None:
+    if batch.unread.prefetched is not None:
+        make = partial(cursors.look_up, batch.unread.prefetched)
+    elif request is not None:
         # A full synchronization can replace an index by another of the same name.
         entry = server.search.catalog.find(INDEX, request.definition.name)
         if entry is None or not request.definition.is_part_of(entry.words):

@@ -4,19 +4,23 @@ FT.AGGREGATE decides which rows a cursor has, and in which order. If each row co
 only the keys, and a read makes its rows from the current documents, on whichever shard they are by then. It skips those
 that no longer match. Groups and the results of KNN are kept whole, each packed into one string.
 
+In a cluster, such a read fails while any shard is down, and in a transaction or a script. So FT.AGGREGATE prefetches
+the rows of all keys there, if they fit into the memory for cursors.
+
 A cursor lives in the memory of the node that the client has asked, until its last row is read, it is deleted or has
 been idle for too long, or its index is dropped. IDs are random, so that after a restart or a failover an old ID finds
 nothing. To another owner, a cursor looks as if it did not exist.
 """
 
+import math
 import pickle
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from trivet_node.search.aggregation.replies import write_in_turns
-from trivet_node.search.aggregation.steps import MAX_MEMORY_BYTES, Row, Table
+from trivet_node.search.aggregation.steps import MAX_MEMORY_BYTES, ROW_BYTES, Row, Table
 from trivet_node.search.requests import MAX_IDLE_MS, CursorOptions
 from trivet_node.search.turns import Work, release_in_turns
 from trivet_node.values.allocation import REFERENCE_BYTES
@@ -38,6 +42,13 @@ _STRING_BYTES: Final = 40
 _TRIED_AFTER_MISS: Final = 256
 # A read of more rows takes turns.
 READ_AT_ONCE: Final = 2000
+# A prefetched row without its content: the string and the entry of the dictionary.
+_PREFETCHED_BYTES: Final = 90
+# A round of a prefetch asks for about this much. Rounds grow gradually, because a few rows say little about the others.
+_ROUND_BYTES: Final = 4 << 20
+_ROUND_GROWTH: Final = 8
+# Clients wait for the first batch meanwhile, so a prefetch ends after this time, unless its query has a higher limit.
+_PREFETCH_MS: Final = 10_000
 
 
 def pack(row: Row) -> bytes:
@@ -47,6 +58,14 @@ def pack(row: Row) -> bytes:
 
 def unpack(items: list[bytes]) -> list[Row]:
     return [(b"", pickle.loads(item)) for item in with_progress(items)]
+
+
+def look_up(prefetched: dict[bytes, bytes], keys: list[bytes]) -> list[Row]:
+    return [(key, pickle.loads(prefetched[key])) for key in with_progress(keys) if key in prefetched]
+
+
+def _prefetched_bytes(packed: Collection[bytes]) -> int:
+    return len(packed) * _PREFETCHED_BYTES + sum(map(len, packed))
 
 
 @final
@@ -61,12 +80,18 @@ class Unread:
         self.items = items[::-1]
         self.request = request
         self.total = total
+        # The packed rows of the keys. None: a read must make them.
+        self.prefetched: dict[bytes, bytes] | None = None
+        self.prefetched_bytes = 0
         self._item_bytes = REFERENCE_BYTES + (0 if is_shared else _STRING_BYTES)
         self.size_bytes = self._bytes_of(items) + (0 if request is None else sum(map(len, request.arguments)))
 
     def keep(self, count: int) -> None:
         """Remove all but the last `count` rows."""
         self.size_bytes -= self._bytes_of(self.items[count:])
+        if (prefetched := self.prefetched) is not None:
+            packed = [prefetched.pop(key) for key in self.items[count:] if key in prefetched]
+            self.prefetched_bytes -= _prefetched_bytes(packed)
         del self.items[count:]
 
     def _bytes_of(self, items: list[bytes]) -> int:
@@ -90,7 +115,7 @@ class Batch:
     def next_items(self) -> list[bytes]:
         """Return the items whose rows add() needs next; none if the batch is complete."""
         wanted = self.count - len(self._rows)
-        size = min(max(wanted, self._fewest), READ_AT_ONCE) if wanted else 0
+        size = min(max(wanted, self._fewest), READ_AT_ONCE) if wanted and not self.encoded else 0
         return self.unread.items[max(0, self.after - size) : self.after][::-1]
 
     def add(self, tried: list[bytes], made: list[Row]) -> None:
@@ -120,6 +145,50 @@ class Batch:
         reply.integer(cursor_id)
 
 
+@final
+class Prefetch:
+    """Fetches the rows of a cursor whose ID no client knows yet, in the same steps as a Batch. Call end() at last."""
+
+    def __init__(self, cursors: "Cursors", cursor: "_Cursor", first: Batch, timeout_ms: int) -> None:
+        self._cursors = cursors
+        self._cursor = cursor
+        self.unread = first.unread
+        self._end_ms = cursors.now_ms + max(timeout_ms, _PREFETCH_MS) if timeout_ms else math.inf
+        self._left = len(self.unread.items)
+        self._round_size = _next_round_size(first.count, len(first.encoded))
+        cursor.is_being_read = True
+        # Do not spend seconds on rows that are too many for the memory.
+        if self._left * ROW_BYTES <= cursors.free_bytes() + self.unread.size_bytes:
+            self.unread.prefetched = {}
+
+    def next_items(self) -> list[bytes]:
+        if self.unread.prefetched is None:
+            return []
+        return self.unread.items[max(0, self._left - self._round_size) : self._left]
+
+    def add(self, tried: list[bytes], made: list[Row]) -> None:
+        unread, packed = self.unread, {row[0]: pack(row) for row in made}
+        size_bytes = _prefetched_bytes(packed.values())
+        if unread.prefetched is None or size_bytes > self._cursors.free_bytes() or self._cursors.now_ms > self._end_ms:
+            self._cursors.drop_prefetched(unread)
+            return
+        unread.prefetched.update(packed)
+        unread.prefetched_bytes += size_bytes
+        self._cursors.used_bytes += size_bytes
+        self._left -= len(tried)
+        self._round_size = _next_round_size(len(tried), size_bytes)
+
+    def end(self) -> None:
+        """If rows are missing, the cursor keeps only its keys."""
+        if self._left:
+            self._cursors.drop_prefetched(self.unread)
+        self._cursor.is_being_read, self._cursor.read_at_ms = False, self._cursors.now_ms
+
+
+def _next_round_size(count: int, size_bytes: int) -> int:
+    return min(READ_AT_ONCE, count * _ROUND_GROWTH, 1 + count * _ROUND_BYTES // (size_bytes + 1))
+
+
 @dataclass
 class _Cursor:
     index: bytes
@@ -146,12 +215,15 @@ class Cursors:
         self._random = random
         self._has_index = has_index
         self._cursors: dict[int, _Cursor] = {}
-        self._now_ms = 0
+        self.now_ms = 0
         self._limit_bytes = MAX_MEMORY_BYTES
         self.used_bytes = 0
 
     def count_of(self, index: bytes) -> int:
         return sum(cursor.index == index for cursor in self._cursors.values())
+
+    def free_bytes(self) -> int:
+        return self._limit_bytes - self.used_bytes
 
     def limit_memory(self, limit_bytes: int) -> None:
         """Let new cursors fail if all together would take more. With 0, only the fixed limit holds."""
@@ -159,7 +231,7 @@ class Cursors:
 
     def advance(self, now_ms: int) -> None:
         """Remove the cursors that have been idle for too long, and those of dropped indexes."""
-        self._now_ms = now_ms
+        self.now_ms = now_ms
         for cursor_id, cursor in list(self._cursors.items()):
             has_index = self._has_index(cursor.index)
             idle_ms = MAX_IDLE_MS if cursor.is_being_read else cursor.idle_ms
@@ -175,16 +247,23 @@ class Cursors:
         unread.keep(first.after)
         if not unread.items:
             return 0
-        self._check_limits(index, unread.size_bytes)
+        self._make_room(index, unread.size_bytes)
         cursor_id = 0
         while cursor_id == 0 or cursor_id in self._cursors:
             cursor_id = self._random.getrandbits(_ID_BITS)
         idle_ms = min(options.idle_ms, MAX_IDLE_MS)
         self._cursors[cursor_id] = _Cursor(
-            index, owner, unread, options.count, idle_ms, self._now_ms, self._has_index(index)
+            index, owner, unread, options.count, idle_ms, self.now_ms, self._has_index(index)
         )
         self.used_bytes += unread.size_bytes
         return cursor_id
+
+    def begin_prefetch(self, cursor_id: int, first: Batch, timeout_ms: int) -> Prefetch:
+        return Prefetch(self, self._cursors[cursor_id], first, timeout_ms)
+
+    def drop_prefetched(self, unread: Unread) -> None:
+        self.used_bytes -= unread.prefetched_bytes
+        unread.prefetched, unread.prefetched_bytes = None, 0
 
     def begin_read(self, cursor_id: int, owner: object, count: int) -> Batch:
         """Return the next batch, still without rows. A count of 0 repeats the last one."""
@@ -200,9 +279,9 @@ class Cursors:
             # Another connection has got these rows meanwhile. Redis also hides a cursor while it is being read.
             raise not_found(cursor_id)
         cursor.count, cursor.is_being_read = batch.count, False
-        self.used_bytes -= unread.size_bytes
+        self.used_bytes -= unread.size_bytes + unread.prefetched_bytes
         unread.keep(batch.after)
-        self.used_bytes += unread.size_bytes
+        self.used_bytes += unread.size_bytes + unread.prefetched_bytes
         if not unread.items:
             self._remove(cursor_id)
         return cursor_id if unread.items else 0
@@ -211,7 +290,7 @@ class Cursors:
         cursor = self._cursors.get(cursor_id)
         if cursor is None or cursor.owner != owner:
             raise not_found(cursor_id)
-        cursor.read_at_ms = self._now_ms
+        cursor.read_at_ms = self.now_ms
         return cursor
 
     def delete(self, cursor_id: int, owner: object) -> None:
@@ -220,16 +299,21 @@ class Cursors:
             raise CommandError(b"Cursor does not exist")
         self._remove(cursor_id)
 
-    def _check_limits(self, index: bytes, size_bytes: int) -> None:
+    def _make_room(self, index: bytes, size_bytes: int) -> None:
         if self.count_of(index) >= MAX_CURSORS_OF_AN_INDEX:
             raise CommandError(b"INDEX_CURSOR_LIMIT of %d has been reached for an index" % MAX_CURSORS_OF_AN_INDEX)
-        if self.used_bytes + size_bytes > self._limit_bytes:
+        others = [cursor.unread for cursor in self._cursors.values()]
+        if size_bytes > self.free_bytes() + sum(unread.prefetched_bytes for unread in others):
             raise CommandError(
                 b"ERR The unread rows of all cursors would exceed the limit of %d bytes" % self._limit_bytes
             )
+        while size_bytes > self.free_bytes():
+            self.drop_prefetched(others.pop())
 
     def _remove(self, cursor_id: int) -> None:
-        self.used_bytes -= self._cursors.pop(cursor_id).unread.size_bytes
+        unread = self._cursors.pop(cursor_id).unread
+        self.drop_prefetched(unread)
+        self.used_bytes -= unread.size_bytes
 
 
 def not_found(cursor_id: int) -> CommandError:

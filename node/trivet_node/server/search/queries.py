@@ -86,13 +86,14 @@ def run_local_query(
     result: Any = None
     if turns is None:
         live.uses += 1
+        begin_us = _lap_us(server)
         is_attempt = command != b"FT.INFO" and may_block(server)
         view = view_of(server, request, ready, rights, is_only_part=True, is_attempt=is_attempt)
         try:
             result = guarded(server, partial(_run_alone, server, client, request, ready, view))
         except TooLong:
             turns = new_turns(server)
-            turns.is_long = True
+            turns.is_long, turns.begin_us = True, begin_us
     elif _take_turn_alone(server, client, ready, request, rights, turns=turns):
         result = turns.result
     if turns is not None and result is None:

@@ -28,7 +28,7 @@ from trivet_node.server.search.rights import rights_of, rights_to_change
 from trivet_node.server.state import Server
 
 if TYPE_CHECKING:
-    from trivet_node.search.aggregation.cursors import Batch
+    from trivet_node.search.aggregation.cursors import Batch, Prefetch
     from trivet_node.search.requests import Request
 
 Finish = Callable[["Request[Any, Any]", Any], None]
@@ -94,9 +94,18 @@ def start_query(server: Server, client: Client, arguments: list[bytes], finish: 
 
 
 def start_read(
-    server: Server, client: Client, batch: "Batch", cursor_id: int, finish: "Callable[[Batch], None]"
+    server: Server,
+    client: Client,
+    batch: "Batch | Prefetch",
+    cursor_id: int,
+    finish: Callable[[], None],
+    *,
+    is_optional: bool,
 ) -> None:
-    """Block the client, or keep it blocked, until the shards have sent the rows of a batch. Then call `finish`."""
+    """Block the client, or keep it blocked, until the shards have sent the rows of a batch. Then call `finish`.
+
+    If the read `is_optional`, an error also leads to `finish`.
+    """
     if not isinstance(server.blocking.wait_of(client.id), ShardsWait):
         _state_for_waiting(server, [b"FT.CURSOR READ"])
     request, keys = batch.unread.request, batch.next_items()
@@ -109,7 +118,7 @@ def start_read(
     shard_request = ShardRequest(arguments, rights_of(client, arguments), b"", request.dialect, timeout_ms)
     shard_request = _within(limits, shard_request._replace(cursor_keys=keys))
 
-    def reply(job: Job, turns: Turns) -> bool:
+    def add_rows(job: Job, turns: Turns) -> bool:
         from trivet_node.search.aggregation.cursors import not_found  # noqa: PLC0415 (needs the extra)
         from trivet_node.search.answering import continue_batch  # noqa: PLC0415 (needs the extra)
 
@@ -118,12 +127,19 @@ def start_read(
             raise not_found(cursor_id)
         encoded, check_time = [answer.part for answer in answers], queries.time_check(server, request, turns)
         begin = partial(continue_batch, batch, keys, encoded, check_time, client.reply.protocol)
-        if not queries.take_turn(server, turns, None, begin):
-            return False
-        if batch.encoded:
-            finish(batch)
-        else:
-            start_read(server, client, batch, cursor_id, finish)
+        return queries.take_turn(server, turns, None, begin)
+
+    def reply(job: Job, turns: Turns) -> bool:
+        try:
+            if not add_rows(job, turns):
+                return False
+            if batch.next_items():
+                start_read(server, client, batch, cursor_id, finish, is_optional=is_optional)
+                return True
+        except CommandError:
+            if not is_optional:
+                raise
+        finish()
         return True
 
     _start(
