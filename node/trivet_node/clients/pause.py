@@ -26,8 +26,6 @@ BY_SHUTDOWN: Final = 2
 BY_CLUSTER: Final = 3
 # A restarted primary may have loaded older data than its replicas have.
 BY_RECOVERY: Final = 4
-# Other servers may still believe that an absent replica has all writes.
-BY_WITNESSES: Final = 5
 
 # The pause lasts until it is ended.
 NO_END_MS: Final = 2**63 - 1

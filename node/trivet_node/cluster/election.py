@@ -101,8 +101,7 @@ def judge_copy(state: ClusterState) -> Copy:
     copy = state.standing.copy
     if state.has_foreign_data() or copy is Copy.NONE:
         return Copy.NONE
-    # An operator who lowers the factor gets Redis' rule: only a recent link counts, and neither witnesses nor later
-    # heartbeats replace it. Witnesses can miss a write, for example if the primary restarts while it is cut off.
+    # An operator who lowers the factor gets a strict limit, which neither witnesses nor later heartbeats extend.
     is_limit_strict = 0 < state.options.replica_validity_factor < DEFAULT_VALIDITY_FACTOR
     if is_limit_strict and state.primary_link_down_ms > _age_max_ms(state):
         return Copy.STALE
@@ -116,6 +115,11 @@ def judge_copy(state: ClusterState) -> Copy:
         # A primary in a long command sends no stream, but its heartbeats show that this replica lacks nothing.
         age_ms = min(age_ms, state.now_ms - primary.answered_ping_ms)
     return copy if age_ms <= _age_max_ms(state) else Copy.STALE
+
+
+def has_recent_link(state: ClusterState) -> bool:
+    """Return whether Redis would let this replica stand. It counts from the end of a link, however silent that was."""
+    return (state.primary_link_down_ms or state.primary_silent_ms) <= _age_max_ms(state)
 
 
 def note_absence(state: ClusterState, absence_ms: int) -> None:

@@ -136,7 +136,7 @@ class Standing:
         self.is_unsettled: bool = False
         # When its process has last continued after a pause that was too long for a valid copy.
         self.woken_ms: int = NEVER
-        # The voters know that the failed primary has written nothing that this replica lacks.
+        # The voters know that the failed primary has written nothing that this replica lacks, and its link is recent.
         self.has_last_write: bool = False
         # Why it does not stand, although its primary has failed.
         self.wait: Wait | None = None

@@ -92,26 +92,6 @@ class Replica:
 
 
 @final
-class Absence:
-    """A time in which a primary has no working replica: see server/replication/witnesses.py. Times are monotonic."""
-
-    def __init__(self, began_ms: int, last_write: int) -> None:
-        self.began_ms: int = began_ms
-        self.last_write: int = last_write
-        # The time of the first write since then.
-        self.written_ms: int | None = None
-        # At the latest write, too few witnesses had confirmed the first one.
-        self.is_unconfirmed: bool = False
-        # The sentinels that would vouch for a replica, by ID, and how many of them can elect a leader.
-        self.sentinels: dict[str, Client] = {}
-        self.majority: int = 1
-        # When they have closed their connections, by the ID of the client.
-        self.closed_ms: dict[int, int] = {}
-        self.has_told_voters: bool = False
-        self.is_logged: bool = False
-
-
-@final
 class Replicas:
     """All replicas of a primary."""
 
@@ -120,7 +100,6 @@ class Replicas:
         self.connected: list[Replica] = []
         # A snapshot is sent while it is written.
         self.are_streamed_to: bool = False
-        self.absence: Absence | None = None
         self._by_client: dict[int, Replica] = {}
         self._changes: Changes = changes
 

@@ -45,7 +45,7 @@ from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT
 from trivet_node.cluster.machine import ClusterMachine
 from trivet_node.cluster.nodes import NEVER, NO_FAILOVER, new_id
 from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
-from trivet_node.cluster.sending import announce, ping_idle
+from trivet_node.cluster.sending import announce
 from trivet_node.cluster.slot_export import GRANTED
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slot_ranges, slots_in
 from trivet_node.cluster.state import ANNOUNCE, SAVE, SAVE_DURABLY, ClusterState, new_state
@@ -378,14 +378,6 @@ def send_heartbeats(server: Server) -> None:
     if server.cluster is not None:
         _report_replication(server, server.cluster.state)
         announce(server.cluster.state)
-        _carry_out(server, server.cluster.take_effects(), True)
-
-
-def ping_voters(server: Server) -> None:
-    """Send a PING to each other primary with slots that owes no answer yet."""
-    if server.cluster is not None:
-        state = server.cluster.state
-        ping_idle(state, [voter for voter in state.voters() if voter is not state.myself])
         _carry_out(server, server.cluster.take_effects(), True)
 
 

@@ -4,10 +4,9 @@ file        Writes are in the append-only file before any output leaves; on disk
 members     With synchronous replication, output waits for the members: see synchronous/machine/held_replies.py.
 absence     Without it, a primary of a cluster that was stopped during a burst withholds the replies, until
             the other nodes confirm that it still owns its slots. Otherwise it closes these clients.
-witnesses   The first write during a long absence of the replicas waits in the same way: see replication/witnesses.py.
 """
 
-from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, REPLICA, WITHHELD, Client
+from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, GATED, WITHHELD, Client
 from trivet_node.server.cluster import holds_writes, owns_slots, send_publication
 from trivet_node.server.persistence import aof, aof_history
 from trivet_node.server.replication import bookmarks, witnesses
@@ -25,17 +24,13 @@ def prepare(server: Server) -> None:
         aof.flush(server)
     if server.replication.stated_write >= 0:
         witnesses.report_write(server)
-    absence = server.replication.replicas.absence
-    if absence is not None and witnesses.note_writes(server, absence):
-        answered = [each for each in server.clients.values() if len(each.reply) != 0 and not each.is_sentinel()]
-        withhold(server, [each for each in answered if each.flags & (REPLICA | WITHHELD) == 0])
     held = server.held_replies
     if held.is_on or server.local_member.name:
         end_burst(server)
     if held.released_publications:
         for publication in held.take_publications():
             send_publication(server, publication)
-    if server.replication.withheld and not holds_writes(server) and not witnesses.are_awaited(server):
+    if server.replication.withheld and not holds_writes(server):
         _end_withholding(server)
 
 
@@ -75,7 +70,7 @@ def withhold(server: Server, clients: list[Client]) -> None:
 
 
 def _end_withholding(server: Server) -> None:
-    is_valid = server.role.is_primary if server.cluster is None else owns_slots(server)
+    is_valid = owns_slots(server)
     for client in server.replication.withheld:
         client.flags &= ~WITHHELD
         if not is_valid:

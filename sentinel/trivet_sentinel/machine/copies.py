@@ -4,7 +4,7 @@
 2. Files do not tell how much was written after them, so a node that has restarted is stale.
 3. What a replica has after the primary has fallen silent is final. Each node whose data contain that is as good as
    that replica, also the same node after a restart.
-4. A replica that is known to have the last write of the primary is current, whatever has happened to it.
+4. A replica that is known to have the last write of the primary is current, if Redis would promote it too.
 
 With synchronous replication, the members of the record are current, and no other node has a copy.
 """
@@ -89,7 +89,7 @@ def _is_stale(sentinel: Sentinel, group: Group, node: Node) -> bool:
         return False
     if has_only_lost_its_disk(sentinel, group.primary):
         return node.role == "master" or not node.primary_link_up
-    if sightings.has_last_write(group, node):
+    if sightings.has_last_write(sentinel, group, node):
         return False
     if node.role == "master" or not node.has_had_stream or node.own_copy is Copy.STALE:
         return True

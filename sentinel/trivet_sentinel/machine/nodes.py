@@ -109,8 +109,6 @@ def _is_former_primary(sentinel: Sentinel, node: Node) -> bool:
 def _is_primary_in_trouble(sentinel: Sentinel, group: Group) -> bool:
     """Return whether a failover runs, replicas may be missing or miss writes, or a node has the wrong role."""
     is_new = sentinel.now_ms - group.primary.role_since_ms < sentinel.timing.info_period_ms
-    if group.primary.idle_alone_ms and group.replicas:
-        return True
     if group.failover is not None or (not group.cluster and (is_new or not group.replicas)):
         return True
     if any(node.down_since_ms is not None or node.missed for node in group.replicas.values()):

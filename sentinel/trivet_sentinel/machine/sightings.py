@@ -11,9 +11,8 @@ The latest of these that a replica lacks is `Node.missed`. The sentinel saves it
 theirs, so that a sentinel that was away does not promote such a replica.
 
 Sightings also speak for a replica. A primary reports its first write after each INFO, so without such a report the
-sighting is final. A replica that has reached it lacks nothing, however long it was away. A primary that is cut off
-cannot report, so during a long absence of the replicas the sentinel registers as a witness. The primary then
-acknowledges its next write only after enough witnesses have confirmed the report (rule E6).
+sighting is final. A replica that has reached it lacks nothing. But a primary that is cut off cannot report, so that
+counts only where Redis would promote the replica too: not if its link has been down for longer than the permitted lag.
 
 A sentinel that has never seen the primary serve cannot tell the age of a write. It permits no lag behind the offsets
 that the cluster and the other replicas report.
@@ -32,8 +31,6 @@ from trivet_wire.reply_parsing import as_dict
 MISSED_FIELD: Final = "missed-position"
 # A replica may lag by so many times down-after-milliseconds. Redis permits a broken link for that time.
 _LAG_FACTOR: Final = 10
-# A sentinel registers as a witness well before the lag alone would rule a replica out.
-_WITNESS_FACTOR: Final = _LAG_FACTOR // 2
 # Each write raises the first of these fields of INFO. Whatever resets that one changes another.
 _COUNTERS: Final = ("rdb_changes_since_last_save", "rdb_last_save_time", "rdb_saves", "run_id", "master_replid")
 
@@ -52,13 +49,13 @@ def _ends_before(lineage: Lineage, seen: Lineage) -> bool:
     return bool(lineage) and lineage[0].history_id in dict(seen) and not contains(lineage, seen)
 
 
-def has_last_write(group: Group, node: Node) -> bool:
+def has_last_write(sentinel: Sentinel, group: Group, node: Node) -> bool:
     """Return whether the primary is down, and witnesses know that it has written nothing that `node` lacks."""
     primary = group.primary
     if primary.down_since_ms is None or node.role != "slave" or _ends_before(node.lineage, node.missed):
         return False
-    if not group.sightings:
-        # The voters of a cluster may have seen what this sentinel has missed.
+    if not group.sightings or has_left_early(sentinel, group, node):
+        # The voters of a cluster may still vouch for it, within the limit of Redis Cluster.
         return node.has_last_write
     last = group.sightings[-1]
     if not last.is_final or primary.role != "master" or last.lineage[0].history_id != group.history_id:
@@ -99,27 +96,10 @@ def note_primary(sentinel: Sentinel, group: Group, fields: dict[str, str]) -> No
         end = primary.offset
     lineage = tuple(Position(history_id, min(offset, end)) for history_id, offset in primary.lineage)
     _add(sentinel, group, Sighting(sentinel.now_ms, lineage, told.isdecimal() and primary.is_connected(), counters))
-    _update_witnesses(sentinel, group, fields, end)
-
-
-def _update_witnesses(sentinel: Sentinel, group: Group, fields: dict[str, str], last_write: int) -> None:
-    """Register or unregister this sentinel. Also unregister those that it does not know: they may never return."""
-    primary, alone_ms = group.primary, fields.get("idle_alone_ms", "")
-    primary.idle_alone_ms = int(alone_ms) if alone_ms.isdecimal() else 0
-    has_candidate = any(node.role != "master" and node.priority != 0 for node in group.replicas.values())
-    is_witness = has_candidate and primary.idle_alone_ms >= _WITNESS_FACTOR * group.settings.down_after_ms
-    if is_witness:
-        links.send(sentinel, primary.link, ("REPLCONF", "WITNESS", f"{sentinel.my_id} {last_write} {group.majority()}"))
+    # A primary of release 0.7 lets writes wait for the sentinels that it lists, such as this one before its upgrade.
     for name in fields.get("witnesses", "").split():
-        if name not in group.peers and not (is_witness and name == sentinel.my_id):
-            _unregister(sentinel, group, name)
-
-
-def _unregister(sentinel: Sentinel, group: Group, name: str) -> None:
-    """A report comes too late for a failover that has its votes. If that one fails, the next INFO leads here again."""
-    has_voted = group.leader_epoch > group.config_epoch and sentinel.now_ms < (group.next_attempt_ms or 0)
-    if group.failover is None and not has_voted:
-        links.send(sentinel, group.primary.link, ("REPLCONF", "NO-WITNESS", name))
+        if name not in group.peers:
+            links.send(sentinel, primary.link, ("REPLCONF", "NO-WITNESS", name))
 
 
 def receive_write(sentinel: Sentinel, report: str) -> None:
@@ -132,8 +112,6 @@ def receive_write(sentinel: Sentinel, report: str) -> None:
     for group in sentinel.groups.values():
         if group.primary.run_id == run_id:
             _add(sentinel, group, Sighting(sentinel.now_ms, lineage))
-            if group.primary.idle_alone_ms:
-                _unregister(sentinel, group, sentinel.my_id)
 
 
 def _add(sentinel: Sentinel, group: Group, sighting: Sighting) -> None:

@@ -167,8 +167,6 @@ class Node(Instance):
     missed: Lineage = ()
     # Its INFO says that the voters of its cluster know of no write of the failed primary that it lacks.
     has_last_write: bool = False
-    # For how long this primary has been idle without a working replica, or 0.
-    idle_alone_ms: int = 0
     # The greatest offset that the nodes of its cluster have listed for it.
     gossiped_offset: int = 0
     # The offset of a snapshot that has fully arrived, while the replica loads it.

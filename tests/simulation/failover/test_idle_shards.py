@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from tests.simulation.failover.copies import ALONE, KEYS, VOTING, WATCHED, each, fill, reported_wait, sizes
-from tests.simulation.operating import KEY, demand, logged_at, promoted_at
+from tests.simulation.operating import KEY, demand, promoted_at
 from trivet_deploy.internal.selftest.seeds.idle_shard import ABSENCES, check_idle_shard
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_deploy.servers.simulated_host.network import Pipe
@@ -50,13 +50,19 @@ def test_a_replica_that_was_cut_off_from_an_idle_primary_takes_over(simulate, sh
     expect_failover(system, primary, replica)
 
 
-@pytest.mark.release(but_every=5)
+@pytest.mark.release(but_every=9)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("absence", ABSENCES)
-def test_a_long_absence_does_not_matter_either(simulate, shape, absence):
-    system, primary, replica = leave_alone(simulate, shape, absence, 18_000)
+@pytest.mark.parametrize("away_ms", [4000, 14_000])
+def test_a_replica_takes_over_where_it_would_in_redis(simulate, shape, absence, away_ms):
+    system, primary, replica = leave_alone(simulate, attrs.evolve(shape, settings=DEFAULTS), absence, away_ms)
     primary.lose_power()
-    expect_failover(system, primary, replica)
+    if shape is VOTING and absence == "is killed":
+        replica.start()
+        system.world.run(6000)
+        assert reported_wait(system, replica)[2] == "CLUSTER FAILOVER FORCE"
+    else:
+        expect_failover(system, primary, replica)
 
 
 @pytest.mark.release(but_first=1)
@@ -176,90 +182,34 @@ def test_sentinels_get_the_report_of_a_write_before_the_client_gets_its_reply(si
     assert sum(WRITE_PREFIX in piece for piece in earlier) == len(system.sentinels)
 
 
-@pytest.mark.release(but_every=4)
+@pytest.mark.release(but_every=2)
 @each(ALONE, WATCHED, VOTING)
-@pytest.mark.parametrize("absence", ["is cut off", "is killed"])
-def test_a_write_that_no_witness_can_learn_of_is_not_acknowledged(simulate, shape, absence):
-    system, primary, replica = leave_alone(simulate, shape, absence, 14_000)
+def test_after_a_longer_absence_the_shard_waits_and_keeps_writes_that_no_witness_knows(simulate, shape):
+    settings = {"repl-timeout": 5, "repl-ping-replica-period": 1, "cluster-node-timeout": 1000}
+    system, primary, replica = leave_alone(simulate, attrs.evolve(shape, settings=settings), "is cut off", 28_000)
     system.world.network.heal()
     system.world.cut([primary], system.others(primary))
-    writes = [system.ask(primary, "SET", f"{{{KEY}}}unheard", 1, limit_ms=30_000)]
-    system.world.run(100)
-    writes.append(system.ask(primary, "SET", f"{{{KEY}}}later", 1, limit_ms=30_000))
-    assert system.call(primary, "GET", f"{{{KEY}}}first1") == b"1"
-    replica.start()
-    system.expect(lambda: replica.is_primary, "a failover")
+    assert system.call(primary, "SET", f"{{{KEY}}}unheard", 1, limit_ms=50) == b"OK"
+    system.world.run(10_000)
+    assert promoted_at(replica) == []
+    assert reported_wait(system, replica)[1] == f"{primary.address}:{primary.port}"
     system.heal()
-    assert sizes(system, [primary, replica]) == [KEYS] * 2
-    assert [write.value for write in writes if not isinstance(write.value, Exception)] == []
+    assert sizes(system, [primary, replica]) == [KEYS + 1] * 2
 
 
-@each(ALONE, VOTING)
-def test_only_the_first_write_needs_witnesses_and_most_of_them_suffice(simulate, shape):
-    system, primary, _ = leave_alone(simulate, shape, "is killed", 9000)
-    system.world.cut([primary], system.sentinels[:1] or system.shards[1][:1])
-    assert system.call(primary, "SET", KEY, 1, limit_ms=400) == b"OK"
-    system.world.run(3000)
-    system.world.cut([primary], system.others(primary))
-    assert system.call(primary, "SET", KEY, 2, limit_ms=50) == b"OK"
+def test_sentinels_of_a_cluster_permit_the_absence_that_its_vote_would(simulate):
+    shape = attrs.evolve(WATCHED, settings={"repl-timeout": 5, "repl-ping-replica-period": 1})
+    system, primary, replica = leave_alone(simulate, shape, "is cut off", 28_000)
+    primary.kill()
+    expect_failover(system, primary, replica)
 
 
-def test_no_write_waits_for_sentinels_that_have_ended(simulate):
-    system, primary, _ = leave_alone(simulate, ALONE, "is killed", 9000)
-    for sentinel in system.sentinels:
-        sentinel.kill()
-    system.world.run(3500)
-    assert system.call(primary, "SET", KEY, 1, limit_ms=50) == b"OK"
-
-
-@pytest.mark.parametrize("ending", ["sentinels", "replica", "order"])
-def test_the_wait_for_witnesses_ends(simulate, ending):
-    system, primary, replica = leave_alone(simulate, ALONE, "is killed", 9000)
-    for sentinel in system.sentinels:
-        sentinel.lose_power()
-    write = system.ask(primary, "SET", KEY, 1, limit_ms=30_000)
+@each(ALONE, WATCHED)
+def test_no_write_waits_for_sentinels(simulate, shape):
+    system, primary, _ = leave_alone(simulate, shape, "is killed", 12_000)
+    for sentinel in system.sentinels[:2]:
+        sentinel.pause()
     system.world.run(4000)
-    assert len(logged_at(primary, "Writes wait")) == 1
-    if ending == "order":
-        demand(system, primary, "REPLICAOF", "NO", "ONE")
-    for server in {"sentinels": system.sentinels, "replica": [replica]}.get(ending, []):
-        server.start()
-    system.world.run(3000)
-    assert write.value == b"OK"
-    demand(system, primary, "SET", KEY, 2)
-
-
-def test_a_primary_without_a_majority_lets_no_client_wait_for_witnesses(simulate):
-    system, primary, _ = leave_alone(simulate, VOTING, "is killed", 9000)
-    for server in system.others(primary):
-        server.lose_power()
-    first = system.ask(primary, "SET", KEY, 1, limit_ms=30_000)
-    system.world.run(100)
-    second = system.ask(primary, "SET", KEY, 2, limit_ms=30_000)
-    system.world.run(5000)
-    assert first.is_done and second.is_done
-    assert str(first.value) == "connection closed by the peer"
-    assert str(second.value).startswith("CLUSTERDOWN")
-    # An operator empties the node to reset it.
-    flush = system.ask(primary, "FLUSHALL", limit_ms=30_000)
-    system.world.run(1000)
-    assert flush.is_done
-    demand(system, primary, "CLUSTER", "RESET", "HARD")
-    demand(system, primary, "FLUSHALL")
-
-
-def test_writes_wait_for_sentinels_again_when_the_majority_returns(simulate):
-    system, primary, _ = leave_alone(simulate, WATCHED, "is killed", 9000)
-    system.world.cut([primary], system.others(primary))
-    writes = [system.ask(primary, "SET", KEY, 1, limit_ms=30_000)]
-    system.world.run(5000)
-    system.world.network.heal()
-    system.world.cut([primary], system.sentinels)
-    system.expect(lambda: b"cluster_state:ok" in system.call(primary, "CLUSTER", "INFO"), "a majority")
-    writes.append(system.ask(primary, "SET", KEY, 2, limit_ms=30_000))
-    system.world.run(2000)
-    assert str(writes[0].value) == "connection closed by the peer"
-    assert not writes[1].is_done
-    system.world.network.heal()
-    system.expect(lambda: writes[1].is_done, "a reply")
-    assert writes[1].value == b"OK"
+    for sentinel in system.sentinels[:2]:
+        sentinel.kill()
+    assert system.call(primary, "SET", KEY, 1, limit_ms=50) == b"OK"

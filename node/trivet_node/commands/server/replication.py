@@ -33,7 +33,7 @@ from trivet_node.replication.role import Cause
 from trivet_node.server import shutdown
 from trivet_node.server.failover import failover, promotion, recovery, roles
 from trivet_node.server.persistence import aof
-from trivet_node.server.replication import divergence, sync, witnesses
+from trivet_node.server.replication import divergence, sync
 from trivet_node.server.replication.replica import require_loaded
 from trivet_node.server.replication.wait import AofWait, ReplicaWait, request_acknowledgements
 from trivet_node.server.state import CHECK_LOADING, Server
@@ -76,8 +76,6 @@ def _become_primary(server: Server, client: Client) -> None:
     if client.is_sentinel() and server.role.is_replica and not goes_on_recovering:
         promotion.check_order(server, client)
     client.order = b""
-    if not client.is_sentinel():
-        witnesses.forget_sentinels(server)
     if not goes_on_recovering:
         require_loaded(server)
     if not synchronous.promote(server) and server.role.is_replica and not goes_on_recovering:
@@ -235,21 +233,10 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
             promotion.receive_order(client, value)
         elif option == b"expect-replicas":
             recovery.expect_replicas(server)
-        elif option in (b"witness", b"no-witness"):
-            _change_witness(server, client, option, value.split())
-        else:
+        elif option not in (b"witness", b"no-witness"):
+            # Those two are from release 0.7, and have no effect any more.
             _set_replica_property(server, client, option, value)
     client.reply.ok()
-
-
-def _change_witness(server: Server, client: Client, option: bytes, words: list[bytes]) -> None:
-    """WITNESS "id last-write majority", or NO-WITNESS id."""
-    if len(words) != (3 if option == b"witness" else 1) or not words[0].isalnum():
-        raise CommandError(errors.SYNTAX)
-    if option == b"witness":
-        witnesses.add_sentinel(server, client, words[0].decode(), integer(words[1]), max(1, integer(words[2])))
-    else:
-        witnesses.remove_sentinel(server, words[0].decode())
 
 
 def _receive_report(server: Server, client: Client, value: bytes) -> None:

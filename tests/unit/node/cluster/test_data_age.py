@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.cluster_node import OTHER_ID, TestClusterNode
 from trivet_node.cluster.effects import Tick
-from trivet_node.cluster.election import judge_copy
+from trivet_node.cluster.election import has_recent_link, judge_copy
 from trivet_node.cluster.nodes import FAIL, NEVER, PRIMARY
 from trivet_node.cluster.options import DEFAULT_VALIDITY_FACTOR
 from trivet_node.cluster.slots import ALL_SLOTS
@@ -51,6 +51,16 @@ def test_no_witness_overrides_a_lowered_factor(witness, factor, is_current):
     else:
         node.other.answered_ping_ms, node.other.offset = node.state.now_ms, node.state.myself.offset
     assert (judge_copy(node.state) is Copy.CURRENT) == is_current
+
+
+def test_witnesses_count_for_as_long_as_redis_lets_a_replica_stand():
+    node = connected_replica()
+    for _ in ("silent", "closed"):
+        for passed_ms, is_recent in ((12_000, True), (2000, False)):
+            node.advance(passed_ms)
+            cluster.handle_event(node.server, Tick(), node.state.now_ms + passed_ms)
+            assert has_recent_link(node.state) == is_recent
+        replica.link_lost(node.server)
 
 
 def test_the_default_factor_is_not_a_lowered_one():

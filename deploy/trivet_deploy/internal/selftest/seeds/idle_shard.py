@@ -2,7 +2,8 @@
 
 A shard that never promotes anything loses nothing, so load/losses.py alone would reward needless waits. Under load, an
 absent replica always misses writes. So this check has a phase of its own, in which nobody writes. It judges a replica
-by its keys, and not by the offsets on which sentinels and voters rely.
+by its keys, and not by the offsets on which sentinels and voters rely. The absences are short enough for Redis to
+promote the replica too (rule E5).
 """
 
 from collections.abc import Callable
@@ -35,7 +36,8 @@ def check_idle_shard(system: System, absence: str, random: Random) -> None:
     system.expect(lambda: is_calm(system), "the end of all suspicions")
     primary = next(node for node in system.nodes if node.claims(key_slot(_KEY.encode())))
     replicas = [node for node in system.shard_of(primary) if node is not primary]
-    if not replicas:
+    # As in Redis, the cluster's vote elects no replica that has had no link since its start.
+    if not replicas or (absence == "is killed" and not system.sentinels):
         return
     system.expect(lambda: _are_watched(system, primary, replicas), "the sentinels to know all replicas")
     if (reply := system.call(primary, "SET", _KEY, "written", limit_ms=HEALED_LIMIT_MS)) != b"OK":
