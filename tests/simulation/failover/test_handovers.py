@@ -201,7 +201,7 @@ def test_failover_ends_if_synchronous_replication_begins_meanwhile(simulate, del
     assert {system.call(node, "GET", KEY) for node in system.nodes} == {b"kept"}
 
 
-@pytest.mark.parametrize(("shards", "down_after_ms", "delay_ms"), [(0, 1000, 40), (0, 2000, 70), (2, 2000, 70)])
+@pytest.mark.parametrize(("shards", "down_after_ms", "delay_ms"), [(0, 1000, 150), (0, 1000, 400), (2, 2000, 400)])
 def test_a_distant_member_has_the_time_to_take_over(simulate, shards, down_after_ms, delay_ms):
     lines = (f"sentinel down-after-milliseconds {GROUP} {down_after_ms}",)
     system = simulate(attrs.evolve(SYNCHRONOUS_PAIR, shards=shards, sentinel_lines=lines))
@@ -211,9 +211,27 @@ def test_a_distant_member_has_the_time_to_take_over(simulate, shards, down_after
     assert logged_at(old, "aborted") == []
 
 
+@pytest.mark.parametrize("delay_ms", [0, 150, 400])
+def test_the_successor_serves_before_the_former_primary_refuses_a_write(simulate, delay_ms):
+    system = simulate(Deployment())
+    old, new = system.nodes
+    writer = Counter(system, old)
+    system.world.run(200)
+    for sentinel in system.sentinels:
+        demand(system, sentinel, "SENTINEL", "SET", GROUP, "auth-pass", "secret")
+    for node in system.nodes:
+        demand(system, node, "CONFIG", "SET", "masterauth", "secret", "requirepass", "secret")
+    system.world.network.delay(new.address, delay_ms)
+    system.world.run(5000)
+    send(system, old, ("AUTH", "secret"), ("FAILOVER",))
+    assert system.world.run_until(lambda: writer.has_ended, 5000, 1)
+    assert new.is_primary
+
+
 def test_the_primary_serves_again_if_the_invited_member_dies(simulate):
     system = simulate(SYNCHRONOUS_PAIR)
     primary, replica = system.nodes
+    system.world.network.delay(replica.address, 100)
     request_failover(system, primary)
     system.expect(lambda: logged_at(primary, "is synced, failing over"), "the invitation")
     replica.kill()

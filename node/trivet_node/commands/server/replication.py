@@ -219,6 +219,8 @@ def replconf(server: Server, client: Client, arguments: list[bytes]) -> None:
             output_commit.lease_requested(
                 server, client, integer(value), to_text(b"".join(arguments[index + 3 : index + 4]))
             )
+            if failover.HANDS_OVER in arguments:
+                synchronous.accept_invitation(server)
             return
         if option == b"in-sync":
             _answer_handshake(server, client, value)

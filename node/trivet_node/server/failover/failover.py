@@ -16,7 +16,7 @@ With synchronous replication this node stays a primary until the record names th
 
 from typing import Final
 
-from trivet_node.clients.client import CLOSE_NOW
+from trivet_node.clients.client import CLOSE_AFTER_REPLY
 from trivet_node.clients.pause import BY_FAILOVER, NO_END_MS, WRITES
 from trivet_node.replication.failover import IN_PROGRESS, NONE, WAITS_FOR_SYNC, Failover, is_synced
 from trivet_node.replication.replicas import Replica
@@ -29,9 +29,12 @@ from trivet_node.server.state import Server
 from trivet_node.server.synchronous import output_commit
 from trivet_node.server.synchronous.machine.in_sync_set import member_name
 from trivet_wire.host.steps import declare_step
+from trivet_wire.replies import encode_command
 
 # For so long after it has stepped down, this node refuses REPLICAOF. Redis refuses it until FAILOVER ABORT.
 _TARGET_PATIENCE_MS: Final = 5000
+# The word of REPLCONF LEASE that invites a member to take over.
+HANDS_OVER: Final = b"HANDS-OVER"
 
 _PAUSED: Final = declare_step("FAILOVER: the primary has paused writes")
 _STEPPED_DOWN: Final = declare_step("FAILOVER: the primary is a replica, and has not promoted the target")
@@ -77,7 +80,11 @@ def members_among_targets(server: Server, failover: Failover) -> list[Replica]:
 
 
 def _invite_member(server: Server, failover: Failover) -> None:
-    """Close the link of a member that has caught up. The answer to its next handshake asks it to take over."""
+    """Ask a member that has caught up to take over, and close its link.
+
+    The answer to its next handshake repeats the invitation, which releases up to 0.7 understand only there. That alone
+    would be too late for a distant member: a handshake with TLS and a password takes eight round trips.
+    """
     is_late = failover.is_late(server.stopwatch.clock.monotonic_ms())
     members = members_among_targets(server, failover)
     for replica in members:
@@ -87,7 +94,8 @@ def _invite_member(server: Server, failover: Failover) -> None:
             failover.state = IN_PROGRESS
             failover.host, failover.port, failover.member = replica.host(), replica.listening_port, replica.member
             output_commit.suspend(server, "")
-            server.close_client(replica.client, CLOSE_NOW)
+            replica.client.reply.raw(encode_command([b"REPLCONF", b"LEASE", b"-1", HANDS_OVER, b""]))
+            server.close_client(replica.client, CLOSE_AFTER_REPLY)
             return
     if is_late or not members:
         abort(server, "No member of the in-sync set has caught up")

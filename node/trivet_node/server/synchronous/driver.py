@@ -96,6 +96,17 @@ def promote(server: Server, accepts_loss: bool = False) -> bool:
     return True
 
 
+def accept_invitation(server: Server) -> None:
+    """Take over from the primary at the other end of the link, which has stopped serving for that."""
+    in_sync = server.synchronous.in_sync
+    if in_sync.may_acknowledge():
+        # That primary has given up its leases. If this node waited for their end after its vote, the former primary
+        # would already send its clients away, and no node would take their writes.
+        server.local_member.granted_until_ms = 0
+        in_sync.request_promotion()
+        advance(server)
+
+
 def require_member(server: Server) -> None:
     """Raise CommandError if the shard has an in-sync set without this node."""
     in_sync = server.synchronous.in_sync

@@ -103,6 +103,8 @@ def check_answer(server: Server, line: bytes, known: Record | None) -> None:
         if machine.save_error:
             raise HandshakeError("This replica cannot synchronize without its state file")
         server.reach(_SOURCE_CHOSEN)
+        if message.hands_over:
+            driver.accept_invitation(server)
     driver.advance(server)
     if refusal:
         raise HandshakeError(refusal)

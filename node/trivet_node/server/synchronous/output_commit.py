@@ -19,6 +19,7 @@ from mypy_extensions import i64
 from trivet_node.clients.client import (
     CLOSE_AFTER_REPLY,
     CLOSE_NOW,
+    CLOSING,
     GATED,
     PRIMARY,
     REPLICA,
@@ -234,7 +235,7 @@ def _request_leases(server: Server, asked_ms: int) -> None:
     if server.cluster is not None:
         request += [b"SLOTS", server.cluster.state.table.ledger.encode()]
     for replica in server.replication.replicas.connected:
-        if replica.member and replica.state == ONLINE:
+        if replica.member and replica.state == ONLINE and replica.client.flags & CLOSING == 0:
             replica.client.reply.raw(encode_command(request))
             server.mark_pending(replica.client)
 

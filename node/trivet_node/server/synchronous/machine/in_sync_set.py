@@ -25,8 +25,8 @@ from trivet_wire.record.messages import Member, Record, version_of
 
 # A member whose connection has closed is removed after this time, or after down-after if that is shorter.
 _RECONNECT_MS: Final = 500
-# The same for the target of a handover, whose connection the primary itself has closed. The target needs many round
-# trips to connect again and to win its vote, and its removal would abort the handover. Sentinels wait for five seconds.
+# The target of a handover is silent because the primary has closed its connection, so down-after does not apply. It
+# has this time to win its vote, and then its removal aborts the handover. Sentinels wait for five seconds.
 _HANDOVER_MS: Final = 3000
 
 
@@ -282,5 +282,6 @@ def _keeps_up(peer: Peer, facts: Facts) -> bool:
 
 
 def _is_silent(peer: Peer, facts: Facts) -> bool:
-    reconnect_ms = _HANDOVER_MS if member_name(peer.member) == facts.successor else _RECONNECT_MS
-    return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and peer.silence_ms >= reconnect_ms)
+    if member_name(peer.member) == facts.successor:
+        return peer.silence_ms >= _HANDOVER_MS
+    return peer.silence_ms >= facts.down_after_ms or (peer.has_disconnected and peer.silence_ms >= _RECONNECT_MS)

@@ -161,8 +161,6 @@ class SyncMachine:
             in_sync.set_source(configuration.primary)
             self._has_followed = True
             self.source_has_all_acknowledged = in_sync.myself.node in answer.former_members.split()
-            if answer.hands_over:
-                in_sync.request_promotion()
         elif in_sync.is_listed() or answer.waits or answer.leads:
             # A later version may have overtaken the answer. On this link, the replica could then never become a member.
             return "This replica keeps its data: that node does not serve as the primary of the in-sync set"
