@@ -45,6 +45,10 @@ class Replica:
         self.has_earlier_data: bool = False
         # See RECEIPT_REFERENCES in handshake.py.
         self.reads_references: bool = False
+        # The version of Valkey that it has announced, and the form of streams that it reads: None if it must be asked.
+        # See persistence/back_lengths.py.
+        self.valkey_version: str = ""
+        self.short_back_lengths: bool | None = False
         # Its handshake has told it whether this node leads the in-sync set, and that has not changed since.
         self.knows_who_leads: bool = False
         self.asked_ms: int = 0
@@ -100,6 +104,8 @@ class Replicas:
         self.connected: list[Replica] = []
         # A snapshot is sent while it is written.
         self.are_streamed_to: bool = False
+        # This stays set when such a replica leaves, because it can return for the backlog.
+        self.may_need_short_back_lengths: bool = False
         self._by_client: dict[int, Replica] = {}
         self._changes: Changes = changes
 

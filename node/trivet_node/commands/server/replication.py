@@ -285,6 +285,9 @@ def _set_replica_property(server: Server, client: Client, option: bytes, value: 
     elif option == b"rdb-filter-only":
         _filter_snapshot(replica, value)
     else:
+        if option == b"version":
+            # Redis refuses this option of Valkey, which ignores the error.
+            replica.valkey_version = value.decode("latin-1")
         raise CommandError(b"ERR Unrecognized REPLCONF option: %s" % option)
 
 
@@ -294,6 +297,9 @@ def _add_capability(replica: Replica, word: bytes) -> None:
         replica.supports_psync2 = True
     elif word == b"eof":
         replica.accepts_eof = True
+    elif word == b"rdb-channel-repl":
+        # Each version of Redis 8 sends this.
+        replica.short_back_lengths = None
     elif word == RECEIPT_REFERENCES:
         replica.reads_references = True
     elif word == KEEPS_DATA:
