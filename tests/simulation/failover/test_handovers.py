@@ -17,8 +17,8 @@ from tests.simulation.operating import (
     logged_at,
     send,
 )
-from trivet_deploy.admin.queries.sentinel_view import pairs
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
+from trivet_deploy.model.info import pairs
 
 pytestmark = pytest.mark.long
 

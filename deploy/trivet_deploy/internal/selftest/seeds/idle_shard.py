@@ -55,7 +55,8 @@ def check_idle_shard(system: System, absence: str, random: Random) -> None:
     complete = [node for node in replicas if log_of(node, _KEY)]
 
     def serves() -> bool:
-        return any(node.claims(key_slot(_KEY.encode())) for node in complete)
+        # A replica of another shard may have migrated here meanwhile, and copied the write.
+        return any(node.claims(key_slot(_KEY.encode())) and log_of(node, _KEY) for node in system.nodes)
 
     if complete and not world.run_until(serves, HEALED_LIMIT_MS, 100):
         raise BrokenRule(f"needless wait: {complete[0]} has every write of {primary}, and is not promoted")
