@@ -37,6 +37,7 @@ _TARGET_PATIENCE_MS: Final = 5000
 HANDS_OVER: Final = b"HANDS-OVER"
 
 _PAUSED: Final = declare_step("FAILOVER: the primary has paused writes")
+_INVITES: Final = declare_step("sync: the primary asks a member to take over")
 _STEPPED_DOWN: Final = declare_step("FAILOVER: the primary is a replica, and has not promoted the target")
 
 
@@ -96,6 +97,7 @@ def _invite_member(server: Server, failover: Failover) -> None:
             output_commit.suspend(server, "")
             replica.client.reply.raw(encode_command([b"REPLCONF", b"LEASE", b"-1", HANDS_OVER, b""]))
             server.close_client(replica.client, CLOSE_AFTER_REPLY)
+            server.reach(_INVITES)
             return
     if is_late or not members:
         abort(server, "No member of the in-sync set has caught up")

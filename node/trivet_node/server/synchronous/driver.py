@@ -102,7 +102,7 @@ def accept_invitation(server: Server) -> None:
     if in_sync.may_acknowledge():
         # That primary has given up its leases. If this node waited for their end after its vote, the former primary
         # would already send its clients away, and no node would take their writes.
-        server.local_member.granted_until_ms = 0
+        server.local_member.forget_leases()
         in_sync.request_promotion()
         advance(server)
 

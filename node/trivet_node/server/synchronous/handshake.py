@@ -21,7 +21,6 @@ from trivet_node.server.synchronous.machine.in_sync_set import State
 from trivet_wire.host.steps import declare_step
 from trivet_wire.record.messages import Record
 
-_HANDS_OVER: Final = declare_step("sync: the primary asks a member to take over")
 _SOURCE_CHOSEN: Final = declare_step("sync: a replica has accepted its primary, and has copied nothing yet")
 
 
@@ -66,8 +65,6 @@ def answer(server: Server, replica: Replica, text: bytes) -> bytes:
     continues = replication.history.can_continue(message.history_id.encode(errors="replace"), message.next_offset)
     is_behind = not continues and message.next_offset > in_sync.loaded_offset + 1
     hands_over = leads and replication.failover.state == IN_PROGRESS and replication.failover.is_target(replica)
-    if hands_over:
-        server.reach(_HANDS_OVER)
     return encode_message(
         HandshakeMessage(
             in_sync.configuration,

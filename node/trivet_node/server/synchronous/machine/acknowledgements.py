@@ -40,6 +40,10 @@ class LocalMember:
         assert self.name, "fence: a fenced node grants no lease"
         self.granted_until_ms = max(self.granted_until_ms, now_ms + self.lease_ms)
 
+    def forget_leases(self) -> None:
+        """Call this only if the primary has given them up. To serve again, it needs new ones: see end_leases()."""
+        self.granted_until_ms = 0
+
     def sync_each_burst(self, is_on: bool) -> None:
         self.syncs_each_burst = is_on
 
