@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from trivet_deploy.testing.remote.table import CHOICES, DURATION, FAULTS, Fault, Parameter
+from trivet_deploy.faults.table import CHOICES, DURATION, FAULTS, Fault, Parameter
 
 PAGE: Final = Path(__file__).parents[1] / "faults.md"
 _MARK: Final = "<!-- `make docs` writes the rest of this page. -->"

@@ -15,9 +15,9 @@ from urllib.parse import quote, urlencode, urlsplit
 import attrs
 import click
 
+from trivet_deploy.faults import table
+from trivet_deploy.faults.table import TOKEN_VARIABLE, URL_VARIABLE, Fault, Parameter
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.testing.remote import table
-from trivet_deploy.testing.remote.table import TOKEN_VARIABLE, URL_VARIABLE, Fault, Parameter
 from trivet_wire.addresses import Address
 
 if TYPE_CHECKING:

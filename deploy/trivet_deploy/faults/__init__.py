@@ -1,5 +1,6 @@
 """How faults are caused. Fixtures and drills use them through the methods of the groups in `testing/`.
 
+table           each fault with its names and arguments
 disk            a full disk for one server
 clock           a clock of its own for one server
 links           starts the relay in front of all servers, and sends it the `rules`

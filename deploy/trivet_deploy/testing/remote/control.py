@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 import attrs
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.table import CHOICES, DURATION, FAULTS, Fault, RequestError, checked_arguments
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_deploy.testing.remote.effects import Effects, Result, proxy_url
-from trivet_deploy.testing.remote.table import CHOICES, DURATION, FAULTS, Fault, RequestError, checked_arguments
 from trivet_deploy.testing.reset import end_waits
 from trivet_deploy.testing.servers import Node
 from trivet_deploy.testing.standalone import LocalSentinels

@@ -15,9 +15,9 @@ import attrs
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults import refusals
 from trivet_deploy.faults.rules import Delays
+from trivet_deploy.faults.table import RequestError
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
-from trivet_deploy.testing.remote.table import RequestError
 from trivet_deploy.testing.standalone import LocalSentinels
 
 # What a fault tells its caller.

@@ -6,9 +6,9 @@ import pytest
 
 from docs.tools import faults_page
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
+from trivet_deploy.faults.table import FAULTS
 from trivet_deploy.testing.remote.effects import Effects
 from trivet_deploy.testing.remote.gateway import Published, Translator
-from trivet_deploy.testing.remote.table import FAULTS
 
 NO_FAULTS = {
     *("start", "close", "replace_by", "log", "new_logs", "proxy_info"),
