@@ -4,7 +4,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from trivet_deploy.faults.table import CHOICES, DURATION, FAULTS, Fault, Parameter
+from trivet_deploy.drills.scenarios import SCENARIOS
+from trivet_deploy.faults.table import CHOICES, DURATION, FAULTS, ROWS, Fault, Parameter, spelled_as
+from trivet_deploy.testing.chaos.draw import Kind
 
 PAGE: Final = Path(__file__).parents[1] / "faults.md"
 _MARK: Final = "<!-- `make docs` writes the rest of this page. -->"
@@ -13,6 +15,8 @@ _COMMON: Final = """Each fault that lasts takes `duration_s`. A fault with an en
 takes one of the three other arguments below, which choose the nodes. A cluster has several primaries, so a fault that
 strikes "the primary" needs such a choice there.
 In place of a list, you can give a single value. On the command line, repeat the option."""
+_NAMES: Final = """HTTP, `trivet fault`, [`chaos()`](seeds.md#faults) and [drills](drills.md) accept a fault's name and
+its aliases, with hyphens or with underscores. A drill's report has the name of the scenario."""
 
 
 def faults_page() -> str:
@@ -23,8 +27,18 @@ def faults_page() -> str:
         for name, row in FAULTS.items()
     ]
     sections = [part for row in FAULTS.values() for part in _section(row)]
-    parts = [_MARK, "## All faults", "\n".join(index), _COMMON, _table([DURATION, *CHOICES]), *sections]
+    parts = [_MARK, "## All faults", "\n".join(index), _COMMON, _table([DURATION, *CHOICES]), *sections, *_names()]
     return guide + "\n\n".join(parts) + "\n"
+
+
+def _names() -> list[str]:
+    lines = ["| name | aliases | a kind of `chaos()` | scenario of `trivet drill` |", "| --- | --- | --- | --- |"]
+    for row in ROWS:
+        aliases, drill = ", ".join(f"`{each}`" for each in row.aliases), spelled_as(row.name, SCENARIOS)
+        chaos = "yes" * (spelled_as(row.name, Kind) in list(Kind)) if row.kit else f"only there. {row.summary}"
+        if chaos or drill in SCENARIOS:
+            lines.append(f"| `{row.name}` | {aliases} | {chaos} | {f'`{drill}`' * (drill in SCENARIOS)} |")
+    return ["## Names", _NAMES, "\n".join(lines)]
 
 
 def _section(fault: Fault) -> Iterator[str]:

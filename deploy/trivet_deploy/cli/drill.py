@@ -41,6 +41,7 @@ from trivet_deploy.drills.targets.running import NotRestored, RunningKind
 from trivet_deploy.drills.targets.safety import obstacle
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.table import spelled_as
 from trivet_deploy.internal.frameworks.drill import Plan as FrameworksPlan
 from trivet_deploy.signals import Interrupted, interrupt_delayed, run_until_signal
 from trivet_deploy.tables import Terminal
@@ -77,12 +78,17 @@ def _show_list(ctx: click.Context, _parameter: click.Parameter, wanted: bool) ->
     ctx.exit()
 
 
+class _ScenarioChoice(click.Choice):  # type: ignore[type-arg]  # It is generic only since click 8.2.
+    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> object:
+        return super().convert(spelled_as(value, SCENARIOS), param, ctx)
+
+
 @click.command("drill")
 @click.argument(
     "scenarios",
     metavar="SCENARIO...",
     nargs=-1,
-    type=click.Choice([*SCENARIOS, drill_frameworks.NAME, _ALL]),
+    type=_ScenarioChoice([*SCENARIOS, drill_frameworks.NAME, _ALL]),
     required=True,
 )
 @click.option(

@@ -148,7 +148,8 @@ class _FaultGroup(click.Group):
     """The faults have their own part of the help, and their own page of the manual."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        return _command(table.FAULTS[cmd_name]) if cmd_name in table.FAULTS else super().get_command(ctx, cmd_name)
+        row = table.FAULTS.get(table.spelled_as(cmd_name, table.FAULTS))
+        return _command(row) if row else super().get_command(ctx, cmd_name)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         for title, lasts in (("Faults that last", True), ("Single changes", False)):

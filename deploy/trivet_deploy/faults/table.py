@@ -1,10 +1,13 @@
 """The table of all faults, and the check of their arguments.
 
-A new fault of the kit needs a row here and a method of `Effects`. The row gives it a route, a subcommand of
-`trivet fault` and a section of docs/faults.md. This module imports no servers, so that `trivet fault` starts fast.
+A new fault of the kit needs a row here, which gives it a route, a subcommand of `trivet fault` and a section of
+docs/faults.md. This module imports no servers, so that `trivet fault` starts fast.
+
+A fault has one name, in which hyphens and underscores are the same. Tools that were released with another spelling
+still print that, and find it by spelled_as().
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any, Final, Literal
 
 import attrs
@@ -65,18 +68,22 @@ class Parameter:
 class Fault:
     """A row of the table.
 
-    kit            the methods of the Python kit that it stands for
+    kit            the methods of the Python kit that it stands for; none if only chaos() causes it
     default_nodes  which nodes it strikes if the request chooses none; None if it takes no choice
     lasts          False for a single change, which cannot be healed
+    aliases        its other released names
+    drill          the scenario of `trivet drill` that its name runs, unless that is its name or an alias
     """
 
     name: str
     summary: str
-    kit: Sequence[str]
+    kit: Sequence[str] = ()
     default_nodes: Literal["primary", "all"] | None = None
     own_parameters: Sequence[Parameter] = ()
     lasts: bool = True
     details: str = ""
+    aliases: Sequence[str] = ()
+    drill: str | None = None
 
     @property
     def parameters(self) -> list[Parameter]:
@@ -108,19 +115,21 @@ _SECONDS: Final = Parameter(
     "seconds", "--seconds", "number", "How many seconds ahead.", is_required=True, bounds=(0, _CENTURY_S)
 )
 
-_ROWS: Final = (
+ROWS: Final = (
     Fault(
         "kill",
         "End nodes at once, as in a crash.",
         ("killed", "primary_killed", "kill"),
         "primary",
         details="Healing starts them again with their data.",
+        drill="kill-primary",
     ),
     Fault(
         "pause",
         "Let nodes hang while their connections stay open.",
         ("paused", "primary_paused", "pause", "resume"),
         "primary",
+        drill="pause-primary",
     ),
     Fault(
         "partition",
@@ -129,6 +138,7 @@ _ROWS: Final = (
         "primary",
         _OF_LINKS,
         details="Clients still reach all nodes.",
+        drill="partition-primary",
     ),
     Fault(
         "slow-down",
@@ -136,6 +146,7 @@ _ROWS: Final = (
         ("slow_down", "set_delays"),
         "primary",
         (_DELAY, *_OF_LINKS),
+        aliases=["slow-link"],
     ),
     Fault(
         "replicas-lagging",
@@ -144,6 +155,7 @@ _ROWS: Final = (
         "all",
         (attrs.evolve(_DELAY, is_required=False),),
         details="Without a delay, the writes arrive when the fault is healed.",
+        aliases=["lag"],
     ),
     Fault(
         "reply-lost",
@@ -155,8 +167,16 @@ _ROWS: Final = (
             Parameter("times", "--times", "integer", "How many replies are lost, by default 1.", bounds=(1, 10**9)),
         ),
         details="Healing reports an error if no reply was lost, because the test has then proved nothing.",
+        aliases=["lost-reply", "lost-replies"],
     ),
-    Fault("clients-slow", "Delay each request of clients, and each reply.", ("clients_slow",), "all", (_DELAY,)),
+    Fault(
+        "clients-slow",
+        "Delay each request of clients, and each reply.",
+        ("clients_slow",),
+        "all",
+        (_DELAY,),
+        aliases=["delay"],
+    ),
     Fault(
         "clients-silenced",
         "Hold back all traffic of clients, whose connections stay open.",
@@ -187,6 +207,7 @@ _ROWS: Final = (
         "primary",
         (attrs.evolve(_SECONDS, kind="integer", bounds=(-(10**9), 10**9)),),
         details="A negative number sets them back. They follow within a second. It needs `trivet run --faults-clocks`.",
+        aliases=["clock-jump"],
     ),
     Fault(
         "slot-half-moved",
@@ -200,7 +221,7 @@ _ROWS: Final = (
         "Aim random faults at the commands of clients.",
         ("chaos",),
         own_parameters=(
-            Parameter("kinds", "--kind", "text", "Only these kinds, such as lost_reply or kill.", is_list=True),
+            Parameter("kinds", "--kind", "text", "Only these kinds, such as reply-lost or kill.", is_list=True),
             Parameter("rate", "--rate", "number", "The share of commands with a fault, by default 0.1.", bounds=(0, 1)),
             Parameter("seed", "--seed", "integer", "The seed of the faults, by default a random one."),
             Parameter("only", "--only", "integer", "Keep only the faults of these numbered commands.", is_list=True),
@@ -215,6 +236,7 @@ _ROWS: Final = (
         own_parameters=(KEY,),
         lasts=False,
         details="`result` names the new `primary`.",
+        aliases=["planned-failover"],
     ),
     Fault("restart", "Stop nodes cleanly and start them again, one by one.", ("restart",), "primary", lasts=False),
     Fault("restart-proxy", "Stop the proxy and start it again.", ("restart_proxy",), lasts=False),
@@ -225,6 +247,7 @@ _ROWS: Final = (
         own_parameters=_OF_SLOTS,
         lasts=False,
         details="`result` names the slot's new `primary`.",
+        aliases=["slot-move"],
     ),
     Fault(
         "add-primary",
@@ -241,8 +264,23 @@ _ROWS: Final = (
         lasts=False,
         details="It needs Trivet's servers. No connection times out, and no failover starts.",
     ),
+    Fault("request-lost", "Close the connection before a request arrives.", aliases=["lost-request"]),
+    Fault("worker-crash", "Crash a worker of the application, and start it again."),
+    Fault("worker-pause", "Let a worker hang."),
+    Fault("worker-clock", "Give a worker a wrong time of day."),
+    Fault("eviction", "Delete a key of a command."),
+    Fault("expiry", "Move the time past the expiry of a command's key."),
 )
-FAULTS: Final = {fault.name: fault for fault in _ROWS}
+# The faults that HTTP and `trivet fault` can begin one by one.
+FAULTS: Final = {fault.name: fault for fault in ROWS if fault.kit}
+_BY_NAME: Final = {name: fault for fault in ROWS for name in (fault.name, *fault.aliases)}
+
+
+def spelled_as(name: str, offered: Iterable[str]) -> str:
+    """Return the one of a tool's `offered` names that means the same fault as `name`, or else `name`."""
+    fault = _BY_NAME.get(hyphenated := name.replace("_", "-"))
+    spellings = (hyphenated,) if fault is None else (fault.name, *fault.aliases, fault.drill)
+    return next((each for each in offered if each.replace("_", "-") in spellings), name)
 
 
 def checked_arguments(parameters: Sequence[Parameter], given: Mapping[str, object]) -> dict[str, Any]:

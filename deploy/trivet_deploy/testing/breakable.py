@@ -95,10 +95,10 @@ class BreakableGroup(ServerGroup):
     ) -> Iterator[Chaos]:
         """Draw faults from the seed, and aim them at the commands of clients. The end of the block heals all.
 
-        kinds  some of "lost_reply", "lost_request", "delay", "kill", "pause", "partition", "lag", "failover" and
-               "slot_move"; for the commands of a worker(), "worker_crash", "worker_pause" and "worker_clock"; and the
-               faults of data, "eviction" and "expiry". The default is all that these servers survive, without those
-               of data. A kind that they cannot have raises LocalServerError.
+        kinds  some of "reply_lost", "request_lost", "clients_slow", "kill", "pause", "partition", "replicas_lagging",
+               "failover" and "move_slot"; for the commands of a worker(), "worker_crash", "worker_pause" and
+               "worker_clock"; and the faults of data, "eviction" and "expiry". The default is all that these servers
+               survive, without those of data. A kind that they cannot have raises LocalServerError.
         rate   the share of commands that get a fault
         only   the numbers of the commands that keep their faults, from `Chaos.faults` of an earlier run
 

@@ -13,6 +13,7 @@ from typing import Final
 import attrs
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.table import spelled_as
 from trivet_deploy.servers.launcher.plan import Shape
 
 
@@ -122,6 +123,7 @@ def chosen_kinds(
         left_out = {*obstacles, *OF_DATA, *([] if survives_kills else [Kind.KILL])}
         return [kind for kind in Kind if kind not in left_out]
     names = [named] if isinstance(named, str) or not isinstance(named, Iterable) else list(named)
+    names = [spelled_as(name, Kind) if isinstance(name, str) else name for name in names]
     for name in names:
         if name not in list(Kind):
             raise LocalServerError(f"a kind of fault is one of {', '.join(Kind)}, not {name!r}")

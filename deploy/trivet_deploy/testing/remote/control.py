@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import attrs
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.faults.table import CHOICES, DURATION, FAULTS, Fault, RequestError, checked_arguments
+from trivet_deploy.faults.table import CHOICES, DURATION, FAULTS, Fault, RequestError, checked_arguments, spelled_as
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_deploy.testing.remote.effects import Effects, Result, proxy_url
@@ -59,11 +59,12 @@ class Control:
 
     def begin(self, name: str, given: Mapping[str, object]) -> Json:
         """Cause a fault, and return when it is in effect."""
+        name = spelled_as(name, FAULTS)
         if (fault := FAULTS.get(name)) is None:
             raise RequestError(f"there is no fault {name!r}. The faults are: {', '.join(FAULTS)}", 404)
         arguments = checked_arguments(fault.parameters, given)
         duration_s = arguments.pop(DURATION.name, None)
-        cause = getattr(self._effects, name.replace("-", "_"))
+        cause = getattr(self._effects, name.replace("-", "_"), None) or getattr(self._group, fault.kit[0])
         with self._turn():
             # chaos() heals the servers after each of its own faults, which would end the others, too.
             if (active := [each.name for each in self._active()]) and "chaos" in (name, *active):

@@ -35,7 +35,7 @@ class _State:
 
 
 class Effects:
-    """It has a method for each row of the table, which takes the row's arguments, with servers as ports.
+    """A row of the table has a method here, unless the kit's own fits. It takes the arguments, with servers as ports.
 
     That of a lasting fault returns a context manager. All raise LocalServerError or RequestError.
     """
@@ -81,21 +81,6 @@ class Effects:
         finally:
             self._delays.remove(delays)
             self._group.set_delays(_summed(self._delays))
-
-    def replicas_lagging(self, nodes: Sequence[int] | None, delay_ms: int | None = None) -> Effect:
-        return self._group.replicas_lagging(delay_ms, nodes)
-
-    def reply_lost(self, nodes: Sequence[int] | None, command: str, times: int = 1) -> Effect:
-        return self._group.reply_lost(command, nodes, times=times)
-
-    def clients_slow(self, nodes: Sequence[int] | None, delay_ms: int) -> Effect:
-        return self._group.clients_slow(delay_ms, nodes)
-
-    def clients_silenced(self, nodes: Sequence[int] | None) -> Effect:
-        return self._group.clients_silenced(nodes)
-
-    def clients_cut(self, nodes: Sequence[int] | None) -> Effect:
-        return self._group.clients_cut(nodes)
 
     @contextlib.contextmanager
     def set_clock(self, nodes: Sequence[int], seconds: int) -> Iterator[None]:
@@ -147,9 +132,6 @@ class Effects:
     def add_primary(self) -> Result:
         self._require_whole("a new primary")
         return {"primary": self._cluster().add_primary().name}
-
-    def advance_time(self, seconds: float) -> None:
-        self._group.advance_time(seconds)
 
     def _cluster(self) -> LocalCluster:
         if not isinstance(self._group, LocalCluster):

@@ -161,6 +161,8 @@ def test_a_bad_request_gets_its_reason_and_changes_nothing(node):
             ("POST /faults/clients-slow", {}, 400, "delay_ms is missing"),
             ("POST /faults/refusing", {"error": "SAD"}, 400, "LOADING"),
             ("POST /faults/reply-lost", {"command": ""}, 409, "one command"),
+            ("POST /faults/lost_reply", {"command": ""}, 409, "one command"),
+            ("POST /faults/eviction", {}, 404, "there is no fault"),
             ("POST /faults/chaos", {"kinds": "fire"}, 409, "lost_reply"),
             ("POST /faults/partition", {}, 409, "clients-cut"),
             ("POST /faults/failover", {}, 409, "--replicas"),

@@ -2,11 +2,17 @@
 
 import inspect
 
+import click
 import pytest
 
 from docs.tools import faults_page
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
-from trivet_deploy.faults.table import FAULTS
+from trivet_deploy.cli.drill import drill
+from trivet_deploy.cli.fault import fault as fault_command
+from trivet_deploy.drills.scenarios import SCENARIOS
+from trivet_deploy.faults.table import FAULTS, ROWS, spelled_as
+from trivet_deploy.model.settings import Shape
+from trivet_deploy.testing.chaos.draw import Abilities, Kind, chosen_kinds
 from trivet_deploy.testing.remote.effects import Effects
 from trivet_deploy.testing.remote.gateway import Published, Translator
 
@@ -34,7 +40,31 @@ def test_a_row_has_the_arguments_of_the_kit_and_of_its_effect(fault):
     names = {each.name for each in fault.own_parameters} | ({"nodes"} if fault.default_nodes else set())
     of_kit = inspect.signature(METHODS[fault.kit[0]]).parameters.keys() - {"self"}
     assert {"nodes" if name == "node" else name for name in of_kit} <= names
-    inspect.signature(getattr(Effects, fault.name.replace("-", "_"))).bind(None, **dict.fromkeys(names))
+    effect = getattr(Effects, fault.name.replace("-", "_"), METHODS[fault.kit[0]])
+    inspect.signature(effect).bind(None, **dict.fromkeys(names))
+
+
+def test_the_table_has_each_kind_of_chaos_and_no_name_twice():
+    names = [name for row in ROWS for name in (row.name, *row.aliases)]
+    assert len(names) == len(set(names))
+    assert {spelled_as(row.name, Kind) for row in ROWS} >= set(Kind)
+    assert {row.drill for row in ROWS} <= {None, *SCENARIOS}
+    for released in (FAULTS, Kind, SCENARIOS):
+        assert [spelled_as(name, released) for name in released] == list(released)
+
+
+@pytest.mark.parametrize("name", ["reply_lost", "reply-lost", "lost_reply", "lost-replies"])
+def test_each_tool_takes_each_spelling(name):
+    kinds = chosen_kinds([name], Shape(), Abilities(True, True, True), is_simulated=True, is_trivet=True)
+    assert kinds == [Kind.LOST_REPLY]
+    assert fault_command.get_command(None, name).name == "reply-lost"
+    assert drill.make_context("drill", [name, "kill"]).params["scenarios"] == ("lost-replies", "kill-primary")
+
+
+def test_a_tool_refuses_a_fault_that_it_cannot_cause():
+    assert fault_command.get_command(None, "eviction") is None
+    with pytest.raises(click.BadParameter, match="'eviction' is not one of"):
+        drill.make_context("drill", ["eviction"])
 
 
 def test_the_page_of_faults_is_current():
