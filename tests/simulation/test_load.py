@@ -13,8 +13,7 @@ from trivet_deploy.internal.selftest.load.workloads import WORKLOADS
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.seeds import faults
-from trivet_deploy.internal.selftest.seeds.promise import Promise
-from trivet_deploy.internal.selftest.seeds.strike import Scene, Strike
+from trivet_deploy.internal.selftest.seeds.strike import Promise, Scene, Strike
 from trivet_deploy.internal.selftest.system import Deployment
 from trivet_deploy.servers.simulated_host.machine import BrokenRule
 from trivet_node.server.failover.roles import PROMOTED

@@ -10,7 +10,7 @@ from tests.support.node import TestNode, parse_replies
 from trivet_deploy.internal.bench.growth.case import Case, encode, requests_of
 from trivet_deploy.internal.bench.growth.samples import cases_by_place
 from trivet_deploy.internal.bench.growth.scenes import KINDS, NAMED_SCENES, Values
-from trivet_deploy.internal.bench.growth.timing import with_reply
+from trivet_deploy.internal.bench.growth.stage import with_reply
 from trivet_node.command import MAY_REPLICATE, READONLY, WRITE
 from trivet_node.commands.table import COMMANDS
 

@@ -1,22 +1,31 @@
 """`trivet drill frameworks`. It has its own servers, programs and table, so it shares few options with other drills."""
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import attrs
 import click
 from click.core import ParameterSource
 from rich.console import Console
+from rich.table import Table
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.internal.frameworks.catalog import FRAMEWORKS, Framework
-from trivet_deploy.internal.frameworks.drill import REPLIES_PER_FAULT, SETUPS, Plan, run_drill
-from trivet_deploy.internal.frameworks.report import print_outcome
-from trivet_deploy.internal.frameworks.strikes import OUTAGE_S
+from trivet_deploy.internal.frameworks.drill import (
+    FRAMEWORKS,
+    OUTAGE_S,
+    REPLIES_PER_FAULT,
+    SETUPS,
+    Framework,
+    Outcome,
+    Plan,
+    run_drill,
+)
 from trivet_deploy.signals import Interrupted, run_until_signal
-from trivet_deploy.tables import Terminal
+from trivet_deploy.tables import Terminal, print_table, styled
 from trivet_wire.failures import unwrap_group
 
 NAME: Final = "frameworks"
@@ -26,6 +35,8 @@ EXPLANATION: Final = (
 _OWN_OPTIONS: Final = ("faults", "outages", "restarts", "frameworks", "arq_directory")
 _INSTALLATION: Final = "pip install 'trivet[frameworks]' installs all but arq, for which there is --arq-dir"
 _SHARED_OPTIONS: Final = ("scenarios", "target", "seed", "sync")
+_HEADINGS: Final = ("jobs", "failed calls", "worker errors", "lost", "ran twice", "longest call")
+_ERROR_CHARACTERS_MAX: Final = 160
 
 
 def framework_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -131,3 +142,49 @@ def _installed(names: Sequence[str], arq_directory: Path | None, console: Consol
             raise click.ClickException(text)
         console.print(text)
     return [each for each in wanted if each.name not in missing]
+
+
+# The outcome.
+
+
+def print_outcome(console: Console, outcome: Outcome) -> None:
+    table = Table(title=outcome.setup.title, title_justify="left")
+    table.add_column("framework", no_wrap=True)
+    struck = outcome.struck
+    for heading in (*_HEADINGS, *["errors at restarts"] * bool(struck.restarts_s)):
+        table.add_column(heading, justify="right")
+    for result in outcome.results:
+        tally = result.tally
+        counts = (len(tally.errors), len(result.complaints), tally.lost, tally.repeated)
+        cells = (styled(str(count), "red" if count else "green") for count in counts)
+        expected = [str(len(result.restart_errors))] if struck.restarts_s else []
+        table.add_row(result.framework, str(tally.calls), *cells, f"{tally.longest_call_s:.1f} s", *expected)
+    print_table(console, table)
+    lines = [
+        f"failovers: {_counted(struck.failovers)}, {_times(struck.failovers_s)}",
+        f"lost replies: {_counted(struck.lost_replies)}",
+    ]
+    if struck.outages_s:
+        lines.append(f"outages: {_counted(struck.outages)}, {_times(struck.outages_s)}")
+    if struck.restarts_s:
+        lines.append(f"restarts of the proxy: {len(struck.restarts_s)}, {_times(struck.restarts_s)}")
+    if info := outcome.proxy_info:
+        lines.append(
+            f"the proxy counts failovers: {info['total_failovers']}, receipts used: {info['total_receipts_used']}, "
+            f"requests sent again: {info['total_repeated_requests']}, "
+            f"unknown outcomes: {info['total_unknown_outcomes']}"
+        )
+    for result in outcome.results:
+        for first in (*result.tally.errors[:1], *result.complaints[:1]):
+            lines.append(f"{result.framework}: {first[:_ERROR_CHARACTERS_MAX]}")
+        for first in result.restart_errors[:1]:
+            lines.append(f"{result.framework}, at a restart: {first[:_ERROR_CHARACTERS_MAX]}")
+    console.print("\n".join(lines), highlight=False, soft_wrap=True)
+
+
+def _times(times_s: Sequence[float]) -> str:
+    return f"median {median(times_s):.1f} s, longest {max(times_s):.1f} s"
+
+
+def _counted(counts: Counter[str]) -> str:
+    return f"{counts.total()} ({', '.join(f'{name} {count}' for name, count in sorted(counts.items()))})"

@@ -25,8 +25,7 @@ from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load.receipts import NOT_RUN, RECOVERED
 from trivet_deploy.internal.selftest.seeds.plan import plan_of
-from trivet_deploy.internal.selftest.seeds.run import Outcome, run_plan
-from trivet_deploy.internal.selftest.seeds.shrinking import shrink
+from trivet_deploy.internal.selftest.seeds.run import Outcome, run_plan, shrink
 from trivet_deploy.tables import Terminal, printable_lines
 from trivet_wire.host.steps import declared_steps
 

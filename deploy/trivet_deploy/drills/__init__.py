@@ -3,12 +3,10 @@
 drill        runs one scenario on a target
 scenarios    all scenarios
 faults       what a scenario can do
-random_faults  random faults that overlap
 targets/     the servers that drills break: of Trivet or Redis, as processes or in containers
 roles        observes which processes are primaries
 rivals       tries whether two primaries of a shard both take writes
 application/ the user's own application
-resharding   moves slots during a drill
 progress     shows a drill while it runs
 recording    all operations, events and roles of a drill, as plain data
 recorder     adds to a recording while a drill runs

@@ -28,7 +28,7 @@ RENEWAL_SCRIPT = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end ret
 
 @attrs.frozen
 class Case:
-    """One measurement with redis-benchmark, or with transactions.py if `commands_per_transaction` is not 0.
+    """One measurement with redis-benchmark, or with measure.py if `commands_per_transaction` is not 0.
 
     words        the command; __rand_int__ stands for a random number below `range`, in twelve digits
     requests     the number of requests; redis-server needs up to a second for them
@@ -37,7 +37,7 @@ class Case:
     database     the index of the database; many keys are in one of their own
     subscribers  the number of clients that subscribe to CHANNEL and read all messages
     setup        the name of the servers' settings (setups.py); empty for the usual ones
-    after        unless None, transactions.py sends each request together with this one, or alone if this is empty
+    after        unless None, measure.py sends each request together with this one, or alone if this is empty
     """
 
     label: str

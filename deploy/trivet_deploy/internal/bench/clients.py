@@ -1,22 +1,147 @@
-"""`trivet bench --clients`: the CPU time that client libraries need for one operation, on three primaries."""
+"""`trivet bench --clients`: the CPU time that client libraries need for one operation, on three primaries.
+
+Each library does the same work: SET and GET in turn, on keys of all shards.
+"""
 
 import asyncio
 import gc
+import importlib
 import statistics
 import sys
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, asynccontextmanager
+from functools import partial
 from importlib.util import find_spec
 from typing import Any, Final
 
+import trio
+from attrs import frozen
 from rich.console import Console
 from rich.table import Table
 
-from trivet_client import Address, ClusterClient
-from trivet_deploy.internal.bench.client_loads import LIBRARIES, LOADS, Library, Load
+from trivet_client import Address, ClusterClient, sync
+from trivet_client.sync.recipes import FixedWindow, Lock, SlidingWindow, TokenBucket
 from trivet_deploy.internal.bench.errors import BenchError
-from trivet_deploy.internal.bench.recipes import RECIPES, measure_recipes, recipes_table
 from trivet_deploy.testing.cluster import LocalCluster
 
+_VALUE: Final = b"v" * 32
 _CALLERS: Final = 100
+RECIPES: Final = ("lock", "lock, confirmed by a replica", "fixed window", "sliding window", "token bucket")
+_LOCK, _CONFIRMED_LOCK, _FIXED, _SLIDING, _BUCKET = RECIPES
+_LIBRARIES: Final = ("trivet", "redis-py", "limits")
+_CALLS_PER_TURN: Final = 20
+_LIMIT: Final = 1_000_000
+
+# The recipe, the library, and one operation.
+Case = tuple[str, str, Callable[[], object]]
+
+
+@frozen
+class Load:
+    """`callers` share `operations`. No callers means one pipeline."""
+
+    name: str
+    callers: int
+    operations: int
+
+    @property
+    def shares(self) -> list[list[str]]:
+        """The keys of each caller."""
+        keys = [f"key:{number}" for number in range(self.operations // 2)]
+        return [keys[first :: self.callers or 1] for first in range(self.callers or 1)]
+
+
+@frozen
+class Library:
+    """`module` must be installed. `cpu_s` runs a load twice, and returns the CPU time of the second run."""
+
+    name: str
+    module: str
+    cpu_s: Callable[[Address, Load], float]
+
+
+def _queue(pipeline: Any, keys: Sequence[str]) -> Any:
+    for key in keys:
+        pipeline.set(key, _VALUE)
+        pipeline.get(key)
+    return pipeline
+
+
+def _blocking_cpu_s(connect: Callable[[Address], Any], address: Address, load: Load) -> float:
+    def call(keys: Sequence[str]) -> None:
+        if load.callers:
+            _queue(client, keys)
+        else:
+            _queue(client.pipeline(), keys).execute()
+
+    shares = load.shares
+    with connect(address) as client, ThreadPoolExecutor(len(shares)) as threads:
+        list(threads.map(call, shares))
+        started_s = time.process_time()
+        list(threads.map(call, shares))
+        return time.process_time() - started_s
+
+
+async def _async_cpu_s(opened: AbstractAsyncContextManager[Any], load: Load, together: Callable[..., Any]) -> float:
+    async def call(keys: Sequence[str]) -> None:
+        if load.callers:
+            for key in keys:
+                await client.set(key, _VALUE)
+                await client.get(key)
+        elif hasattr(client, "pipeline"):
+            await _queue(client.pipeline(), keys).execute()
+        else:
+            await client.exec(_queue(importlib.import_module("glide").ClusterBatch(False), keys), True)
+
+    shares = load.shares
+    async with opened as client:
+        await together(call, shares)
+        started_s = time.process_time()
+        await together(call, shares)
+        return time.process_time() - started_s
+
+
+def _asyncio_cpu_s(connect: Callable[[Address], Any], address: Address, load: Load) -> float:
+    return asyncio.run(_async_cpu_s(connect(address), load, lambda call, shares: asyncio.gather(*map(call, shares))))
+
+
+def _trio_cpu_s(address: Address, load: Load) -> float:
+    async def together(call: Callable[[list[str]], Awaitable[None]], shares: list[list[str]]) -> None:
+        async with trio.open_nursery() as nursery:
+            for keys in shares:
+                nursery.start_soon(call, keys)
+
+    return trio.run(_async_cpu_s, ClusterClient([address]), load, together)
+
+
+def _redis_py(module: str, address: Address) -> Any:
+    return importlib.import_module(module).RedisCluster(host=address.host, port=address.port)
+
+
+@asynccontextmanager
+async def _glide(address: Address) -> AsyncIterator[Any]:
+    glide = importlib.import_module("glide")
+    nodes = [glide.NodeAddress(address.host, address.port)]
+    client = await glide.GlideClusterClient.create(glide.GlideClusterClientConfiguration(nodes, request_timeout=10_000))
+    try:
+        yield client
+    finally:
+        await client.close()
+
+
+LOADS: Final = (Load("one caller", 1, 2000), Load("100 callers", 100, 6000), Load("pipeline of 10,000", 0, 10_000))
+LIBRARIES: Final = (
+    Library("trivet, asyncio", "trivet_client", partial(_asyncio_cpu_s, lambda address: ClusterClient([address]))),
+    Library("trivet, trio", "trivet_client", _trio_cpu_s),
+    Library(
+        "trivet, blocking", "trivet_client", partial(_blocking_cpu_s, lambda address: sync.ClusterClient([address]))
+    ),
+    Library("redis-py, asyncio", "redis", partial(_asyncio_cpu_s, partial(_redis_py, "redis.asyncio"))),
+    Library("redis-py, blocking", "redis", partial(_blocking_cpu_s, partial(_redis_py, "redis"))),
+    Library("valkey-glide, asyncio", "glide", partial(_asyncio_cpu_s, _glide)),
+)
 
 
 def bench_clients(rounds: int, only: str, quick: bool, console: Console) -> dict[str, Any]:
@@ -75,3 +200,64 @@ async def _growth_in_blocks(address: Address, calls: int) -> int:
     async with ClusterClient([address]) as client:
         before = await blocks_after(10_000)
         return await blocks_after(calls) - before
+
+
+# The time of a lock and of a rate limit's hit, beside redis-py's Lock and the library `limits`.
+
+
+def measure_recipes(recipes: list[str], calls: int) -> dict[str, dict[str, float]]:
+    """Return the median microseconds of an operation, by recipe and library. The cases take short turns."""
+    samples: dict[str, dict[str, list[float]]] = {recipe: {} for recipe in recipes}
+    cluster = LocalCluster(down_after_ms=30_000)
+    cluster.uses_links = False
+    with cluster, ExitStack() as stack:
+        cases = [case for case in _cases(cluster.url, stack) if case[0] in recipes]
+        for turn in range(calls // _CALLS_PER_TURN):
+            for recipe, library, operation in reversed(cases) if turn % 2 else cases:
+                samples[recipe].setdefault(library, []).extend(_time_us(operation) for _ in range(_CALLS_PER_TURN))
+    return {recipe: {library: statistics.median(row[library]) for library in row} for recipe, row in samples.items()}
+
+
+def recipes_table(medians: dict[str, dict[str, float]]) -> Table:
+    table = Table("recipe", title="Elapsed us of one blocking operation, medians", box=None)
+    for library in _LIBRARIES:
+        table.add_column(library, justify="right")
+    for recipe, row in medians.items():
+        table.add_row(recipe, *(f"{row[library]:.0f}" if library in row else "" for library in _LIBRARIES))
+    return table
+
+
+def _cases(url: str, stack: ExitStack) -> Iterator[Case]:
+    client = stack.enter_context(sync.ClusterClient.from_url(url))
+    yield _LOCK, "trivet", partial(_hold, Lock(client, "bench", replicas=0))
+    yield _CONFIRMED_LOCK, "trivet", partial(_hold, Lock(client, "bench"))
+    for recipe, kind in ((_FIXED, FixedWindow), (_SLIDING, SlidingWindow), (_BUCKET, TokenBucket)):
+        yield recipe, "trivet", partial(kind(client, "bench", limit=_LIMIT, period_s=3600).hit, "user")
+    if not find_spec("redis"):
+        return
+    peer = stack.enter_context(importlib.import_module("redis").RedisCluster.from_url(url))
+    lock = peer.lock("{bench}", timeout=30)
+    yield _LOCK, "redis-py", partial(_hold, lock)
+    yield _CONFIRMED_LOCK, "redis-py", partial(_hold_and_wait, lock, peer, peer.get_node_from_key(lock.name))
+    if find_spec("limits"):
+        limits = importlib.import_module("limits")
+        storage = limits.storage.storage_from_string(url.replace("redis:", "redis+cluster:"))
+        for recipe, strategy in ((_FIXED, "fixed-window"), (_SLIDING, "moving-window")):
+            limiter = limits.strategies.STRATEGIES[strategy](storage)
+            yield recipe, "limits", partial(limiter.hit, limits.RateLimitItemPerHour(_LIMIT), strategy)
+
+
+def _hold(lock: AbstractContextManager[Any]) -> None:
+    with lock:
+        pass
+
+
+def _hold_and_wait(lock: AbstractContextManager[Any], peer: Any, node: object) -> None:
+    with lock:
+        peer.wait(1, 1000, target_nodes=node)
+
+
+def _time_us(operation: Callable[[], object]) -> float:
+    started_s = time.perf_counter()
+    operation()
+    return (time.perf_counter() - started_s) * 1e6

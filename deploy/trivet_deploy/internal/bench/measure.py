@@ -1,19 +1,119 @@
-"""Measures one case on one server."""
+"""Measures one case on one server.
 
+redis-benchmark cannot send transactions, or writes with WAIT, so this module does that itself.
+Each connection sends some transactions at once, waits for all replies, and repeats that.
+"""
+
+import random
 import shutil
+import socket
 import subprocess
+import time
 from collections.abc import Iterable
+from statistics import quantiles
+from typing import Final
 
 import attrs
 
 from trivet_deploy.internal.bench.cases import Case
-from trivet_deploy.internal.bench.datasets import data, fill, standard_size
+from trivet_deploy.internal.bench.datasets import data, fill, send_encoded, standard_size
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.servers import Server
 from trivet_deploy.internal.bench.subscribers import Subscribers
-from trivet_deploy.internal.bench.transactions import Rates, run_transactions
+from trivet_wire.connection import encode_request
+from trivet_wire.host.sockets import READABLE, Poller
+from trivet_wire.process.poller import open_poller
+from trivet_wire.units import MS_PER_S
 
+_TIMEOUT_S: Final = 60.0
+_READ_BYTES: Final = 1 << 16
+# The number of different blocks, each with its own random numbers. A block contains the transactions sent at once.
+_VARIANTS: Final = 64
 _RUN_TIMEOUT_S = 300.0
+
+
+@attrs.define
+class _Connection:
+    """One client. `missing_bytes` is the size of the replies that have not arrived yet."""
+
+    socket: socket.socket
+    missing_bytes: int = 0
+    sent_s: float = 0.0
+
+
+@attrs.frozen
+class Rates:
+    """The throughput and the latency, as the clients measure them."""
+
+    requests_per_s: float
+    latency_p50_ms: float
+    latency_p99_ms: float
+
+
+def run_transactions(case: Case, server: Server) -> Rates:
+    """Send `case.requests` transactions, `case.pipeline` of them at once on each connection."""
+    blocks = [b"".join(_transaction(case) for _ in range(case.pipeline)) for _ in range(_VARIANTS)]
+    poller = open_poller()
+    connections = {}
+    try:
+        for _ in range(case.clients):
+            connection = server.connect()
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connections[connection.fileno()] = _Connection(connection)
+            poller.register(connection.fileno(), READABLE)
+        with server.connect() as connection:
+            # The replies to all blocks have the same size.
+            reply_bytes = send_encoded(connection, blocks[0], server.name, "a transaction")
+        begin_s = time.perf_counter()
+        latencies_s = _send_blocks(connections, poller, blocks, reply_bytes, case.requests // case.pipeline)
+        elapsed_s = time.perf_counter() - begin_s
+    finally:
+        poller.close()
+        for each in connections.values():
+            each.socket.close()
+    hundredths = quantiles(latencies_s, n=100)
+    done = len(latencies_s) * case.pipeline
+    return Rates(done / elapsed_s, hundredths[49] * MS_PER_S, hundredths[98] * MS_PER_S)
+
+
+def _transaction(case: Case) -> bytes:
+    requests = [
+        [word.replace("__rand_int__", f"{random.randrange(case.range):012d}") for word in case.words]
+        for _ in range(case.commands_per_transaction or 1)
+    ]
+    if case.after is not None:
+        return b"".join(encode_request(words) for words in [*requests, case.after] if words)
+    return b"".join(encode_request(words) for words in [["MULTI"], *requests, ["EXEC"]])
+
+
+def _send_blocks(
+    connections: dict[int, _Connection], poller: Poller, blocks: list[bytes], reply_bytes: int, count: int
+) -> list[float]:
+    """Send `count` blocks over all connections. Return the time until the last reply to each."""
+    latencies_s: list[float] = []
+    sent = 0
+    for connection in connections.values():
+        sent += _send(connection, blocks[sent % len(blocks)], reply_bytes)
+    while len(latencies_s) < max(count, len(connections)):
+        for descriptor, _ in poller.poll(_TIMEOUT_S):
+            connection = connections[descriptor]
+            data = connection.socket.recv(_READ_BYTES)
+            if not data:
+                raise BenchError("the server has closed a connection that sends transactions")
+            connection.missing_bytes -= len(data)
+            if connection.missing_bytes == 0:
+                latencies_s.append(time.perf_counter() - connection.sent_s)
+                if sent < count:
+                    sent += _send(connection, blocks[sent % len(blocks)], reply_bytes)
+    return latencies_s
+
+
+def _send(connection: _Connection, block: bytes, reply_bytes: int) -> int:
+    """Send a block. Return 1, the number of blocks sent."""
+    connection.missing_bytes = reply_bytes
+    connection.sent_s = time.perf_counter()
+    connection.socket.sendall(block)
+    return 1
 
 
 @attrs.frozen

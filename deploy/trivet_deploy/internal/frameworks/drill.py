@@ -2,8 +2,14 @@
 
 Restarts of the proxy come last. A restart closes the programs' connections, so errors are expected from then on, and
 counted apart. Jobs must still run exactly once.
+
+The functions that cause a single fault block, and raise LocalServerError.
+The frameworks' workers have the default settings, except for the number of processes.
 """
 
+import contextlib
+import importlib.machinery
+import importlib.util
 import itertools
 import os
 import random
@@ -11,6 +17,8 @@ import re
 import shlex
 import sys
 import tempfile
+import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -20,11 +28,28 @@ import trio
 
 from trivet_deploy.drills.application.shell import run_in_shell
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.internal.frameworks import ledger, strikes
-from trivet_deploy.internal.frameworks.catalog import PROGRAMS, Framework
+from trivet_deploy.internal.frameworks import ledger
+from trivet_deploy.testing.servers import failing_as
 from trivet_deploy.testing.standalone import LocalSentinels
 from trivet_wire.failures import unwrap_group
+from trivet_wire.units import MS_PER_S
 
+PROGRAMS: Final = f"{__package__}.programs"
+_FAULTS: Final[Mapping[str, Callable[[LocalSentinels], contextlib.AbstractContextManager[object]]]] = {
+    "kill": LocalSentinels.primary_killed,
+    "pause": LocalSentinels.primary_paused,
+    "partition": lambda servers: servers.partitioned(servers.primary),
+}
+KINDS: Final = tuple(_FAULTS)
+# The sentinels wait so long for a silent primary: usually, and in an outage.
+DOWN_AFTER_MS: Final = 1000
+OUTAGE_S: Final = 15
+_FAILOVER_MAX_S: Final = 60.0
+_FAILOVER_POLL_S: Final = 0.1
+# For so long the former primary stays away after the failover.
+_ABSENCE_S: Final = 1.0
+_LOSS_WINDOW_S: Final = 0.4
+_LOSS_ATTEMPTS: Final = 150
 REPLIES_PER_FAULT: Final = 5
 _START_TIMEOUT_S: Final = 120.0
 _STOP_TIMEOUT_S: Final = 60.0
@@ -39,6 +64,113 @@ _COMPLAINT: Final = re.compile(r"Error\b|\b(?:ERROR|CRITICAL)\b|(?i:connection.*
 
 
 @attrs.frozen
+class Framework:
+    """A framework and its program.
+
+    package     what must be installed
+    worker      the arguments of `python -m` that start a worker, with `{}` for the program; empty if there is none
+    commands    those by which it sends and fetches jobs. The drill loses their replies
+    directory   has the package and its own redis-py, if these are not in this environment
+    """
+
+    name: str
+    package: str
+    worker: str
+    commands: tuple[str, ...]
+    directory: Path | None = None
+
+    @property
+    def program(self) -> str:
+        return f"{PROGRAMS}.with_{self.name.replace('-', '_')}"
+
+    @property
+    def is_installed(self) -> bool:
+        if self.directory is not None:
+            return importlib.machinery.PathFinder.find_spec(self.package, [str(self.directory)]) is not None
+        return all(importlib.util.find_spec(package) for package in (self.package, "redis"))
+
+
+_CELERY_WORKER: Final = "celery -A {} worker --concurrency 1"
+FRAMEWORKS: Final = {
+    framework.name: framework
+    for framework in (
+        Framework("celery", "celery", _CELERY_WORKER, ("LPUSH", "BRPOP")),
+        Framework("rq", "rq", "rq.cli worker -c {}", ("RPUSH", "BLMOVE")),
+        Framework("dramatiq", "dramatiq", "dramatiq {} --processes 1", ("EVALSHA",)),
+        Framework("huey", "huey", "huey.bin.huey_consumer {}.huey", ("LPUSH", "BRPOP")),
+        Framework("django", "django", "", ("SET",)),
+        # Its caller waits for messages of pub/sub.
+        Framework("celery-results", "celery", _CELERY_WORKER, ("LPUSH", "BRPOP", "PUBLISH")),
+        Framework("arq", "arq", "arq {}.WORKER", ("WATCH", "EXISTS", "PSETEX")),
+    )
+}
+
+
+@attrs.define
+class Struck:
+    """The faults that have taken effect.
+
+    failovers     by kind of fault, how often the sentinels have replaced the primary
+    failovers_s   the time from each fault until most sentinels named a new primary
+    lost_replies  by command, how often it has run and its reply was dropped
+    outages       as `failovers`, with sentinels that wait for OUTAGE_S
+    restarts_s    the time from each SIGTERM of the proxy until its successor knew the primary
+    """
+
+    failovers: Counter[str] = attrs.field(factory=Counter)
+    failovers_s: list[float] = attrs.field(factory=list)
+    lost_replies: Counter[str] = attrs.field(factory=Counter)
+    outages: Counter[str] = attrs.field(factory=Counter)
+    outages_s: list[float] = attrs.field(factory=list)
+    restarts_s: list[float] = attrs.field(factory=list)
+
+
+def replace_primary(servers: LocalSentinels, kind: str) -> float:
+    """Let the primary fail until the sentinels name another, then heal all. Return the seconds until they did."""
+    former = servers.primary.port
+    with _FAULTS[kind](servers):
+        started_s = time.monotonic()
+        while servers.primary.port == former:
+            if time.monotonic() - started_s > _FAILOVER_MAX_S:
+                raise LocalServerError(f"no failover within {_FAILOVER_MAX_S:g} s after a {kind} of the primary")
+            time.sleep(_FAILOVER_POLL_S)
+        taken_s = time.monotonic() - started_s
+        time.sleep(_ABSENCE_S)
+    return taken_s
+
+
+def cause_outage(servers: LocalSentinels, kind: str) -> float:
+    """As replace_primary(), but the sentinels take OUTAGE_S to notice the fault."""
+    _set_down_after(servers, OUTAGE_S * MS_PER_S)
+    taken_s = replace_primary(servers, kind)
+    _set_down_after(servers, DOWN_AFTER_MS)
+    return taken_s
+
+
+def _set_down_after(servers: LocalSentinels, milliseconds: int) -> None:
+    for sentinel in (server for server in servers.servers if server.is_sentinel):
+        with failing_as(f"cannot configure {sentinel.name}"):
+            sentinel.call("SENTINEL", "SET", servers.service_name, "down-after-milliseconds", milliseconds)
+
+
+def restart_proxy(servers: LocalSentinels) -> float:
+    """Return the seconds that the restart took."""
+    started_s = time.monotonic()
+    servers.restart_proxy()
+    return time.monotonic() - started_s
+
+
+def lose_reply(servers: LocalSentinels, commands: Iterator[str]) -> str:
+    """Lose one reply to the first of the `commands` that a client runs within a moment. Return that command."""
+    for command in itertools.islice(commands, _LOSS_ATTEMPTS):
+        with contextlib.suppress(LocalServerError):
+            with servers.reply_lost(command):
+                time.sleep(_LOSS_WINDOW_S)
+            return command
+    raise LocalServerError("no reply could be lost, because the programs send no more jobs")
+
+
+@attrs.frozen
 class Setup:
     """Servers with a primary, a replica and three sentinels. Without a proxy, programs ask the sentinels."""
 
@@ -48,9 +180,7 @@ class Setup:
 
     def new_servers(self) -> LocalSentinels:
         is_sync = self.server == "trivet"
-        return LocalSentinels(
-            down_after_ms=strikes.DOWN_AFTER_MS, server=self.server, sync=is_sync, proxy=self.has_proxy
-        )
+        return LocalSentinels(down_after_ms=DOWN_AFTER_MS, server=self.server, sync=is_sync, proxy=self.has_proxy)
 
 
 # By the names of the targets of other drills.
@@ -62,7 +192,7 @@ SETUPS: Final = {
 
 @attrs.frozen
 class Plan:
-    """The numbers of quick failovers, of those that take strikes.OUTAGE_S, and of restarts of the proxy."""
+    """The numbers of quick failovers, of those that take OUTAGE_S, and of restarts of the proxy."""
 
     faults: int
     outages: int
@@ -90,7 +220,7 @@ class Result:
 class Outcome:
     setup: Setup
     results: Sequence[Result]
-    struck: strikes.Struck
+    struck: Struck
     proxy_info: Mapping[str, str]
 
     @property
@@ -201,7 +331,7 @@ async def run_drill(
             rng = random.Random(seed)
             struck = await _strike(servers, frameworks, plan.faults, rng, show)
             for number, kind in enumerate(itertools.islice(_kinds(rng), plan.outages), 1):
-                struck.outages_s.append(await trio.to_thread.run_sync(strikes.cause_outage, servers, kind))
+                struck.outages_s.append(await trio.to_thread.run_sync(cause_outage, servers, kind))
                 struck.outages[kind] += 1
                 show(f"outage {number} of {plan.outages}: {kind}, a new primary after {struck.outages_s[-1]:.1f} s")
                 await _wait_until_recovered(applications)
@@ -223,22 +353,22 @@ async def _strike(
     faults: int,
     rng: random.Random,
     show: Callable[[str], None],
-) -> strikes.Struck:
+) -> Struck:
     """All kinds of faults, and all commands, take turns."""
     names = sorted({command for framework in frameworks for command in framework.commands})
     commands = itertools.cycle(rng.sample(names, len(names)))
-    struck = strikes.Struck()
+    struck = Struck()
     for number, kind in enumerate(itertools.islice(_kinds(rng), faults), 1):
-        struck.failovers_s.append(await trio.to_thread.run_sync(strikes.replace_primary, servers, kind))
+        struck.failovers_s.append(await trio.to_thread.run_sync(replace_primary, servers, kind))
         struck.failovers[kind] += 1
         for _ in range(REPLIES_PER_FAULT):
-            struck.lost_replies[await trio.to_thread.run_sync(strikes.lose_reply, servers, commands)] += 1
+            struck.lost_replies[await trio.to_thread.run_sync(lose_reply, servers, commands)] += 1
         show(f"{number} of {faults}: {kind}, a new primary after {struck.failovers_s[-1]:.1f} s")
     return struck
 
 
 def _kinds(rng: random.Random) -> Iterator[str]:
-    return itertools.cycle(rng.sample(strikes.KINDS, len(strikes.KINDS)))
+    return itertools.cycle(rng.sample(KINDS, len(KINDS)))
 
 
 async def _restart_proxy(
@@ -250,7 +380,7 @@ async def _restart_proxy(
         await _wait_until_recovered(applications)
         for application in applications:
             application.expect_errors()
-        times_s.append(await trio.to_thread.run_sync(strikes.restart_proxy, servers))
+        times_s.append(await trio.to_thread.run_sync(restart_proxy, servers))
         show(f"restart {number} of {restarts}: the proxy serves again after {times_s[-1]:.1f} s")
     if restarts:
         await _wait_until_recovered(applications)

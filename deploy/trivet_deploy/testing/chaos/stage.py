@@ -1,5 +1,6 @@
 """What the parts of one block share: the servers, the workers, the time and the story."""
 
+import bisect
 import contextlib
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -8,20 +9,92 @@ from typing import Final, Protocol
 import attrs
 
 from trivet_deploy.faults.exchanges import Exchange
-from trivet_deploy.faults.insight import Insight
+from trivet_deploy.faults.insight import ExpiryTimes, Insight
 from trivet_deploy.faults.rules import LinkFaults
 from trivet_deploy.servers.backends.backend import Backend
 from trivet_deploy.servers.launcher.plan import Shape
 from trivet_deploy.testing.chaos.draw import Abilities, Kind
-from trivet_deploy.testing.chaos.expiries import Expiries
-from trivet_deploy.testing.chaos.polls import Polls
 from trivet_deploy.testing.chaos.story import Attempt, Event, RoleSeen, Story
+from trivet_deploy.testing.chaos.words import command_text, database_text
 from trivet_deploy.testing.environment import Environment
 from trivet_deploy.testing.servers import Node, Server
 from trivet_deploy.testing.workers import Worker
 from trivet_wire.connection import ErrorReply
+from trivet_wire.units import MS_PER_S
 
+# If the time of day and the story's time have drifted further apart, the time of day has jumped.
+_DRIFT_MAX_S: Final = 0.005
+_REPEATS_MIN: Final = 100
+_DURATION_MIN_S: Final = 20
 _LOST_WRITES_NAMED: Final = 3
+
+
+@attrs.frozen
+class _Expiry:
+    """`time_s` is `at_ms` in the story's time. `attempt` is the first command after which the key had this expiry."""
+
+    at_ms: int
+    time_s: float
+    attempt: Attempt
+
+
+class Expiries:
+    """Tells when a key, such as a lock, has expired. The story has only those keys that a later command uses again."""
+
+    def __init__(self, story: Story) -> None:
+        self._story = story
+        # By database and key.
+        self._known: dict[tuple[int, bytes], _Expiry] = {}
+
+    def note(self, attempt: Attempt, database: int, times: ExpiryTimes) -> None:
+        """A primary has just run the last attempt of the story, whose keys now have these `times`."""
+        for key, at_ms in times.at_ms.items():
+            known = self._known.pop((database, key), None)
+            if known is not None and known.at_ms < times.now_ms and not known.attempt.is_lost:
+                self._tell(command_text([[key]]) + database_text(database), known, attempt, times.now_ms)
+            if at_ms is not None and at_ms >= times.now_ms:
+                new = _Expiry(at_ms, attempt.time_s + (at_ms - times.now_ms) / MS_PER_S, attempt)
+                self._known[database, key] = known if known is not None and known.at_ms == at_ms else new
+
+    def forget(self, database: int, key: bytes) -> None:
+        """A fault has removed the key, and the story says so."""
+        self._known.pop((database, key), None)
+
+    def forget_all(self) -> None:
+        self._known.clear()
+
+    def _tell(self, key_text: str, known: _Expiry, later: Attempt, now_ms: int) -> None:
+        time_s = later.time_s - (now_ms - known.at_ms) / MS_PER_S
+        is_exact = abs(time_s - known.time_s) < _DRIFT_MAX_S
+        time_s = min(known.time_s, later.time_s) if is_exact else later.time_s
+        text = f"the key {key_text} {'expired' if is_exact else 'had expired'}"
+        entries = self._story.entries
+        place = bisect.bisect(entries, time_s, hi=len(entries) - 1, key=lambda entry: entry.time_s)
+        entries.insert(place, Event(time_s, "nodes", text, is_routine=True))
+
+
+class Polls:
+    """Recognizes a client that polls in vain, for example for a lock that nobody will release.
+
+    Such a client would get hundreds of faults before the simulation reaches its time limit. They would take minutes of
+    real time, and hide the one fault that has caused the wait.
+    """
+
+    def __init__(self) -> None:
+        # For each command since the last write: when it first ran, and how often.
+        self._seen: dict[object, tuple[float, int]] = {}
+
+    def note(self, command: object, now_s: float, *, is_write: bool) -> None:
+        """A simulated node has run a command."""
+        if is_write:
+            self._seen.clear()
+        else:
+            first_s, count = self._seen.get(command, (now_s, 0))
+            self._seen[command] = first_s, count + 1
+
+    def is_in_vain(self, command: object, now_s: float) -> bool:
+        first_s, count = self._seen.get(command, (now_s, 0))
+        return count >= _REPEATS_MIN and now_s - first_s >= _DURATION_MIN_S
 
 
 class Group(Protocol):

@@ -15,7 +15,7 @@ from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.growth.case import Case
 from trivet_deploy.internal.bench.growth.run import Part, all_parts, confirmed, measure_parts
 from trivet_deploy.internal.bench.growth.scenes import VALUE_SCENES
-from trivet_deploy.internal.bench.growth.timing import Script
+from trivet_deploy.internal.bench.growth.stage import Script
 from trivet_deploy.internal.bench.growth.verdict import Row
 from trivet_deploy.internal.bench.servers import node_command
 from trivet_deploy.internal.bench.tables import growth_table

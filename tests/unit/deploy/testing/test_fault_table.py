@@ -13,7 +13,7 @@ from trivet_deploy.drills.scenarios import SCENARIOS
 from trivet_deploy.faults.table import FAULTS, ROWS, spelled_as
 from trivet_deploy.model.settings import Shape
 from trivet_deploy.testing.chaos.draw import Abilities, Kind, chosen_kinds
-from trivet_deploy.testing.remote.effects import Effects
+from trivet_deploy.testing.remote.control import Effects
 from trivet_deploy.testing.remote.gateway import Published, Translator
 
 NO_FAULTS = {

@@ -5,7 +5,7 @@ all of them in turn. Its cost is the CPU time of the server's process for one op
 
     case       what a case is, and its placeholders    scenes    the data and the clients that cases run on
     samples    the cases, from the commands' docs.json
-    stage      servers that hold a scene               timing    the cost of a case on them
+    stage      servers that hold a scene, and the cost of a case on them
     verdict    which costs are listed                  run       all scenes with their cases
     silence    how long sentinels wait for a case      peaks     the peak memory when a write repeats
 """

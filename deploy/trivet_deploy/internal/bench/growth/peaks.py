@@ -18,8 +18,7 @@ from rich.console import Console
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.growth.case import Case, Operation, Words, encode
 from trivet_deploy.internal.bench.growth.run import Part, all_parts
-from trivet_deploy.internal.bench.growth.stage import Player, raise_errors
-from trivet_deploy.internal.bench.growth.timing import with_reply
+from trivet_deploy.internal.bench.growth.stage import Player, raise_errors, with_reply
 from trivet_deploy.internal.bench.growth.verdict import FACTOR
 from trivet_deploy.internal.bench.servers import Server, running
 from trivet_deploy.network import LOOPBACK

@@ -22,8 +22,7 @@ from trivet_deploy.internal.bench.growth.scenes import (
     Scene,
     Values,
 )
-from trivet_deploy.internal.bench.growth.stage import Player
-from trivet_deploy.internal.bench.growth.timing import Script
+from trivet_deploy.internal.bench.growth.stage import Player, Script
 from trivet_deploy.internal.bench.growth.verdict import FACTOR, Costs, Row
 from trivet_deploy.internal.bench.servers import running
 from trivet_deploy.internal.bench.subscribers import allow_files

@@ -21,8 +21,7 @@ from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.growth import scenes
 from trivet_deploy.internal.bench.growth.case import Case, Operation, Words, encode
 from trivet_deploy.internal.bench.growth.run import Part, all_parts
-from trivet_deploy.internal.bench.growth.stage import Player
-from trivet_deploy.internal.bench.growth.timing import Script
+from trivet_deploy.internal.bench.growth.stage import Player, Script
 from trivet_deploy.internal.bench.servers import Server, running
 from trivet_wire.reply_reader import ErrorReply
 from trivet_wire.units import MS_PER_S

@@ -4,5 +4,4 @@ command     the options and the table
 figures     the result for one size
 real        clusters of `trivet up`, and idle clusters of peers beside them
 simulated   clusters in virtual time, within a budget of CPU time
-stand_ins   the other nodes of a cluster that is too large to simulate whole
 """

@@ -8,8 +8,12 @@ Then two parts are measured:
 
     bus only         one shard among stand-ins for all other nodes: the idle cost of a node, without sentinels
     sentinels only   all primaries and replicas without cluster mode: the sentinels' cost, and their failovers
+
+Stand-ins for further nodes answer on the bus as idle nodes do, and talk to no other stand-in.
+Of two nodes only one needs to ping. So a node among stand-ins has as many messages as in a whole cluster.
 """
 
+import contextlib
 import gc
 import time
 from collections import Counter
@@ -22,20 +26,27 @@ from typing import Final
 from trivet_deploy.admin.cluster.placement import slot_ranges
 from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.large.figures import SENTINELS, Figures, Load
-from trivet_deploy.internal.bench.large.stand_ins import StandIn
 from trivet_deploy.model.settings import Configuration, Purpose, Shape
 from trivet_deploy.servers.simulated_host.clients import ClientMachine
-from trivet_deploy.servers.simulated_host.machine import BrokenRule, World
+from trivet_deploy.servers.simulated_host.machine import BrokenRule, Machine, World
+from trivet_deploy.servers.simulated_host.process import SimulatedHost
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNode, SimulatedSentinel, SimulatedServer
+from trivet_node.cluster import messages
 from trivet_node.cluster.config_file import decode_config
 from trivet_node.cluster.messages import encode_gossip
+from trivet_node.cluster.nodes import ClusterNode
 from trivet_node.cluster.options import ClusterOptions
+from trivet_node.cluster.sending import GOSSIP_SAMPLE
+from trivet_node.cluster.state import ClusterState
 from trivet_node.values.progress import PROGRESS
 from trivet_sentinel.machine.timing import Timing
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.connection import Argument
+from trivet_wire.host.streams import Stream, accept_streams
+from trivet_wire.requests import RequestParser
 from trivet_wire.units import MS_PER_S
 
+_RECEIVE_BYTES: Final = 65536
 WHOLE_NODES_MAX: Final = 300
 _HOSTS_PER_NETWORK: Final = 250
 _STEP_MS: Final = 20
@@ -43,6 +54,35 @@ _LIMIT_MS: Final = 60_000
 _SETTLING_MS: Final = 1000
 # Nodes ping each other at least every three seconds, and sentinels send a hello message every two.
 _IDLE_MS: Final = 6000
+
+
+class StandIn(Machine):
+    """Plays `node` of the cluster that `state` describes. `gossip` has the records of all nodes."""
+
+    def __init__(self, world: World, node: ClusterNode, state: ClusterState, gossip: list[bytes]) -> None:
+        super().__init__(world, f"stand-in {node.host}", node.host)
+        self._bus_port = node.bus_port
+        self._header = messages.encode_header(node, "", state.shard_primary(node) or node, state.current_epoch)
+        self._gossip = gossip
+        self._choice = Random(node.id)
+
+    async def main(self, host: SimulatedHost) -> None:
+        (listener,) = host.listen((), self._bus_port, 0)
+        async with host.open_nursery() as nursery:
+            await accept_streams(host, listener, nursery, self._answer)
+
+    async def _answer(self, stream: Stream) -> None:
+        parser = RequestParser()
+        with contextlib.suppress(OSError):
+            while data := await stream.receive_some(_RECEIVE_BYTES):
+                parser.feed(data)
+                while (message := parser.next()) is not None:
+                    kind = message[0].decode().lower()
+                    if kind == messages.PING:
+                        about = self._choice.sample(self._gossip, GOSSIP_SAMPLE)
+                        await stream.send_all(messages.encode_message(messages.PONG, self._header, about))
+                    elif kind == messages.CLAIM_REQUEST:
+                        await stream.send_all(messages.encode_message(messages.CLAIM_ACK, self._header, message[2:]))
 
 
 class _OverBudget(Exception):

@@ -7,6 +7,6 @@ timers and the sizes of reads differ between two runs.
 A process writes its profile when it exits normally. So each lesson shuts its servers down, and fails if one does not
 end with status 0. An error reply fails it, too: the profile would show the path of that error.
 
-    lessons    what runs, and on which servers       traffic    sends the cases of the benchmarks
+    lessons    what runs, and on which servers
     samples    sends the sample of every command
 """

@@ -8,8 +8,7 @@ from trivet_deploy.internal.bench.errors import BenchError
 from trivet_deploy.internal.bench.growth.case import Case, Operation, Words, encode
 from trivet_deploy.internal.bench.growth.run import Part
 from trivet_deploy.internal.bench.growth.scenes import PIPELINE_MAX
-from trivet_deploy.internal.bench.growth.stage import Player, raise_errors
-from trivet_deploy.internal.bench.growth.timing import with_reply
+from trivet_deploy.internal.bench.growth.stage import Player, raise_errors, with_reply
 from trivet_deploy.internal.bench.servers import Server, wait_for
 from trivet_deploy.internal.bench.subscribers import allow_files
 from trivet_wire.reply_reader import ErrorReply, Reply

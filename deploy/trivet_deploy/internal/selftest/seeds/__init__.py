@@ -6,10 +6,8 @@
     day.py         the slower faults of an operator's ordinary day
     heavy_work.py  long commands and loads, for which no node may be suspected
     idle_shard.py  a replica that was absent, but lacks no write, must take over
-    strike.py      what one fault works with
-    promise.py     how far faults may go, so that the system must still keep its promises
-    run.py         carries out a plan, and checks the system
-    shrinking.py   the fewest faults that still cause a failure
+    strike.py      what one fault works with, and how far it may go
+    run.py         carries out a plan, checks the system, and finds the fewest faults that still cause a failure
 
 Random faults that heal soon rarely fall into a protocol. So a plan aims faults at the named steps of one protocol, and
 some faults never end: what is left of the system must serve without an operator.

@@ -3,8 +3,7 @@
 from typing import Final
 
 from trivet_deploy.internal.selftest.operator import primary_of
-from trivet_deploy.internal.selftest.seeds.promise import LOST_FILES
-from trivet_deploy.internal.selftest.seeds.strike import Scene, Strike
+from trivet_deploy.internal.selftest.seeds.strike import LOST_FILES, Scene, Strike
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS
 from trivet_deploy.servers.simulated_host.machine import BrokenRule, Machine
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT, SimulatedNode

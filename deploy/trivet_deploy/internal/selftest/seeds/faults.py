@@ -4,8 +4,7 @@ import errno
 from functools import partial
 from typing import Final
 
-from trivet_deploy.internal.selftest.seeds.promise import LOST_FILES
-from trivet_deploy.internal.selftest.seeds.strike import Strike
+from trivet_deploy.internal.selftest.seeds.strike import LOST_FILES, Strike
 from trivet_deploy.internal.selftest.system import DOWN_AFTER_MS
 from trivet_deploy.servers.simulated_host.machine import Machine
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer

@@ -5,12 +5,14 @@ import math
 import re
 import traceback
 from collections import Counter
+from collections.abc import Sequence
 from functools import partial
 from random import Random
 from typing import Final, cast
 
 import attrs
 
+from trivet_deploy.histories import shrinking
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load import Load
 from trivet_deploy.internal.selftest.operator import Operator
@@ -18,8 +20,7 @@ from trivet_deploy.internal.selftest.rules import watch_rules
 from trivet_deploy.internal.selftest.seeds.heavy_work import check_heavy_work
 from trivet_deploy.internal.selftest.seeds.idle_shard import check_idle_shard
 from trivet_deploy.internal.selftest.seeds.plan import Fault, Plan
-from trivet_deploy.internal.selftest.seeds.promise import Promise
-from trivet_deploy.internal.selftest.seeds.strike import Imposition, Scene, Strike
+from trivet_deploy.internal.selftest.seeds.strike import Imposition, Promise, Scene, Strike
 from trivet_deploy.internal.selftest.system import HEALED_LIMIT_MS, System
 from trivet_deploy.servers.simulated_host.machine import BrokenRule, Line, Machine
 from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
@@ -254,3 +255,19 @@ class _Run:
             stuck = [f"the operator cannot {name}: {operator.problem}" for name in operator.running]
             raise BrokenRule(f"not healed: {'; '.join(filter(None, [system.defect(gone), *stuck]))}")
         scene.load.check(gone)
+
+
+def shrink(failed: Outcome) -> Outcome:
+    """Return a run with the same kind of failure, in whose plan each fault is needed."""
+    smallest, plan = failed, failed.plan
+
+    def fails_with(indexes: Sequence[int]) -> Sequence[int] | None:
+        nonlocal smallest
+        smaller = run_plan(attrs.evolve(plan, faults=tuple(plan.faults[index] for index in indexes)))
+        if not smaller.failure or smaller.kind != failed.kind:
+            return None
+        smallest = smaller
+        return indexes
+
+    shrinking.shrink(range(len(plan.faults)), fails_with, math.inf)
+    return smallest

@@ -1,19 +1,25 @@
-"""What one fault works with."""
+"""What one fault works with.
 
-from collections.abc import Callable
+Faults have a limit: the data of one member of each shard, and the files of most sentinels, must survive.
+"""
+
+from collections.abc import Callable, Set
 from random import Random
 from typing import Final
 
 import attrs
 
 from trivet_deploy.internal.selftest.load import Load
+from trivet_deploy.internal.selftest.load.conditions import Conditions
 from trivet_deploy.internal.selftest.operator import Operator
-from trivet_deploy.internal.selftest.seeds.promise import Promise
 from trivet_deploy.internal.selftest.system import System
 from trivet_deploy.servers.simulated_host.machine import Machine
 from trivet_deploy.servers.simulated_host.scheduler import Timer
-from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedServer
+from trivet_deploy.servers.simulated_host.servers import SimulatedNode, SimulatedSentinel, SimulatedServer
+from trivet_wire.record.messages import Record, version_of
 
+# The kinds of faults that take the data of its shard from a node.
+LOST_FILES: Final = ("lost files", "empty disk", "empty replica", "other shard")
 # A fault ends soon, at about the time when others react to it, or late.
 _DURATIONS_MS: Final = ((5, 400), (900, 1600), (1600, 4000))
 # A server that stays away can also outlast the time for which others wait for it.
@@ -21,6 +27,95 @@ _LONG_DURATIONS_MS: Final = ((1600, 4000), (7000, 9000), (9000, 16_000))
 
 # It begins a fault, and returns a function that ends it.
 Imposition = Callable[[], Callable[[], object]]
+
+
+class Promise:
+    """`holds` says whether acknowledged writes must survive now. `gone` are the machines that will not return."""
+
+    def __init__(self, system: System, conditions: Conditions) -> None:
+        self.system = system
+        self._conditions = conditions
+        self.holds = system.mode == "sync"
+        self.has_switched = False
+        self.has_lost_sentinel = False
+        self.gone: set[Machine] = set()
+        # The processes that have got SIGTERM. One that is paused ends only later.
+        self.terminated: set[object] = set()
+        # The data IDs whose files may lack acknowledged writes.
+        self._damaged: set[str] = set()
+        self._removed: set[str] = set()
+
+    def allow_damage(self, node: SimulatedNode, *, also_only_copy: bool = False) -> bool:
+        """Note that a node's files lose writes, unless a configuration that is or may become valid depends on them."""
+        if not (self.holds and node.is_running and node.is_ready):
+            return False
+        own = _data_id(node)
+        for members in self._possible_members(node):
+            if not members - self._damaged - {own} and not (also_only_copy and members == {own}):
+                return False
+        self._damaged.add(own)
+        return True
+
+    def allow_loss_of_files(self, node: SimulatedNode, struck: Set[str]) -> bool:
+        """Do the same in any mode, for all of a node's data. `struck` are the kinds of faults so far."""
+        if self.system.was_sync:
+            return "shard power failure" not in struck and self.allow_damage(node)
+        others = [each for each in self.system.shard_of(node) if each is not node]
+        return node.is_ready and any(map(self._conditions.has_copy, others))
+
+    def note_removal(self, node: SimulatedNode) -> None:
+        self._removed.add(_data_id(node))
+
+    def has_removed_member(self, node: SimulatedNode) -> bool:
+        """Return whether a configuration of a node's shard may still name a replica that was removed."""
+        return bool(self._removed) and any(members & self._removed for members in self._possible_members(node))
+
+    def may_lose(self, machine: Machine) -> bool:
+        """Return whether the system must serve all slots without this machine, and without those that are gone."""
+        system = self.system
+        if isinstance(machine, SimulatedSentinel):
+            return not self.has_lost_sentinel and self.gone.isdisjoint(system.sentinels)
+        assert isinstance(machine, SimulatedNode)
+        if self.has_switched or machine not in system.nodes or not (system.shape.shards or system.sentinels):
+            return False
+        if self.has_lost_sentinel and machine is system.nodes[0]:
+            # The new file of that sentinel names only this node. An operator would have to name another one.
+            return False
+        others = [node for node in system.shard_of(machine) if node is not machine and node not in self.gone]
+        if system.mode == "sync":
+            left = {_data_id(node) for node in others if node.is_ready} - self._damaged
+            return all(members & left for members in self._possible_members(machine))
+        # A replica that is about to restart will have only the data of its files, which may be old.
+        others = [node for node in others if node.host not in self.terminated]
+        # Without sentinels, most primaries must be left to vote.
+        return self.gone.isdisjoint(system.nodes) and any(map(self._conditions.can_lead, others))
+
+    def must_wait_for(self, machine: Machine) -> bool:
+        """Return whether a machine is a primary with the only current copy, and an operator could do without it."""
+        system, conditions = self.system, self._conditions
+        if not isinstance(machine, SimulatedNode) or machine not in system.nodes or not conditions.is_leader(machine):
+            return False
+        if system.was_sync or self.has_lost_sentinel or not (system.shape.shards or system.sentinels):
+            return False
+        others = [node for node in system.shard_of(machine) if node is not machine]
+        are_replicas = all(node.has_run and node.server.role.is_replica for node in others)
+        are_outdated = are_replicas and not any(map(conditions.has_kept_up, others))
+        return system.shape.has_files and bool(others) and are_outdated and self.gone.isdisjoint(system.nodes)
+
+    def _possible_members(self, node: SimulatedNode) -> list[set[str]]:
+        """Return the data IDs in the latest decided configuration of a shard, and in each that may follow it."""
+        proposers = [each.server.synchronous.voting.proposer for each in self.system.shard_of(node) if each.has_run]
+        pairs: list[tuple[Record | None, Record | None]] = [(each.record, each.proposal) for each in proposers]
+        ids = {decided.id for decided, _ in pairs if decided}
+        votes = [vote for each in self.system.sentinels for vote in each.state.votes.values()]
+        pairs += [(vote.decided, vote.accepted) for vote in votes if vote.decided and vote.decided.id in ids]
+        latest = max((decided for decided, _ in pairs), key=version_of)
+        records = [latest, *(proposed for _, proposed in pairs if version_of(proposed) > version_of(latest))]
+        return [{member.data_id for member in record.members} if record else set() for record in records]
+
+
+def _data_id(node: SimulatedNode) -> str:
+    return node.server.synchronous.in_sync.myself.data_id
 
 
 @attrs.define
