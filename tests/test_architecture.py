@@ -124,6 +124,21 @@ def test_state_of_a_node_has_one_writer(pattern: str, owners: set[str]) -> None:
     } == owners
 
 
+@pytest.mark.parametrize(
+    ("pattern", "owners"),
+    [
+        # The metrics only export these fields.
+        (r'"(master_link_status|cluster_state)"', {"admin/monitoring/families.py"}),
+    ],
+    ids=["health"],
+)
+def test_tools_have_no_copies_of_shared_jobs(pattern: str, owners: set[str]) -> None:
+    """The checks of Trivet itself keep their own oracles, so that a fault of the model cannot hide another."""
+    tools = ROOT / "deploy" / "trivet_deploy"
+    found = {str(path.relative_to(tools)) for path in tools.rglob("*.py") if re.search(pattern, path.read_text())}
+    assert {name for name in found if not name.startswith(("model/", "internal/"))} == owners
+
+
 def _imported_names(path: Path) -> list[str]:
     names: list[str] = []
     for node in ast.walk(ast.parse(path.read_text())):

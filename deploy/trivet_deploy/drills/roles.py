@@ -7,6 +7,7 @@ from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import Role
 from trivet_deploy.drills.targets.target import Process, Target
+from trivet_deploy.model.sample import read_role
 from trivet_wire.connection import ErrorReply
 
 _POLL_INTERVAL_S = 0.05
@@ -57,11 +58,11 @@ class RoleObserver:
         try:
             while True:
                 try:
-                    role, *details = await connection.call("ROLE")
+                    sample = read_role(process.address, await connection.call("ROLE"))
                 except (ErrorReply, ConnectionRejected, *UNREACHABLE):
                     self._set(process, Role.PAUSED if process in self.paused else Role.DOWN)
                 else:
-                    self._set(process, _ROLES[role], follows=role == b"slave" and details[2] == b"connected")
+                    self._set(process, _ROLES[sample.info["role"]], follows=sample.is_linked)
                 await trio.sleep(_POLL_INTERVAL_S)
         finally:
             await connection.close()
@@ -76,4 +77,4 @@ class RoleObserver:
         self._changed = trio.Event()
 
 
-_ROLES = {b"master": Role.PRIMARY, b"slave": Role.REPLICA, b"sentinel": Role.SENTINEL}
+_ROLES = {"master": Role.PRIMARY, "slave": Role.REPLICA, "sentinel": Role.SENTINEL}

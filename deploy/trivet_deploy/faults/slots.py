@@ -1,11 +1,11 @@
 """Moves slots between the primaries of a local cluster, in steps between which a test can send requests."""
 
 from collections.abc import Callable, Sequence
+from typing import Protocol
 
 import attrs
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.testing.environment import Environment
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply
 from trivet_wire.reply_parsing import info_fields
@@ -14,6 +14,12 @@ _KEYS_AT_ONCE = 100
 _MIGRATE_TIMEOUT_MS = 5000
 _AGREEMENT_TIMEOUT_S = 30.0
 _POLL_INTERVAL_S = 0.005
+
+
+class Clock(Protocol):
+    def monotonic_s(self) -> float: ...
+
+    def sleep(self, seconds: float) -> None: ...
 
 
 @attrs.define
@@ -29,7 +35,7 @@ class SlotMove:
     _ports: Callable[[], Sequence[int]] = attrs.field(repr=False)
     # Where the source sends the keys.
     _target_address: Address = attrs.field(repr=False)
-    _environment: Environment = attrs.field(repr=False)
+    _clock: Clock = attrs.field(repr=False)
     _password: str = attrs.field(default="", repr=False)
 
     def begin(self) -> None:
@@ -61,12 +67,12 @@ class SlotMove:
         self.finish()
 
     def wait_for_agreement(self) -> None:
-        deadline = self._environment.monotonic_s() + _AGREEMENT_TIMEOUT_S
+        deadline = self._clock.monotonic_s() + _AGREEMENT_TIMEOUT_S
         for port in self._ports():
             while not self._knows_the_target(port):
-                if self._environment.monotonic_s() > deadline:
+                if self._clock.monotonic_s() > deadline:
                     raise LocalServerError(f"the node on port {port} has not learned that slot {self.slot} has moved")
-                self._environment.sleep(_POLL_INTERVAL_S)
+                self._clock.sleep(_POLL_INTERVAL_S)
 
     def _knows_the_target(self, port: int) -> bool:
         ranges = self._call(port, "CLUSTER", "SLOTS")

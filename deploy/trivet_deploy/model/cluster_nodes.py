@@ -1,11 +1,14 @@
 """A cluster as one of its nodes sees it: members, roles and slots."""
 
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from typing import Final
 
 import attrs
 
 from trivet_wire.addresses import Address, parse_address
+from trivet_wire.cluster_shards import Shard
+from trivet_wire.slots import SLOT_COUNT
 
 _SHOWN_RANGES: Final = 3
 
@@ -44,13 +47,22 @@ class NodeView:
         return "slave" in self.flags
 
     @property
+    def is_member(self) -> bool:
+        """False while the node joins, and after another node has taken its address."""
+        return self.flags.isdisjoint(("noaddr", "handshake"))
+
+    @property
     def is_usable(self) -> bool:
-        """Whether the node is a known member that has not failed."""
-        return self.flags.isdisjoint(("fail", "noaddr", "handshake"))
+        return self.is_member and "fail" not in self.flags
+
+    @cached_property
+    def ranges(self) -> tuple[tuple[int, int], ...]:
+        """The first and the last slot of each range that the node owns."""
+        bounds = [text.split("-") for text in self.slots if not text.startswith("[")]
+        return tuple((int(each[0]), int(each[-1])) for each in bounds)
 
     def owned_slots(self) -> list[int]:
-        """Return the numbers of the slots that the node owns."""
-        return parse_ranges(text for text in self.slots if not text.startswith("["))
+        return [slot for first, last in self.ranges for slot in range(first, last + 1)]
 
     def open_slots(self) -> dict[int, str]:
         """Return the slots that migrate from this node, with the target's ID, and those that it imports, with ""."""
@@ -84,6 +96,40 @@ def parse_line(line: str, asked: Address) -> NodeView:
         is_connected=link_state == "connected" and pong_received != "0",
         ping_sent_ms=int(ping_sent),
     )
+
+
+def views_of_shards(shards: Iterable[Shard]) -> list[NodeView]:
+    """Return the nodes in a reply to CLUSTER SHARDS, which has no epochs, bus ports and open slots.
+
+    Only this reply tells to which shard a failed primary has belonged. Its `primary_id` is that of its successor.
+    """
+    views = []
+    for shard in shards:
+        primary = shard.primary
+        slots = tuple(f"{first}-{last}" for first, last in shard.slots)
+        for node in shard.nodes:
+            flags = frozenset(["master" if node.is_primary else "slave", *["fail"] * node.has_failed])
+            followed = "" if primary is None or node is primary else primary.id
+            views.append(NodeView(node.id, node.endpoint, 0, flags, followed, 0, slots if node is primary else ()))
+    return views
+
+
+def roles(known: Iterable[NodeView]) -> frozenset[object]:
+    """Return what the views of all nodes have in common once a cluster has settled."""
+    return frozenset((node.id, node.is_replica, node.primary_id, node.ranges) for node in known if node.is_member)
+
+
+def owner_of(slot: int, known: Iterable[NodeView]) -> NodeView | None:
+    return next((node for node in known if any(first <= slot <= last for first, last in node.ranges)), None)
+
+
+def slot_owners(known: Iterable[NodeView]) -> list[str]:
+    """Return the ID of each slot's owner, or an empty text for a slot that has none."""
+    owners = [""] * SLOT_COUNT
+    for node in known:
+        for first, last in node.ranges:
+            owners[first : last + 1] = [node.id] * (last + 1 - first)
+    return owners
 
 
 def parse_ranges(texts: Iterable[str]) -> list[int]:

@@ -28,8 +28,6 @@ from trivet_deploy.model.info import (
     member_count,
     set_aside_warnings,
     sync_state,
-    waits_of_node,
-    waits_of_sentinel,
 )
 from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, SETTINGS, FleetSample, NodeSample, Sample
 from trivet_deploy.tables import key_text
@@ -82,9 +80,7 @@ def server_down(sample: FleetSample) -> Iterator[str]:
 
 
 def waits_for_data(sample: FleetSample) -> Iterator[str]:
-    of_sentinels = [wait for each in sample.sentinels for wait in waits_of_sentinel(each.address, each.groups)]
-    of_nodes = [wait for node in sample.nodes for wait in waits_of_node(node.address, node.info)]
-    yield from map(str, distinct(of_sentinels + of_nodes))
+    yield from map(str, distinct(wait for server in (*sample.sentinels, *sample.nodes) for wait in server.waits))
 
 
 def replaced_data(sample: FleetSample) -> Iterator[str]:
@@ -105,7 +101,7 @@ def no_primary(sample: FleetSample) -> Iterator[str]:
 
 
 def cluster_down(sample: FleetSample) -> Iterator[str]:
-    if names := [str(node.address) for node in sample.nodes if node.cluster.get("cluster_state") == "fail"]:
+    if names := [str(node.address) for node in sample.nodes if node.is_cluster_down]:
         yield f"clients get CLUSTERDOWN from {', '.join(names)}"
 
 
@@ -130,7 +126,7 @@ def _claims(sample: FleetSample) -> Counter[int]:
 
 
 def no_quorum(sample: FleetSample) -> Iterator[str]:
-    answering, needed = _voters(sample)
+    answering, needed = voters(sample)
     if len(answering) < needed:
         yield f"a failover needs the votes of {needed} {_voter_kind(sample)}, and can get {len(answering)}"
         return
@@ -172,7 +168,7 @@ def no_link(sample: FleetSample) -> Iterator[str]:
 
 
 def voters_on_one_host(sample: FleetSample) -> Iterator[str]:
-    answering, needed = _voters(sample)
+    answering, needed = voters(sample)
     # Other rules report a missing quorum, and a single host.
     if len(answering) < needed or len({node.host for node in sample.nodes}) == 1:
         return
@@ -189,11 +185,11 @@ def _obstacle(sample: FleetSample, replica: NodeSample) -> str:
         return "replica-priority is 0" if replica.info.get("slave_priority") == "0" else ""
     if not replica.cluster or (replica.view and "nofailover" in replica.view.flags):
         return "only sentinels can start a failover, and none was found"
-    answering, needed = _voters(sample)
+    answering, needed = voters(sample)
     return "the other primaries are no majority" if len(answering) <= needed else ""
 
 
-def _voters(sample: FleetSample) -> tuple[Sequence[Sample], int]:
+def voters(sample: FleetSample) -> tuple[Sequence[Sample], int]:
     """Return the voters that answer and can save a vote, and how many votes a failover needs."""
     if sample.sentinels:
         quorums = [int(group["quorum"]) for sentinel in sample.sentinels for group in sentinel.groups]
@@ -328,8 +324,8 @@ def not_in_sync(sample: FleetSample) -> Iterator[str]:
             yield f"replica {node.address} has stopped: {node.info['master_link_error']}"
         elif node.info.get("master_sync_in_progress") == "1":
             yield f"replica {node.address} is still copying the data of its primary"
-        elif node.info.get("master_link_status") == "down":
-            yield f"replica {node.address} has no link to {node.info['master_host']}:{node.info['master_port']}"
+        elif node.lacks_link:
+            yield f"replica {node.address} has no link to {node.followed}"
 
 
 def lag(sample: FleetSample) -> Iterator[str]:

@@ -90,23 +90,6 @@ class ReportedWait:
         return f"{text}If all nodes of a cluster's shard are lost, `{command}` accepts that"
 
 
-def waits_of_node(address: Address, info: Mapping[str, str]) -> list[ReportedWait]:
-    """`info` has the fields of INFO replication."""
-    if "waits_for" not in info:
-        return []
-    return [ReportedWait(info["waits_for"], info.get("wait_reason", ""), info.get("wait_command", ""), str(address))]
-
-
-def waits_of_sentinel(address: Address, groups: Iterable[Mapping[str, str]]) -> list[ReportedWait]:
-    """`groups` are from SENTINEL MASTERS."""
-    waits = []
-    for group in (each for each in groups if "waits-for" in each):
-        command = group.get("wait-command", "")
-        receiver = f"the sentinel {address}" if command.startswith("SENTINEL") else "the node with the best data"
-        waits.append(ReportedWait(group["waits-for"], group.get("wait-reason", ""), command, receiver))
-    return waits
-
-
 def distinct(waits: Iterable[ReportedWait]) -> list[ReportedWait]:
     """Return the first wait for each shard. All sentinels report the same one."""
     first: dict[str, ReportedWait] = {}

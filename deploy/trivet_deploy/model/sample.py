@@ -1,15 +1,20 @@
-"""What a node, a sentinel or a proxy says about itself at one moment."""
+"""What the servers of a system of Trivet, Redis or Valkey say about themselves at one moment.
+
+A tool asks only for the parts that it needs and has the rights for, and the other fields stay empty. The rules in
+readiness.py judge the parts that are there. Those in health.py need a full sample.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
 
-from trivet_deploy.model.cluster_nodes import NodeView
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
+from trivet_deploy.model.info import ReportedWait, follows
 from trivet_wire.addresses import Address
-from trivet_wire.connection import Reply
+from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.places import place_of
-from trivet_wire.reply_parsing import as_dict, entry_fields
+from trivet_wire.reply_parsing import as_dict, entry_fields, info_fields
 
 # The settings that decide which data survives. None of them is a secret.
 SETTINGS: Final = (
@@ -71,18 +76,28 @@ def merge(reports: Iterable[Failover]) -> list[Failover]:
 class Sample:
     """The fields of a server's INFO. If it does not answer, there are none, and `problem` is the reason.
 
+    `error` is the failure in detail, such as `Connection refused`.
     `refused` are the commands that health rules need, and that the server answered with an error.
-    `is_out_of_reach`: it does not answer here, but other servers are connected to it (reach.py).
+    `is_out_of_reach`: it does not answer here, but other servers are connected to it.
     `unheard` are the servers that do not answer this one.
     """
 
     address: Address
     info: Mapping[str, str] = attrs.field(factory=dict)
     problem: str = ""
+    error: str = attrs.field(default="", kw_only=True)
     refused: Sequence[str] = attrs.field(default=(), kw_only=True)
     failovers: Sequence[Failover] = attrs.field(default=(), kw_only=True)
     is_out_of_reach: bool = attrs.field(default=False, kw_only=True)
     unheard: frozenset[Address] = attrs.field(default=frozenset(), kw_only=True)
+
+    @property
+    def waits(self) -> list[ReportedWait]:
+        """The shards that wait for the only copy of their data, according to this server."""
+        if "waits_for" not in self.info:
+            return []
+        reason, command = self.info.get("wait_reason", ""), self.info.get("wait_command", "")
+        return [ReportedWait(self.info["waits_for"], reason, command, str(self.address))]
 
     def numbered(self, prefix: str) -> dict[str, dict[str, str]]:
         """Return the entries() with names such as `db0`, but not those such as `db0_distrib_strings_sizes`."""
@@ -120,10 +135,30 @@ class NodeSample(Sample):
     has_open_bus: bool = False
     # For a replica whose number of keys proves that it differs from its primary: both numbers, as a text.
     count_difference: str | None = None
+    # All nodes of the cluster as this one sees them.
+    known: Sequence[NodeView] = ()
 
     @property
     def is_primary(self) -> bool:
         return self.info.get("role") == "master"
+
+    @property
+    def is_linked(self) -> bool:
+        """Whether this is a replica that receives the stream of its primary."""
+        return self.info.get("master_link_status") == "up"
+
+    @property
+    def lacks_link(self) -> bool:
+        return self.info.get("master_link_status") == "down"
+
+    @property
+    def followed(self) -> Address | None:
+        """The primary of a replica, also while the link is down."""
+        return Address(self.info["master_host"], int(self.info["master_port"])) if "master_host" in self.info else None
+
+    @property
+    def is_cluster_down(self) -> bool:
+        return self.cluster.get("cluster_state", "ok") != "ok"
 
     @property
     def commands(self) -> dict[str, dict[str, str]]:
@@ -139,6 +174,16 @@ class SentinelSample(Sample):
     without_quorum: Sequence[str] = ()
     # SENTINEL RECORD of each group that is or was synchronous.
     records: Sequence[Mapping[str, str]] = ()
+
+    @property
+    def waits(self) -> list[ReportedWait]:
+        waits = []
+        for group in (each for each in self.groups if "waits-for" in each):
+            command = group.get("wait-command", "")
+            is_own = command.startswith("SENTINEL")
+            receiver = f"the sentinel {self.address}" if is_own else "the node with the best data"
+            waits.append(ReportedWait(group["waits-for"], group.get("wait-reason", ""), command, receiver))
+        return waits
 
 
 @attrs.define
@@ -159,7 +204,7 @@ class Comparison:
 
 @attrs.frozen
 class FleetSample:
-    """All servers at one moment, in the order of their addresses. `time_s` is that of a monotonic clock."""
+    """All servers at one moment. `time_s` is that of a monotonic clock."""
 
     time_s: float
     nodes: Sequence[NodeSample]
@@ -188,8 +233,12 @@ class FleetSample:
 
     def replicas_of(self, primary: NodeSample) -> list[NodeSample]:
         """Return the replicas that answer and receive the stream of a primary."""
-        linked = (node for node in self.nodes if node.info.get("master_link_status") == "up")
-        return [node for node in linked if node.info["master_replid"] == primary.info["master_replid"]]
+        return [node for node in self.nodes if follows(node.info, primary.info)]
+
+    def groups_of(self, sentinel: SentinelSample) -> list[Mapping[str, str]]:
+        """Return the groups of a sentinel whose primaries are in the sample. It may also watch other systems."""
+        run_ids = {primary.info["run_id"] for primary in self.owners}
+        return [group for group in sentinel.groups if group["runid"] in run_ids]
 
     def primary_of(self, replica: NodeSample) -> NodeSample | None:
         """Return the primary whose stream a replica follows, or None if it does not answer."""
@@ -203,3 +252,23 @@ class FleetSample:
             return None
         # The replica can have answered later than the primary.
         return max(0, int(primary.info["master_repl_offset"]) - int(replica.info["slave_repl_offset"]))
+
+
+def read_node(address: Address, info: Mapping[str, str], cluster: Reply, nodes: Reply) -> NodeSample:
+    """Return a node with its replies to CLUSTER INFO and CLUSTER NODES. An error leaves that part empty."""
+    known = () if isinstance(nodes, ErrorReply) else tuple(parse_nodes(nodes, address))
+    view = own_view(known) if known else None
+    slots = sum(last + 1 - first for first, last in view.ranges) if view else None
+    state = {} if isinstance(cluster, ErrorReply) else info_fields(cluster)
+    return NodeSample(address, info, cluster=state, slots=slots, view=view, known=known)
+
+
+def read_role(address: Address, reply: Reply) -> NodeSample:
+    """Return the part of a sample that ROLE tells. That command is cheap enough to send it many times a second."""
+    info = {"role": reply[0].decode()}
+    if reply[0] == b"master":
+        info["connected_slaves"] = str(len(reply[2]))
+    elif reply[0] == b"slave":
+        link = "up" if reply[3] == b"connected" else "down"
+        info |= {"master_host": reply[1].decode(), "master_port": str(reply[2]), "master_link_status": link}
+    return NodeSample(address, info)

@@ -9,16 +9,18 @@ import attrs
 from trivet_deploy.admin.cluster.placement import slot_ranges
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.slots import SlotMove
-from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
+from trivet_deploy.model import readiness
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, owner_of, parse_nodes, roles, views_of_shards
 from trivet_deploy.model.info import SENTINELS_MIN
+from trivet_deploy.model.sample import NodeSample, read_role
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan, Shape
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind
 from trivet_deploy.testing.nodes_conf import saved_states
-from trivet_deploy.testing.servers import Node, Server, failing_as
-from trivet_wire.cluster_shards import Shard, parse_shards
+from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
+from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import SLOT_COUNT, key_slot
@@ -77,7 +79,7 @@ class LocalCluster(BreakableGroup):
 
     @property
     def nodes(self) -> list[Node]:
-        primaries = {node.endpoint.port for shard in self._shards() for node in shard.nodes if node.is_primary}
+        primaries = {node.address.port for node in self._known() if not node.is_replica}
         return [
             server.describe("primary" if server.address.port in primaries else "replica") for server in self._nodes()
         ]
@@ -173,22 +175,15 @@ class LocalCluster(BreakableGroup):
         return {name: {"nodes.conf": text} for name, text in states.items()}
 
     def _problem(self) -> str:
-        views: list[_View] = []
+        samples = (NodeSample(node.address, known=node.ask("view", _read_view)) for node in self._nodes())
         try:
-            for server in self._nodes():
-                if problem := server.ask("health", _own_problem):
-                    return f"{server.name} {problem}"
-            for server in self._nodes():
-                views.append(server.ask("view", _read_view))
-                if failed := views[-1].failed():
-                    return f"{server.name} regards {', '.join(failed)} as failed"
+            return (
+                first_problem(self._nodes(), lambda node: node.ask("health", _own_problem))
+                or readiness.views_problem(samples, needs_replicas=self._shape.replicas > 0)
+                or self._sentinel_problem(min(self._shape.replicas, 1))
+            )
         except (OSError, ErrorReply) as error:
-            return f"{server.name} does not answer: {error}"
-        if len({view.roles for view in views}) > 1:
-            return "the nodes disagree about their roles"
-        if self._shape.replicas and (alone := [shard for shard in views[0].shards if len(shard.nodes) == 1]):
-            return f"{alone[0].nodes[0].endpoint} has no replica"
-        return self._sentinel_problem(min(self._shape.replicas, 1))
+            return f"a node does not list its cluster: {error}"
 
     def _planned_move(self, key: str | bytes, to: Node | int | None) -> SlotMove:
         if self.backend.has_own_network:
@@ -216,10 +211,9 @@ class LocalCluster(BreakableGroup):
 
     def _present_primary(self, port: int) -> int:
         """Return the port of the node that has replaced this primary, or its own."""
-        for shard in self._shards():
-            if shard.primary is not None and any(node.endpoint.port == port for node in shard.nodes):
-                return shard.primary.endpoint.port
-        return port
+        known = self._known()
+        followed = [node.primary_id for node in known if node.address.port == port]
+        return next((node.address.port for node in known if node.id in followed), port)
 
     def _reset_slots(self) -> None:
         ranges = slot_ranges(self._shape.primaries)
@@ -242,22 +236,20 @@ class LocalCluster(BreakableGroup):
 
     def _shard_of(self, key: str | bytes) -> list[Node]:
         """Return the nodes of the shard that serves `key`, the primary first."""
-        slot = _slot_of(key)
-        for shard in self._shards():
-            if any(first <= slot <= last for first, last in shard.slots) and shard.primary is not None:
-                ports = [node.endpoint.port for node in shard.nodes if node is not shard.primary]
-                primary = self._server(shard.primary.endpoint.port).describe("primary")
-                return [primary, *(self._server(port).describe("replica") for port in ports)]
-        raise LocalServerError(f"no primary serves the slot of {key!r}; restore() starts dead nodes again")
+        slot, known = _slot_of(key), self._known()
+        if (owner := owner_of(slot, known)) is None:
+            raise LocalServerError(f"no primary serves the slot of {key!r}; restore() starts dead nodes again")
+        others = [self._server(node.address.port).describe("replica") for node in known if node.primary_id == owner.id]
+        return [self._server(owner.address.port).describe("primary"), *others]
 
-    def _shards(self) -> Sequence[Shard]:
-        """Return the shards as most of the running nodes see them."""
-        views: dict[frozenset[object], list[Sequence[Shard]]] = {}
+    def _known(self) -> Sequence[NodeView]:
+        """Return the cluster as most of the running nodes see it."""
+        views: dict[frozenset[object], list[Sequence[NodeView]]] = {}
         for server in self._nodes():
             if server.state == "running":
                 with contextlib.suppress(OSError, ErrorReply):
-                    view = server.ask("view", _read_view)
-                    views.setdefault(view.roles, []).append(view.shards)
+                    known = server.ask("view", _read_view)
+                    views.setdefault(roles(known), []).append(known)
         if not views:
             raise LocalServerError("no node of the cluster answers; restore() starts dead nodes again")
         return max(views.values(), key=len)[0]
@@ -278,38 +270,20 @@ def _refusal(server: Server, *request: str | bytes | int) -> str:
     return ""
 
 
-@attrs.frozen
-class _View:
-    """The cluster as one node sees it. `roles` is the result of _roles()."""
-
-    shards: Sequence[Shard]
-    roles: frozenset[object]
-
-    def failed(self) -> list[str]:
-        return [str(node.endpoint) for shard in self.shards for node in shard.nodes if node.has_failed]
-
-
-def _read_view(server: Server) -> _View:
+def _read_view(server: Server) -> Sequence[NodeView]:
     shards = parse_shards(server.call("CLUSTER", "SHARDS"), server.address)
     if not server.backend.is_trivet and not all(shard.slots for shard in shards):
         # After a failover, Redis 7.2.4 lists a shard with the slots of its former primary, which has none.
-        views = parse_nodes(server.call("CLUSTER", "NODES"), server.address)
-        shards = [shard if shard.slots else _with_slots(shard, views) for shard in shards]
-    return _View(shards, _roles(shards))
-
-
-def _with_slots(shard: Shard, views: Sequence[NodeView]) -> Shard:
-    """Return the shard with the slots that its nodes have in a reply to CLUSTER NODES."""
-    ids = {node.id for node in shard.nodes}
-    ranges = [text.split("-") for view in views if view.id in ids for text in view.slots if not text.startswith("[")]
-    return attrs.evolve(shard, slots=tuple((int(bounds[0]), int(bounds[-1])) for bounds in ranges))
+        ranges = {node.id: node.ranges for node in parse_nodes(server.call("CLUSTER", "NODES"), server.address)}
+        shards = [
+            attrs.evolve(each, slots=sum((ranges.get(node.id, ()) for node in each.nodes), ())) for each in shards
+        ]
+    return views_of_shards(shards)
 
 
 def _own_problem(server: Server) -> str:
     info, role = server.call_all(("CLUSTER", "INFO"), ("ROLE",))
-    if info_fields(info).get("cluster_state") != "ok":
-        return "regards the cluster as down"
-    return "is not in sync with its primary" if role[0] == b"slave" and role[3] != b"connected" else ""
+    return readiness.node_problem(attrs.evolve(read_role(server.address, role), cluster=info_fields(info)))
 
 
 def _own_line(server: Server) -> NodeView:
@@ -319,11 +293,3 @@ def _own_line(server: Server) -> NodeView:
 def _known_slots_and_nodes(server: Server) -> tuple[int, int]:
     info = info_fields(server.call("CLUSTER", "INFO"))
     return int(info["cluster_slots_assigned"]), int(info["cluster_known_nodes"])
-
-
-def _roles(shards: Sequence[Shard]) -> frozenset[object]:
-    """Return what all nodes must agree on. Their replies can have different orders."""
-    return frozenset(
-        (shard.slots, shard.primary and shard.primary.id, frozenset((node.id, node.is_primary) for node in shard.nodes))
-        for shard in shards
-    )

@@ -15,8 +15,8 @@ import attrs
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults
-from trivet_deploy.model.info import MODE_SETTING, SYNC, sync_problem
-from trivet_deploy.model.readiness import sentinel_problem
+from trivet_deploy.model import readiness
+from trivet_deploy.model.info import MODE_SETTING, SYNC
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
 from trivet_deploy.servers.backends.redis import RedisBackend
@@ -40,11 +40,9 @@ from trivet_deploy.servers.launcher.plan import (
 from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.environment import Environment
-from trivet_deploy.testing.servers import Node, Server, failing_as
+from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.config_text import config_lines, setting_lines
-from trivet_wire.connection import ErrorReply
-from trivet_wire.reply_parsing import info_fields
 
 # `trivet` for processes, `embedded`, `simulated`, the name or path of redis-server or valkey-server, or a back end.
 ServerKind = str | os.PathLike[str] | Backend
@@ -328,14 +326,8 @@ class ServerGroup(ABC):
         self._is_sync = True
 
     def _sync_problem(self) -> str:
-        for server in self._nodes() if self._is_sync else ():
-            try:
-                problem = sync_problem(info_fields(server.call("INFO", "replication")))
-            except (OSError, ErrorReply) as error:
-                return f"{server.name} does not answer: {error}"
-            if problem:
-                return f"{server.name}: {problem}"
-        return ""
+        members = self._nodes() if self._is_sync else ()
+        return first_problem(members, lambda node: readiness.member_problem(node.sample("INFO", "replication")))
 
     def _killed(self, find: Callable[[], _NodeOrPort]) -> Block[_NodeOrPort]:
         return Block(lambda: self._broken(find(), self.kill, self._revive), self.environment)
@@ -373,15 +365,10 @@ class ServerGroup(ABC):
 
     def _sentinel_problem(self, replicas: int) -> str:
         """Return why a sentinel is not ready, or an empty text. It must know so many replicas of each primary."""
-        sentinels = self._sentinels()
-        for sentinel in sentinels:
-            try:
-                masters = sentinel.call("SENTINEL", "MASTERS")
-            except (OSError, ErrorReply) as error:
-                return f"{sentinel.name} does not answer: {error}"
-            if problem := sentinel_problem(masters, self._shape.primaries, replicas, len(sentinels)):
-                return f"{sentinel.name} {problem}"
-        return ""
+        counts = self._shape.primaries, replicas, self._shape.sentinels
+        return first_problem(
+            self._sentinels(), lambda each: readiness.sentinel_problem(each.call("SENTINEL", "MASTERS"), *counts)
+        )
 
     def _node_files(self, plan: ClusterPlan) -> Mapping[str, Mapping[str, str]]:
         """Return the contents of further files by their names, for each node by its name."""

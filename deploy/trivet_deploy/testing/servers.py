@@ -1,19 +1,21 @@
 """One server of a group: what users see of it, and the process that runs it."""
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Literal, TypeVar
 
 import attrs
 
 from trivet_deploy.errors import LocalServerError as LocalServerError  # noqa: PLC0414 (callers import it from here, too)
+from trivet_deploy.model.sample import NodeSample
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
 from trivet_deploy.servers.supervisor.processes import last_lines
 from trivet_deploy.testing.environment import Aspect, Environment
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, ErrorReply, Reply
+from trivet_wire.reply_parsing import info_fields
 
 T = TypeVar("T")
 Role = Literal["primary", "replica", "sentinel"]
@@ -98,6 +100,10 @@ class Server:
         """Return question(self). The result may depend only on that aspect, and the caller must not change it."""
         return self.environment.recall(self.folder, aspect, question, lambda: question(self))
 
+    def sample(self, *request: Argument) -> NodeSample:
+        """Return the sample that a command such as INFO gives. Raises what call() raises."""
+        return NodeSample(self.address, info_fields(self.call(*request)))
+
     def ping(self) -> None:
         """Raise what call() raises."""
         self.ask("health", _ping)
@@ -130,6 +136,17 @@ class Server:
             raise LocalServerError(f"{self.name} is paused; resume() or restore() lets it continue")
         if self.state == "dead":
             raise LocalServerError(f"{self.name} is dead; restart() or restore() starts it again. {self.log_tail()}")
+
+
+def first_problem(servers: Iterable[Server], judge: Callable[[Server], str]) -> str:
+    """Return the first server that does not answer, or of which `judge` names a problem, as a text. Else empty."""
+    for server in servers:
+        try:
+            if problem := judge(server):
+                return f"{server.name}: {problem}"
+        except (OSError, ErrorReply) as error:
+            return f"{server.name} does not answer: {error}"
+    return ""
 
 
 def _ping(server: Server) -> None:

@@ -4,14 +4,17 @@ import contextlib
 import re
 from collections import Counter
 from collections.abc import Mapping
+from functools import partial
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.model.info import pairs, primary_of
+from trivet_deploy.model import readiness
+from trivet_deploy.model.info import pairs
+from trivet_deploy.model.sample import read_role
 from trivet_deploy.servers.launcher.plan import PRIMARY_NAME, Shape
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind
-from trivet_deploy.testing.servers import Node, Server, failing_as
+from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
 
@@ -171,25 +174,15 @@ class LocalSentinels(BreakableGroup):
     def _problem(self) -> str:
         try:
             primary = self._primary_port()
-            for server in self._nodes():
-                role, *details = server.call("ROLE")
-                if role == b"master" and server.address.port == primary:
-                    connected = len(details[1])
-                elif role == b"master" or details[1] != primary or details[2] != b"connected":
-                    return f"{server.name} does not follow the primary yet"
-        except (OSError, ErrorReply, LocalServerError) as error:
-            return f"a server does not answer: {error}"
-        if connected < self._shape.replicas:
-            return f"only {connected} of {self._shape.replicas} replicas are connected"
-        return self._sentinel_problem(self._shape.replicas) or self._front_problem(primary)
-
-    def _front_problem(self, primary: int) -> str:
-        try:
-            if self._front is not None and not primary_of(self.proxy_info()).endswith(f":{primary}"):
-                return f"{self._front.name} does not follow the primary yet"
         except LocalServerError as error:
             return str(error)
-        return ""
+        judge = partial(readiness.node_problem, replicas=self._shape.replicas, primary_port=primary)
+        problem = first_problem(self._nodes(), lambda node: judge(read_role(node.address, node.call("ROLE"))))
+        return problem or self._sentinel_problem(self._shape.replicas) or self._front_problem(primary)
+
+    def _front_problem(self, primary: int) -> str:
+        proxies = [self._front] if self._front else []
+        return first_problem(proxies, lambda proxy: readiness.proxy_problem(proxy.sample("PROXY", "INFO"), primary))
 
     def _started_front(self) -> Server:
         if not self._has_proxy:

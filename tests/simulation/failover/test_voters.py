@@ -7,7 +7,7 @@ import pytest
 from tests.simulation.operating import KEY, between, demand, run_until_info, send
 from tests.support.documented_rules import documented_rules
 from trivet_deploy.admin.queries.connection import ServerConnection
-from trivet_deploy.admin.queries.sampling import sample_sentinel
+from trivet_deploy.admin.queries.sampling import ask_sentinel
 from trivet_deploy.internal.selftest.system import GROUP, Deployment
 from trivet_deploy.internal.selftest.tools import SimulatedRuntime
 from trivet_deploy.model.health import lost_voter
@@ -34,7 +34,7 @@ def run_until_count(system, sentinel, name, count):
 def lost_voters(system, sentinel):
     """Return what the health rule `lost-voter` finds on one sentinel."""
     server = ServerConnection("", Address(sentinel.address, sentinel.port), runtime=SimulatedRuntime(system.operator))
-    return list(lost_voter(FleetSample(0, [], [system.operator.complete(sample_sentinel(server))])))
+    return list(lost_voter(FleetSample(0, [], [system.operator.complete(ask_sentinel(server))])))
 
 
 def lose_file(sentinel, *lines):

@@ -14,13 +14,16 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError, errors_of, is_temporary
-from trivet_deploy.admin.queries.connection import ConnectionPool
-from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
-from trivet_node.cluster.slots import parse_slots, range_of_slots
+from trivet_deploy.admin.queries.connection import ConnectionPool, ServerConnection
+from trivet_deploy.admin.queries.sampling import ask_info, ask_node
+from trivet_deploy.model import readiness
+from trivet_deploy.model.cluster_nodes import NodeView
+from trivet_deploy.model.info import key_counts
+from trivet_deploy.model.sample import NodeSample
+from trivet_node.cluster.slots import range_of_slots
 from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply
-from trivet_wire.reply_parsing import entry_fields, info_fields
 from trivet_wire.slots import SLOT_COUNT
 from trivet_wire.units import MS_PER_S
 
@@ -45,8 +48,7 @@ class Primary:
 
     def key_counts(self) -> dict[int, int]:
         """Return the number of keys in each database that has some."""
-        lines = {name.removeprefix("db"): text for name, text in self.info.items()}
-        return {int(number): int(entry_fields(text)["keys"]) for number, text in lines.items() if number.isdigit()}
+        return key_counts(self.info)
 
 
 def has_each_slot_once(parts: Iterable[int]) -> bool:
@@ -95,12 +97,9 @@ class Servers:
 
     async def layout(self) -> list[Primary]:
         """Return the primaries, also those without slots. Raises TemporaryError unless they agree on all owners."""
-        entry = self._entries[0]
         try:
-            info = await self._info(entry)
-            if info.get("cluster_enabled") != "1":
-                return [Primary(entry, ALL_SLOTS, 0, info.get("run_id", ""), info)]
-            return await self._cluster_layout(entry)
+            entry = await self._sample(self._entries[0])
+            return [_primary(node) for node in (await self._primaries(entry.known) if entry.known else [entry])]
         except TemporaryError:
             self._entries.append(self._entries.pop(0))
             raise
@@ -117,7 +116,7 @@ class Servers:
 
         If the entry does not answer at first, its address is probably wrong. That fails at once.
         """
-        await self._info(self._entries[0])
+        await self._sample(self._entries[0], ask_info)
         deadline_s = math.inf
         reason = ""
         while True:
@@ -137,44 +136,41 @@ class Servers:
                     reporter.notify(f"Retrying: {reason}")
             await trio.sleep(_RETRY_DELAY_S)
 
-    async def _info(self, address: Address) -> dict[str, str]:
-        info = info_fields(await self.call(address, "INFO"))
-        if "sentinel_masters" in info:
+    async def _sample(
+        self, address: Address, ask: Callable[[ServerConnection], Awaitable[NodeSample]] = ask_node
+    ) -> NodeSample:
+        with errors_of(address):
+            node = await ask(self._connections.get(address))
+        if "sentinel_masters" in node.info:
             raise BackupError(f"{address} is a sentinel; give the address of a node")
-        if info.get("role") == "master" and info.get("sync_state") in ("waiting", "promoting"):
+        if node.is_primary and node.info.get("sync_state") in ("waiting", "promoting"):
             # It can lack acknowledged writes.
-            raise TemporaryError(f"{address} serves no keys: {info.get('sync_reason')}")
-        return info
+            raise TemporaryError(f"{address} serves no keys: {node.info.get('sync_reason')}")
+        return node
 
-    async def _nodes(self, address: Address) -> list[NodeView]:
-        return parse_nodes(await self.call(address, "CLUSTER", "NODES"), address)
-
-    async def _cluster_layout(self, entry: Address) -> list[Primary]:
-        nodes = await self._nodes(entry)
-        self._entries += [node.address for node in nodes if node.is_usable and node.address not in self._entries]
-        owners = _owners(nodes)
-        if not has_each_slot_once(owners.values()):
-            raise TemporaryError(f"some slots have no owner, according to {entry}")
-        primaries = [node for node in nodes if node.id in owners or (node.is_usable and not node.is_replica)]
-        primaries.sort(key=lambda node: (owners.get(node.id, 0), node.id))
-        return [await self._primary(node, owners) for node in primaries]
-
-    async def _primary(self, node: NodeView, owners: dict[str, int]) -> Primary:
-        if not node.is_usable:
-            raise TemporaryError(f"the primary {node.name} has failed")
-        nodes = await self._nodes(node.address)
-        myself = own_view(nodes)
-        if myself.open_slots():
-            raise TemporaryError(f"{node.address} has half moved slots (`trivet cluster rebalance` finishes the move)")
-        info = await self._info(node.address)
-        if myself.id != node.id or info["role"] != "master" or _owners(nodes) != owners:
-            raise TemporaryError("the nodes disagree about the owners of slots")
-        if info_fields(await self.call(node.address, "CLUSTER", "INFO"))["cluster_state"] != "ok":
-            raise TemporaryError(f"{node.address} regards the cluster as down")
-        return Primary(node.address, owners.get(node.id, 0), myself.epoch, info["run_id"], info)
+    async def _primaries(self, known: Sequence[NodeView]) -> list[NodeSample]:
+        self._entries += [node.address for node in known if node.is_usable and node.address not in self._entries]
+        if problem := readiness.owner_problem(known):
+            raise TemporaryError(problem)
+        listed = [node for node in known if node.slots or (node.is_usable and not node.is_replica)]
+        listed.sort(key=lambda node: (node.ranges[-1:], node.id))
+        primaries = [await self._sample(node.address) for node in listed]
+        if problem := readiness.slots_problem(known, primaries):
+            raise TemporaryError(problem)
+        for entry, node in zip(listed, primaries, strict=True):
+            if not (node.is_primary and node.view and node.view.id == entry.id):
+                raise TemporaryError("the nodes disagree about the owners of slots")
+            if node.view.open_slots():
+                raise TemporaryError(
+                    f"{entry.name} has half moved slots (`trivet cluster rebalance` finishes the move)"
+                )
+            if problem := readiness.node_problem(node):
+                raise TemporaryError(f"{entry.name} {problem}")
+        return primaries
 
 
-def _owners(nodes: Iterable[NodeView]) -> dict[str, int]:
-    """Return the slots of each node that has some, by its ID."""
-    ranges = {node.id: ",".join(text for text in node.slots if not text.startswith("[")) for node in nodes}
-    return {node_id: parse_slots(text) for node_id, text in ranges.items() if text}
+def _primary(node: NodeSample) -> Primary:
+    slots = sum(itertools.starmap(range_of_slots, node.view.ranges)) if node.view else ALL_SLOTS
+    return Primary(
+        node.address, slots, node.view.epoch if node.view else 0, node.info.get("run_id", ""), dict(node.info)
+    )

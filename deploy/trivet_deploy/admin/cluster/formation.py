@@ -29,10 +29,9 @@ from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.connection import TIMED_OUT, UNREACHABLE, ServerConnection, server_connections
 from trivet_deploy.admin.queries.locations import internal_address, meeting_addresses
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_proxy
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_node, ask_proxy
+from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_deploy.model.info import primary_of, sync_problem, waits_of_node
-from trivet_deploy.model.readiness import sentinel_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
@@ -220,7 +219,7 @@ async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
 
 
 async def _ask_proxy(proxy: ServerConnection) -> str:
-    return await _ping(proxy) if primary_of(await ask_proxy(proxy)) else "knows no primary"
+    return readiness.proxy_problem(await ask_proxy(proxy)) or await _ping(proxy)
 
 
 async def wait_until_answering(layout: Layout, timeout_s: float) -> None:
@@ -427,9 +426,7 @@ async def _ask_links(count: int, node: ServerConnection) -> str:
 
 
 async def _ask_link(node: ServerConnection) -> str:
-    # A replica that a failover has promoted meanwhile has no such field.
-    status = info_fields(await node.call("INFO", "replication")).get("master_link_status", "up")
-    return "" if status == "up" else "its link to the primary is down"
+    return readiness.outage(await ask_info(node, "replication"))
 
 
 async def _save_members(count: int, node: ServerConnection) -> str:
@@ -449,44 +446,22 @@ async def _assign_slots(share: tuple[int, int], node: ServerConnection) -> str:
 
 async def _replicate(primary_id: str, node: ServerConnection) -> str:
     # The reply is an error until gossip has introduced the primary. The caller repeats this.
-    if info_fields(await node.call("INFO", "replication"))["role"] != "slave":
+    if (await ask_info(node, "replication")).is_primary:
         await node.call("CLUSTER", "REPLICATE", primary_id)
     return ""
 
 
 async def _ask_node(layout: Layout, node: ServerConnection) -> str:
-    replication = info_fields(await node.call("INFO", "replication"))
-    if waits := waits_of_node(node.address, replication):
-        return str(waits[0])
+    sample, count = await ask_node(node, "replication"), len(layout.members)
     if layout.is_cluster:
-        cluster = info_fields(await node.call("CLUSTER", "INFO"))
-        known = int(cluster.get("cluster_known_nodes", "0"))
-        if cluster.get("cluster_state") != "ok" or known < len(layout.members):
-            return f"cluster_state:{cluster.get('cluster_state')}, knows {known} of {len(layout.members)} nodes"
-    if replication.get("role") == "slave":
-        return "" if replication.get("master_link_status") == "up" else "its link to the primary is down"
-    replicas = int(replication["connected_slaves"])
-    if layout.sentinels and not layout.is_cluster and replicas < len(layout.members) - 1:
-        # After a failover, a former primary keeps its role until a sentinel changes it.
-        return f"is a primary with {replicas} of {len(layout.members) - 1} replicas"
-    return ""
+        return readiness.node_problem(sample, members=count)
+    # After a failover, a former primary keeps its role until a sentinel changes it.
+    return readiness.node_problem(sample, replicas=count - 1 if layout.sentinels else 0)
 
 
 async def _ask_sync(node: ServerConnection) -> str:
-    info = info_fields(await node.call("INFO", "replication"))
-    if problem := sync_problem(info):
-        has_no_slots = info["role"] == "master" and await _has_no_slots(node)
-        return "" if has_no_slots else problem
-    return ""
-
-
-async def _has_no_slots(node: ServerConnection) -> bool:
-    try:
-        return not own_view(await ask_cluster_nodes(node)).slots
-    except ErrorReply:
-        return False
+    return readiness.member_problem(await ask_node(node, "replication"))
 
 
 async def _ask_sentinel(shards: int, replicas: int, sentinels: int, sentinel: ServerConnection) -> str:
-    masters = await sentinel.call("SENTINEL", "MASTERS")
-    return sentinel_problem(masters, shards, replicas, sentinels)
+    return readiness.sentinel_problem(await sentinel.call("SENTINEL", "MASTERS"), shards, replicas, sentinels)

@@ -26,7 +26,7 @@ from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_drop
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem, parse_exports
 from trivet_deploy.admin.cluster.waiting import wait_until_none
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, ranges_of, slots_text
 from trivet_deploy.model.info import sync_problem
 from trivet_wire.addresses import Address
@@ -299,7 +299,7 @@ async def _wait_until_served(cluster: Cluster, view: ClusterView, *, is_whole: b
             nodes = await ask_cluster_nodes(server)
             if slots.difference(*(each.owned_slots() for each in nodes)):
                 return f"{node.address} does not know the new owners yet. See its log"
-            if is_whole and info_fields(await server.call("CLUSTER", "INFO"))["cluster_state"] != "ok":
+            if is_whole and (await ask_node(server)).is_cluster_down:
                 return f"the slots have new owners, but {node.address} regards the cluster as down. See its log"
             problem = sync_problem(info_fields(await server.call("INFO", "replication")))
             if problem and not slots.isdisjoint(own_view(nodes).owned_slots()):

@@ -10,9 +10,9 @@ from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterVie
 from trivet_deploy.admin.cluster.waiting import wait_until_none
 from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.locations import ask_places, meeting_addresses
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info
+from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_deploy.model.info import sync_problem
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.places import Place
@@ -85,11 +85,11 @@ async def replicate(cluster: Cluster, address: Address, primary_id: str) -> None
 
     async def missing() -> str:
         # Copying may take any time.
-        while (info := info_fields(await server.call("INFO"))).get("master_sync_in_progress") == "1":
+        while (node := await ask_info(server)).info.get("master_sync_in_progress") == "1":
             await cluster.runtime.sleep(_POLL_INTERVAL_S)
-        if info.get("master_link_status") != "up":
+        if not node.is_linked:
             return f"{address} is not in sync with its primary yet, and keeps trying. See its log"
-        if problem := sync_problem(info):
+        if problem := readiness.member_problem(node):
             return f"{address} cannot replace its primary yet, and keeps trying: {problem}"
         return ""
 

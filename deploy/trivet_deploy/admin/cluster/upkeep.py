@@ -11,13 +11,12 @@ from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
 from trivet_deploy.admin.queries.locations import ask_places
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_deploy.model.info import sync_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
-from trivet_wire.reply_parsing import info_fields
 
 _ERRORS: Final = (ClusterProblem, ErrorReply, ConnectionRejected, *UNREACHABLE)
 _ROUND_INTERVAL_S: Final = 3.0
@@ -125,26 +124,22 @@ async def spread(cluster: Cluster, uptime_min_s: int = 0) -> str:
         view = await cluster.settled_view(_SETTLE_TIMEOUT_S)
         if view.exports or view.open_slots:
             return "slots are moving"
-        infos: dict[str, dict[str, str]] = {}
+        infos: dict[str, Mapping[str, str]] = {}
         for node in list(view.nodes.values()):
             if not node.is_usable:
                 return f"{node.name} has failed"
-            server = cluster.connection(node.address)
+            sample = await ask_node(cluster.connection(node.address), "server", "replication")
             # The other nodes may not know about the last step yet.
-            view.nodes[node.id] = attrs.evolve(own_view(await ask_cluster_nodes(server)), address=node.address)
-            infos[node.id] = info_fields(await server.call("INFO", "server", "replication"))
-            if obstacle := _obstacle(infos[node.id], uptime_min_s):
-                return f"{node.address} {obstacle}"
+            view.nodes[node.id] = attrs.evolve(own_view(sample.known), address=node.address)
+            infos[node.id] = sample.info
+            if sample.lacks_link or sync_problem(sample.info):
+                return f"{node.address} is not in sync"
+            if int(sample.info["uptime_in_seconds"]) < uptime_min_s:
+                return f"{node.address} has just started"
         if len({"host_id" in info for info in infos.values()}) > 1:
             return "only some nodes have a host-id"
         if not await _make_step(cluster, view, infos):
             return ""
-
-
-def _obstacle(info: Mapping[str, str], uptime_min_s: int) -> str:
-    if info.get("master_link_status", "up") != "up" or sync_problem(info):
-        return "is not in sync"
-    return "has just started" if int(info["uptime_in_seconds"]) < uptime_min_s else ""
 
 
 async def _make_step(cluster: Cluster, view: ClusterView, infos: Mapping[str, Mapping[str, str]]) -> bool:

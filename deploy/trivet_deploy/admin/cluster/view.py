@@ -10,12 +10,13 @@ from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ConnectionPool, ServerConnection, describe
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
-from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_ranges, slots_text
+from trivet_deploy.model import readiness
+from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_ranges, slot_owners, slots_text
+from trivet_deploy.model.sample import NodeSample
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.failures import unwrap_group
 from trivet_wire.reply_parsing import as_dict
-from trivet_wire.slots import SLOT_COUNT
 
 _POLL_INTERVAL_S: Final = 0.1
 # A command such as MIGRATE may take this long.
@@ -152,13 +153,16 @@ class Cluster:
 
     async def _ask_all(self) -> ClusterView:
         nodes = await self._ask_any()
-        _check_failed(nodes)
-        view = ClusterView({node.id: node for node in nodes}, _owners(nodes))
+        if problem := readiness.owner_problem(nodes):
+            raise Unsettled(problem)
+        view = ClusterView({node.id: node for node in nodes}, slot_owners(nodes))
         self._entries = [node.address for node in nodes if node.is_usable]
+        samples: list[NodeSample] = []
         async with self.runtime.open_nursery() as nursery:
             for primary in view.primaries:
-                nursery.start_soon(self._add_view_of, primary, view)
-        _check_assigned(view)
+                nursery.start_soon(self._add_view_of, primary, view, samples)
+        if problem := readiness.slots_problem(nodes, samples):
+            raise Unsettled(problem)
         return view
 
     async def _ask_any(self) -> list[NodeView]:
@@ -171,8 +175,8 @@ class Cluster:
                 failures.append(connection_problem(address, error))
         raise failures[0]
 
-    async def _add_view_of(self, primary: NodeView, view: ClusterView) -> None:
-        """Add what only the primary itself knows. Raises Unsettled if it does not agree about the owners."""
+    async def _add_view_of(self, primary: NodeView, view: ClusterView, samples: list[NodeSample]) -> None:
+        """Add what only the primary itself knows to `view`, and its sample to `samples`."""
         server = self.connection(primary.address)
         try:
             nodes = await ask_cluster_nodes(server)
@@ -181,12 +185,7 @@ class Cluster:
             raise connection_problem(primary.address, error) from error
         if primary.address == self.newcomer and not primary.slots and len(nodes) == 1:
             return
-        if (owners := _owners(nodes)) != view.owners:
-            slot = next(slot for slot, owner in enumerate(owners) if owner != view.owners[slot])
-            raise Unsettled(
-                f"the nodes do not agree who owns slot {slot}: {primary.address} says "
-                f"{view.name(owners[slot]) or 'no node'}, another says {view.name(view.owners[slot]) or 'no node'}"
-            )
+        samples.append(NodeSample(primary.address, known=nodes))
         for slot, target in own_view(nodes).open_slots().items():
             if view.owners[slot] == primary.id:
                 view.open_slots[slot] = target
@@ -213,33 +212,6 @@ def parse_exports(reply: Reply) -> list[Export]:
         for record in records
         if record[b"operation"] == b"EXPORT"
     ]
-
-
-def _owners(nodes: Sequence[NodeView]) -> list[str]:
-    owners = [""] * SLOT_COUNT
-    for node in nodes:
-        for slot in node.owned_slots():
-            owners[slot] = node.id
-    return owners
-
-
-def _check_failed(nodes: Sequence[NodeView]) -> None:
-    for node in nodes:
-        if node.slots and not node.is_usable:
-            raise Unsettled(
-                f"{node.name} has failed, and owns slots. Start it again. If it is lost for good, start all its "
-                "replicas, and send CLUSTER FAILOVER TAKEOVER to the one with the highest replication offset. "
-                "If all its copies are lost: `trivet cluster give-up-shard`"
-            )
-
-
-def _check_assigned(view: ClusterView) -> None:
-    if "" in view.owners:
-        entry = view.primaries[0].address
-        raise Unsettled(
-            f"{view.owners.count('')} slots have no owner, the first is {view.owners.index('')}. "
-            f"`redis-cli --cluster fix {entry}` assigns them"
-        )
 
 
 def connection_problem(address: Address, error: Exception) -> ClusterProblem:

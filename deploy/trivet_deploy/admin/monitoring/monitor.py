@@ -2,7 +2,7 @@
 
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence, Set
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar
 
@@ -19,17 +19,13 @@ from trivet_deploy.admin.queries.connection import (
     parsing_replies,
 )
 from trivet_deploy.admin.queries.sampling import (
-    ask_cluster_nodes,
-    ask_difference,
     ask_groups,
-    sample_node,
-    sample_proxy,
-    sample_sentinel,
+    take_sample,
 )
 from trivet_deploy.model.info import (
     seconds_left,
 )
-from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample, Sample, SentinelSample
+from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample, Sample
 from trivet_wire.addresses import Address
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import info_fields
@@ -61,7 +57,7 @@ class Monitor:
         self._answering: list[Address] = []
         self._searched_at = -_SEARCH_INTERVAL_S
         self._connections = ConnectionPool(options)
-        # The results of _with_trials() since the last search.
+        # The results of _make_trials() since the last search.
         self._trials: dict[Address, dict[str, str]] = {}
         # One task at a time can use the connections.
         self._lock = trio.Lock()
@@ -83,64 +79,33 @@ class Monitor:
         async with self._lock:
             if trio.current_time() >= self._searched_at + _SEARCH_INTERVAL_S:
                 await self._search()
-            time_s = trio.current_time()
-            nodes: dict[Address, NodeSample] = {}
-            sentinels: dict[Address, SentinelSample] = {}
-            proxies: dict[Address, Sample] = {}
-
-            async def add_node(address: Address) -> None:
-                nodes[address] = await self._with_trials(await sample_node(self._connections.get(address)))
-
-            async def add_sentinel(address: Address) -> None:
-                sentinels[address] = await self._with_trials(await sample_sentinel(self._connections.get(address)))
-
-            async def add_proxy(address: Address) -> None:
-                proxies[address] = await self._with_trials(await sample_proxy(self._connections.get(address)))
-
+            sample = await take_sample(self._connections, self._servers.nodes, self._servers.sentinels, self._proxies)
+            self._answering = [each.address for each in (*sample.nodes, *sample.sentinels) if not each.problem]
             async with trio.open_nursery() as nursery:
-                for address in self._proxies:
-                    nursery.start_soon(add_proxy, address)
-                for address in self._servers.nodes:
-                    nursery.start_soon(add_node, address)
-                for address in self._servers.sentinels:
-                    nursery.start_soon(add_sentinel, address)
-            self._answering = [each.address for each in (*nodes.values(), *sentinels.values()) if not each.problem]
-            sample = FleetSample(
-                time_s,
-                [nodes[address] for address in self._servers.nodes],
-                [sentinels[address] for address in self._servers.sentinels],
-                [proxies[address] for address in self._proxies],
+                for _, server in sample.servers:
+                    if not server.problem and server.address not in self._trials:
+                        nursery.start_soon(self._make_trials, server)
+            unreached = await _out_of_reach(sample, self._connections.get)
+
+        def completed(server: S) -> S:
+            if server.address in unreached:
+                return attrs.evolve(server, problem=_OUT_OF_REACH, is_out_of_reach=True)
+            return (
+                server if server.problem else attrs.evolve(server, info={**server.info, **self._trials[server.address]})
             )
-            return await with_reach(await self._with_count_differences(sample), self._connections.get)
 
-    async def _with_trials(self, server: S) -> S:
-        """Add the fields that cost a server a write to its disk or a handshake, and so are not asked each time."""
-        if server.problem:
-            return server
-        if server.address not in self._trials:
-            fields: dict[str, str] = {}
-            if isinstance(server, NodeSample) and "trivet_version" in server.info:
-                with suppress(*SERVER_ERRORS), parsing_replies():
-                    fields |= info_fields(await self._connections.get(server.address).call("INFO", "disk"))
-            if self._options.tls is not None and not seconds_left(server.info):
-                fields |= await ask_by_handshake(server.address, self._options.tls)
-            self._trials[server.address] = fields
-        return attrs.evolve(server, info={**server.info, **self._trials[server.address]})
+        nodes, sentinels = tuple(map(completed, sample.nodes)), tuple(map(completed, sample.sentinels))
+        return FleetSample(sample.time_s, nodes, sentinels, tuple(map(completed, sample.proxies)))
 
-    async def _with_count_differences(self, sample: FleetSample) -> FleetSample:
-        found: dict[Address, str | None] = {}
-
-        async def add_shard(primary: NodeSample) -> None:
-            for replica in sample.replicas_of(primary):
-                pair = [(self._connections.get(node.address), node.info) for node in (primary, replica)]
-                found[replica.address] = await ask_difference(*pair)
-
-        async with trio.open_nursery() as nursery:
-            # A node that is known under two addresses must not get two tasks on its replicas' connections.
-            for primary in {node.info["master_replid"]: node for node in sample.owners}.values():
-                nursery.start_soon(add_shard, primary)
-        nodes = [attrs.evolve(node, count_difference=found.get(node.address)) for node in sample.nodes]
-        return attrs.evolve(sample, nodes=nodes)
+    async def _make_trials(self, server: Sample) -> None:
+        """Get the fields that cost a server a write to its disk or a handshake, and so are not asked each time."""
+        fields: dict[str, str] = {}
+        if isinstance(server, NodeSample) and "trivet_version" in server.info:
+            with suppress(*SERVER_ERRORS), parsing_replies():
+                fields |= info_fields(await self._connections.get(server.address).call("INFO", "disk"))
+        if self._options.tls is not None and not seconds_left(server.info):
+            fields |= await ask_by_handshake(server.address, self._options.tls)
+        self._trials[server.address] = fields
 
     async def sample_twice(self) -> tuple[FleetSample, FleetSample]:
         """Return an earlier sample and a present one, at least a second apart. Raises what sample() raises."""
@@ -201,16 +166,12 @@ async def ask_by_handshake(address: Address, context: ssl.SSLContext) -> dict[st
     return {}
 
 
-async def with_reach(sample: FleetSample, connection: _Connections) -> FleetSample:
-    """Return the sample with `is_out_of_reach` set. Asks nothing if all servers have answered.
-
-    A server is out of reach if it accepts no connection from here, while another server is connected to it.
-    """
-    suspects: set[Address] = set()
-    for servers, ask_alive in ((sample.nodes, _alive_nodes), (sample.sentinels, _alive_sentinels)):
-        if silent := {each.address for each in servers if each.problem == NO_ANSWER}:
-            with suppress(*SERVER_ERRORS), parsing_replies():
-                suspects |= silent & await ask_alive(sample, connection)
+async def _out_of_reach(sample: FleetSample, connection: _Connections) -> set[Address]:
+    """Return the servers that accept no connection from here, while another server is connected to them."""
+    suspects = {node.address for node in sample.nodes if node.problem == NO_ANSWER} & _alive_nodes(sample)
+    if silent := {each.address for each in sample.sentinels if each.problem == NO_ANSWER}:
+        with suppress(*SERVER_ERRORS), parsing_replies():
+            suspects |= silent & await _alive_sentinels(sample, connection)
 
     async def acquit_if_listening(address: Address) -> None:
         with suppress(OSError), trio.move_on_after(_CONNECT_TIMEOUT_S):
@@ -220,28 +181,20 @@ async def with_reach(sample: FleetSample, connection: _Connections) -> FleetSamp
     async with trio.open_nursery() as nursery:
         for address in list(suspects):
             nursery.start_soon(acquit_if_listening, address)
-    return attrs.evolve(sample, nodes=_marked(sample.nodes, suspects), sentinels=_marked(sample.sentinels, suspects))
+    return suspects
 
 
-def _marked(servers: Iterable[S], addresses: Set[Address]) -> list[S]:
-    return [
-        attrs.evolve(each, problem=_OUT_OF_REACH, is_out_of_reach=True) if each.address in addresses else each
-        for each in servers
-    ]
-
-
-async def _alive_nodes(sample: FleetSample, connection: _Connections) -> set[Address]:
-    witness = next((node for node in sample.nodes if node.view), None)
-    if witness is None:
+def _alive_nodes(sample: FleetSample) -> set[Address]:
+    known = next((node.known for node in sample.nodes if node.known), None)
+    if known is None:
         return {address for node in sample.nodes for address in _replication_partners(node)}
-    known = await ask_cluster_nodes(connection(witness.address))
     return {node.address for node in known if node.is_connected and node.is_usable and "fail?" not in node.flags}
 
 
 def _replication_partners(node: NodeSample) -> Iterable[Address]:
-    if node.info.get("master_link_status") == "up":
-        yield Address(node.info["master_host"], int(node.info["master_port"]))
-    for link in node.entries("slave").values():
+    if node.is_linked and node.followed:
+        yield node.followed
+    for link in node.numbered("slave").values():
         if link.get("state") == "online" and int(link["lag"]) <= _LAG_MAX_S:
             yield Address(link["ip"], int(link["port"]))
 

@@ -7,8 +7,9 @@ from rich.filesize import decimal
 
 from trivet_deploy.admin.monitoring.load import increase, loads, total
 from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.model import readiness
 from trivet_deploy.model.health import OK
-from trivet_deploy.model.info import CANNOT_WRITE, average_wait_ms, can_write, member_count, sync_state
+from trivet_deploy.model.info import CANNOT_WRITE, average_wait_ms, can_write, key_counts, member_count, sync_state
 from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
 from trivet_wire.slots import SLOT_COUNT
 
@@ -84,15 +85,8 @@ def _sync_cells(before: NodeSample | None, node: NodeSample) -> dict[str, str]:
 
 
 def _node_state(node: NodeSample) -> str:
-    if node.info.get("loading") == "1":
-        return "loading"
-    if node.info.get("master_link_status") == "down":
-        return "not in sync"
-    if not can_write(node.info):
-        return CANNOT_WRITE
-    if node.count_difference:
-        return "differs"
-    return "cluster down" if node.cluster.get("cluster_state", OK) != OK else sync_state(node.info) or OK
+    disk = "" if can_write(node.info) else CANNOT_WRITE
+    return readiness.outage(node) or disk or ("differs" if node.count_difference else sync_state(node.info)) or OK
 
 
 def _sentinel_state(sentinel: Sample) -> str:
@@ -105,7 +99,7 @@ def _sentinel_state(sentinel: Sample) -> str:
 
 
 def _keys(node: NodeSample) -> int:
-    return sum(int(counts["keys"]) for counts in node.numbered("db").values())
+    return sum(key_counts(node.info).values())
 
 
 def _hit_rate(before: NodeSample | None, now: NodeSample) -> float | None:

@@ -15,11 +15,12 @@ from trivet_deploy.admin.queries.connection import (
     server_connections,
 )
 from trivet_deploy.admin.queries.locations import internal_address
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info
+from trivet_deploy.model.sample import NodeSample
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
 from trivet_wire.pushes import HELLO_CHANNEL
-from trivet_wire.reply_parsing import entry_fields, info_fields
+from trivet_wire.reply_parsing import info_fields
 
 # Each sentinel publishes a hello message every two seconds. A busy one is late, or skips one.
 _HELLO_TIMEOUT_S: Final = 5.0
@@ -83,25 +84,23 @@ def _address(fields: dict[str, str]) -> Address:
 
 async def _cluster_nodes(node: ServerConnection) -> set[Address]:
     known = await ask_cluster_nodes(node)
-    return {each.address for each in known if each.flags.isdisjoint(("noaddr", "handshake"))}
+    return {each.address for each in known if each.is_member}
 
 
 async def _replication_nodes(node: ServerConnection, options: Options) -> set[Address]:
     """Return a node outside a cluster with its primary and the replicas."""
-    info = info_fields(await node.call("INFO", "replication"))
-    if info["role"] != "slave":
-        return {node.address, *_replicas(info)}
-    address = Address(info["master_host"], int(info["master_port"]))
+    itself = await ask_info(node, "replication")
+    if (address := itself.followed) is None:
+        return {node.address, *_replicas(itself)}
     async with server_connections([(str(address), address)], options) as [primary]:
         try:
-            return {address, *_replicas(info_fields(await primary.call("INFO", "replication")))}
+            return {address, *_replicas(await ask_info(primary, "replication"))}
         except SERVER_ERRORS:
             return {address, node.address}
 
 
-def _replicas(info: dict[str, str]) -> list[Address]:
-    entries = [entry_fields(info[f"slave{index}"]) for index in range(int(info["connected_slaves"]))]
-    return [_address(entry) for entry in entries]
+def _replicas(primary: NodeSample) -> list[Address]:
+    return [_address(entry) for entry in primary.numbered("slave").values()]
 
 
 async def _hear_sentinel(node: ServerConnection, options: Options, is_outside: bool = False) -> list[Address]:

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from typing import Final
+from typing import Final, Self
 
 import attrs
 import trio
@@ -105,6 +105,12 @@ class ConnectionPool:
         self._options = options
         self._timeout_s = timeout_s
         self._connections: dict[Address, ServerConnection] = {}
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
 
     def get(self, address: Address) -> ServerConnection:
         if address not in self._connections:

@@ -1,19 +1,23 @@
-"""Asks servers for their samples."""
+"""Asks servers for their samples. The functions `ask_*` raise what ServerConnection.call() raises."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, Literal
+from typing import Final, Literal, TypeVar
+
+import attrs
+import trio
 
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.queries.connection import (
     SERVER_ERRORS,
     UNREACHABLE,
+    ConnectionPool,
     ServerConnection,
     UnexpectedReply,
     describe,
     parsing_replies,
 )
-from trivet_deploy.model.cluster_nodes import NodeView, own_view, parse_nodes
+from trivet_deploy.model.cluster_nodes import NodeView, parse_nodes
 from trivet_deploy.model.info import (
     key_counts,
     pairs,
@@ -25,14 +29,17 @@ from trivet_deploy.model.sample import (
     SETTINGS,
     SILENCE_MAX_MS,
     Failover,
+    FleetSample,
     NodeSample,
     Sample,
     SentinelSample,
     parse_timeline,
+    read_node,
 )
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict, info_fields
+from trivet_wire.reply_reader import checked
 from trivet_wire.units import MS_PER_S, US_PER_MS
 
 _NODE_REQUESTS: Final = (
@@ -51,31 +58,77 @@ _TURNS: Final = 5
 _LAG_WAIT_S: Final = 0.05
 
 
-async def sample_node(server: ServerConnection) -> NodeSample:
-    """Ask a node. If it does not answer, the sample contains the reason."""
-    try:
-        with parsing_replies():
-            return _checked_node(await _ask_node(server))
-    except SERVER_ERRORS as error:
-        return NodeSample(server.address, problem=_problem(error))
+S = TypeVar("S", bound=Sample)
 
 
-async def sample_sentinel(server: ServerConnection) -> SentinelSample:
-    """Ask a sentinel. If it does not answer, the sample contains the reason."""
-    try:
-        with parsing_replies():
-            return _checked_sentinel(await _ask_sentinel(server))
-    except SERVER_ERRORS as error:
-        return SentinelSample(server.address, problem=_problem(error))
+async def take_sample(
+    pool: ConnectionPool,
+    nodes: Sequence[Address],
+    sentinels: Sequence[Address] = (),
+    proxies: Sequence[Address] = (),
+    *,
+    is_full: bool = True,
+) -> FleetSample:
+    """Ask all servers at once. One that gives no usable answer has a `problem`.
+
+    Only a full sample has the statistics, settings and links that metrics and health rules need.
+    """
+    time_s = trio.current_time()
+
+    async def add(found: dict[Address, S], address: Address, ask: Callable[[ServerConnection], Awaitable[S]]) -> None:
+        try:
+            with parsing_replies():
+                found[address] = await ask(pool.get(address))
+        except SERVER_ERRORS as error:
+            problem = NO_ANSWER if isinstance(error, UNREACHABLE) else describe(error)
+            found[address] = attrs.evolve(found[address], problem=problem, error=describe(error))
+
+    of_nodes = {address: NodeSample(address) for address in nodes}
+    of_sentinels = {address: SentinelSample(address) for address in sentinels}
+    of_proxies = {address: Sample(address) for address in proxies}
+    async with trio.open_nursery() as nursery:
+        for address in of_nodes:
+            nursery.start_soon(add, of_nodes, address, _ask_node_fully if is_full else _ask_node_briefly)
+        for address in of_sentinels:
+            nursery.start_soon(add, of_sentinels, address, ask_sentinel if is_full else _ask_sentinel_briefly)
+        for address in of_proxies:
+            nursery.start_soon(add, of_proxies, address, ask_proxy)
+    sample = FleetSample(time_s, tuple(of_nodes.values()), tuple(of_sentinels.values()), tuple(of_proxies.values()))
+
+    async def count_keys(primary: NodeSample) -> None:
+        for replica in sample.replicas_of(primary):
+            difference = await ask_difference(*((pool.get(node.address), node.info) for node in (primary, replica)))
+            of_nodes[replica.address] = attrs.evolve(replica, count_difference=difference)
+
+    async with trio.open_nursery() as nursery:
+        # A node that is known under two addresses must not get two tasks on its replicas' connections.
+        for primary in {node.info.get("master_replid"): node for node in sample.owners}.values():
+            nursery.start_soon(count_keys, primary)
+    return attrs.evolve(sample, nodes=tuple(of_nodes.values()))
 
 
-async def sample_proxy(server: ServerConnection) -> Sample:
-    """Ask a proxy. If it does not answer, the sample contains the reason."""
-    try:
-        with parsing_replies():
-            return Sample(server.address, await ask_proxy(server))
-    except SERVER_ERRORS as error:
-        return Sample(server.address, problem=_problem(error))
+async def ask_info(server: ServerConnection, *sections: str) -> NodeSample:
+    return NodeSample(server.address, info_fields(await server.call("INFO", *sections)))
+
+
+async def ask_node(server: ServerConnection, *sections: str) -> NodeSample:
+    """Return a node with these sections of INFO, or the default ones. In a cluster, add CLUSTER INFO and NODES."""
+    node = await (ask_info(server, *sections, "cluster") if sections else ask_info(server))
+    if node.info.get("cluster_enabled") != "1":
+        return node
+    replies = await server.call_all([("CLUSTER", "INFO"), ("CLUSTER", "NODES")])
+    return read_node(server.address, node.info, *map(checked, replies))
+
+
+async def _ask_node_briefly(server: ServerConnection) -> NodeSample:
+    return await ask_node(server, "replication", "persistence", "keyspace", "tls", "disk")
+
+
+async def _ask_sentinel_briefly(server: ServerConnection) -> SentinelSample:
+    groups = [pairs(each) for each in await server.call("SENTINEL", "MASTERS")]
+    # This makes the sentinel try its disk.
+    await server.call_all([("SENTINEL", "CKQUORUM", group["name"]) for group in groups[:1]])
+    return SentinelSample(server.address, info_fields(await server.call("INFO")), groups=groups)
 
 
 def _checked_node(sample: NodeSample) -> NodeSample:
@@ -86,7 +139,8 @@ def _checked_node(sample: NodeSample) -> NodeSample:
     return sample
 
 
-def _checked_sentinel(sample: SentinelSample) -> SentinelSample:
+async def ask_sentinel(server: ServerConnection) -> SentinelSample:
+    sample = await _ask_sentinel(server)
     _require([sample.info], (), ("sentinel_tilt",))
     _require(sample.numbered("master").values(), ("name", "address", "status"), ("slaves", "sentinels"))
     return sample
@@ -100,7 +154,7 @@ def _require(records: Iterable[Mapping[str, str]], texts: tuple[str, ...], count
                 raise UnexpectedReply(f"unexpected reply (INFO has no valid {name})")
 
 
-async def _ask_node(server: ServerConnection) -> NodeSample:
+async def _ask_node_fully(server: ServerConnection) -> NodeSample:
     info, cluster, nodes, latency, settings, access = await server.call_all(_NODE_REQUESTS)
     if isinstance(info, ErrorReply):
         raise info
@@ -108,23 +162,20 @@ async def _ask_node(server: ServerConnection) -> NodeSample:
     needed = {"CONFIG GET": settings}
     if fields.get("cluster_enabled") == "1":
         needed |= {"CLUSTER INFO": cluster, "CLUSTER NODES": nodes}
-    known = [] if isinstance(nodes, ErrorReply) else parse_nodes(nodes, server.address)
-    return NodeSample(
-        server.address,
-        fields,
+    node = _checked_node(read_node(server.address, fields, cluster, nodes))
+    known = node.known
+    return attrs.evolve(
+        node,
         refused=[name for name, reply in needed.items() if isinstance(reply, ErrorReply)],
         failovers=await _cluster_failovers(server, known) if known and "trivet_version" in fields else (),
-        unheard=_unheard_nodes(Sample(server.address, fields), known),
-        cluster={} if isinstance(cluster, ErrorReply) else info_fields(cluster),
-        slots=len(own_view(known).owned_slots()) if known else None,
-        view=own_view(known) if known else None,
+        unheard=_unheard_nodes(node, known),
         durations={} if isinstance(latency, ErrorReply) else _durations(latency),
         settings={} if isinstance(settings, ErrorReply) else pairs(settings),
         has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access)),
     )
 
 
-def _unheard_nodes(node: Sample, known: list[NodeView]) -> frozenset[Address]:
+def _unheard_nodes(node: Sample, known: Sequence[NodeView]) -> frozenset[Address]:
     overdue_ms = int(node.info.get("server_time_usec", 0)) // US_PER_MS - SILENCE_MAX_MS
     peers = [peer.address for peer in known if peer.flags & {"fail", "fail?"} or 0 < peer.ping_sent_ms < overdue_ms]
     links = node.numbered("slave").values()
@@ -140,7 +191,7 @@ def _has_open_bus(settings: dict[bytes, bytes]) -> bool:
     return has_password and not needs_secret and settings.get(b"tls-cluster") != b"yes"
 
 
-async def _cluster_failovers(server: ServerConnection, known: list[NodeView]) -> list[Failover]:
+async def _cluster_failovers(server: ServerConnection, known: Sequence[NodeView]) -> list[Failover]:
     try:
         return parse_timeline(await server.call("CLUSTER", "TIMELINE"), {node.id: node.name for node in known})
     except ErrorReply:
@@ -183,11 +234,6 @@ def _is_error(reply: Reply, code: str) -> bool:
     return isinstance(reply, ErrorReply) and str(reply).startswith(code)
 
 
-def _problem(error: Exception) -> str:
-    """Return why a server has no sample, such as a missing password."""
-    return NO_ANSWER if isinstance(error, UNREACHABLE) else describe(error)
-
-
 def _durations(reply: Reply) -> dict[str, list[tuple[int, int]]]:
     histograms = {name.decode(): as_dict(histogram) for name, histogram in as_dict(reply).items()}
     levels = {name: as_dict(histogram[b"histogram_usec"]) for name, histogram in histograms.items()}
@@ -195,20 +241,19 @@ def _durations(reply: Reply) -> dict[str, list[tuple[int, int]]]:
 
 
 async def ask_cluster_nodes(server: ServerConnection) -> list[NodeView]:
-    """Return the nodes that a node knows, itself included. Raises what ServerConnection.call() raises."""
+    """Return the nodes that a node knows, itself included."""
     return parse_nodes(await server.call("CLUSTER", "NODES"), server.address)
 
 
-async def ask_proxy(proxy: ServerConnection) -> dict[str, str]:
-    """Return the fields of PROXY INFO. Raises what ServerConnection.call() raises."""
+async def ask_proxy(proxy: ServerConnection) -> Sample:
     # A login would wait for the primary, and so hide why the proxy has none.
-    return info_fields(await proxy.call_without_login("PROXY", "INFO"))
+    return Sample(proxy.address, info_fields(await proxy.call_without_login("PROXY", "INFO")))
 
 
 async def ask_groups(
     sentinel: ServerConnection, subcommand: Literal["REPLICAS", "SENTINELS"]
 ) -> list[tuple[dict[str, str], list[dict[str, str]]]]:
-    """Return the fields of each primary, with those of its replicas or of its other sentinels. Raises as call().
+    """Return the fields of each primary, with those of its replicas or of its other sentinels.
 
     A group can end between two questions: a new cluster node has one of its own until it becomes a replica.
     """

@@ -18,18 +18,18 @@ import trio
 
 from trivet_client import BaseClient, Client, ClusterClient, OptionArguments, Options, SentinelClient
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
+from trivet_deploy.admin.queries.sampling import ask_info
 from trivet_deploy.drills.keys import keys_between
 from trivet_deploy.drills.targets.controls import Control
-from trivet_deploy.drills.targets.safety import health_problems, own_groups
+from trivet_deploy.drills.targets.safety import health_problems
 from trivet_deploy.drills.targets.survey import System, connected, ready_sample, run_ids
 from trivet_deploy.drills.targets.target import Ability, Process, Target
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.model.cluster_nodes import ranges_of
-from trivet_deploy.model.sample import FleetSample, NodeSample
+from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample
 from trivet_deploy.servers.launcher import temporary
 from trivet_deploy.signals import interrupt_delayed, run_until_signal
 from trivet_wire.failures import unwrap_group
-from trivet_wire.reply_parsing import info_fields
 from trivet_wire.reply_reader import checked
 from trivet_wire.slots import SLOT_COUNT
 from trivet_wire.units import MS_PER_S
@@ -91,7 +91,7 @@ class RunningTarget(Target):
         self.processes = [*nodes, *sentinels]
         self.failover_timeout_s = failover_timeout_s(sample)
         if sample.sentinels:
-            self.primary_name = own_groups(sample, sample.sentinels[0])[0]["name"]
+            self.primary_name = sample.groups_of(sample.sentinels[0])[0]["name"]
 
     def start(self) -> None:
         """Check the servers again, because the user may have taken hours to confirm the plan."""
@@ -190,32 +190,30 @@ class RunningTarget(Target):
         self._broken.add(process)
         return control
 
-    async def _replication(self, node: Process) -> Mapping[str, str]:
-        """Return the fields of INFO replication, or none if the node does not answer."""
+    async def _sample(self, node: Process) -> NodeSample:
         with suppress(*SERVER_ERRORS):
             async with connected(node.address, self._system.options) as server:
-                return info_fields(await server.call("INFO", "replication"))
-        return {}
+                return await ask_info(server, "replication")
+        return NodeSample(node.address, problem=NO_ANSWER)
 
-    async def _partners(self, node: Process) -> list[Mapping[str, str]]:
-        """Return _replication() of the other nodes of a shard that the drill has not broken."""
+    async def _partners(self, node: Process) -> list[NodeSample]:
+        """Return the other nodes of a shard that the drill has not broken."""
         others = [each for each in self.processes if each.shard == node.shard and each != node]
-        return [await self._replication(each) for each in others if each not in self._broken]
+        return [await self._sample(each) for each in others if each not in self._broken]
 
     async def _require_other_copy(self, process: Process) -> bool:
         """Raise LocalServerError unless another node has a server's data right now. Return whether it is a primary."""
         if process.is_sentinel:
             return False
-        own = await self._replication(process)
+        own = await self._sample(process)
         for other in await self._partners(process):
-            is_current = other.get("role") == "master" or other.get("master_link_status") == "up"
-            if is_current and other["master_replid"] == own.get("master_replid"):
-                return own["role"] == "master"
+            if (other.is_primary or other.is_linked) and other.info["master_replid"] == own.info.get("master_replid"):
+                return own.is_primary
         raise LocalServerError(f"{process.name} may have the only copy of its data now, so the drill leaves it alone")
 
     async def _succession_problem(self, old: Process) -> str | None:
         # If the old primary answers, the kill has failed, or somebody else has started it.
-        if any(each.get("role") == "master" for each in await self._partners(old)) or await self._replication(old):
+        if any(each.is_primary for each in await self._partners(old)) or (await self._sample(old)).info:
             return None
         return (
             f"no replica has replaced {old.name}, which therefore stays down: it could overwrite them with older data. "
@@ -258,7 +256,7 @@ class RunningTarget(Target):
 
 def failover_timeout_s(sample: FleetSample) -> float:
     """Return how long a primary must be silent before its failover begins."""
-    times_ms = [group["down-after-milliseconds"] for each in sample.sentinels for group in own_groups(sample, each)]
+    times_ms = [group["down-after-milliseconds"] for each in sample.sentinels for group in sample.groups_of(each)]
     return max(map(int, times_ms or [node.settings["cluster-node-timeout"] for node in sample.nodes])) / MS_PER_S
 
 

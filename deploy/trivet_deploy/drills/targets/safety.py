@@ -8,8 +8,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from trivet_deploy.drills.targets.controls import Control
-from trivet_deploy.model.health import check, no_failover
-from trivet_deploy.model.sample import FleetSample, Sample, SentinelSample
+from trivet_deploy.model import readiness
+from trivet_deploy.model.health import check, no_failover, voters
+from trivet_deploy.model.sample import FleetSample, Sample
 from trivet_wire.addresses import Address
 
 # The health rules that make no fault of a drill more dangerous. Each scenario checks `no-failover` if it needs one.
@@ -26,7 +27,7 @@ _Condition = Callable[[FleetSample, Controls], Iterator[str]]
 
 def health_problems(sample: FleetSample) -> list[str]:
     """Return why the servers are not ready for a fault, or have not recovered from one."""
-    return [finding.problem for finding in check(sample, _HARMLESS_RULES)] or list(_disagreements(sample))
+    return [finding.problem for finding in check(sample, _HARMLESS_RULES)] or list(readiness.disagreements(sample))
 
 
 def lack_of_room(sample: FleetSample) -> Iterator[str]:
@@ -34,32 +35,6 @@ def lack_of_room(sample: FleetSample) -> Iterator[str]:
         limit = int(node.info.get("maxmemory", 0))
         if limit and limit - int(node.info["used_memory"]) < _ROOM_BYTES:
             yield f"{node.address} has less than 16 MB left below maxmemory, so the drill's keys could displace yours"
-
-
-def own_groups(sample: FleetSample, sentinel: SentinelSample) -> list[Mapping[str, str]]:
-    """Return the groups of a sentinel whose primaries are in the sample. It may also watch other systems."""
-    run_ids = {primary.info["run_id"] for primary in sample.owners}
-    return [group for group in sentinel.groups if group["runid"] in run_ids]
-
-
-def _disagreements(sample: FleetSample) -> Iterator[str]:
-    """Yield what shows that a failover is under way, or that an announced address leads to another system."""
-    if len(sample.owners) > 1 and not all(primary.view for primary in sample.owners):
-        names = " and ".join(str(primary.address) for primary in sample.owners)
-        yield f"{names} are primaries of no common cluster; if that is intended, name the one to drill"
-    for node in sample.nodes:
-        if sample.primary_of(node) is None:
-            yield f"{node.address} follows none of these primaries"
-    replicas = {primary.info["run_id"]: len(sample.replicas_of(primary)) for primary in sample.owners}
-    for sentinel in sample.sentinels:
-        groups = own_groups(sample, sentinel)
-        if len(groups) < len(sample.owners):
-            yield f"sentinel {sentinel.address} does not know all current primaries"
-        for group in groups:
-            if group["flags"] != "master":
-                yield f"sentinel {sentinel.address} reports {group['flags']} for {group['name']}"
-            elif int(group["num-slaves"]) < replicas[group["runid"]]:
-                yield f"sentinel {sentinel.address} does not know all replicas of {group['name']} yet"
 
 
 def _unidentified(servers: Sequence[Sample], controls: Controls) -> Iterator[str]:
@@ -93,8 +68,8 @@ def _hands_over(sample: FleetSample, _controls: Controls) -> Iterator[str]:
 
 
 def _can_spare_sentinel(sample: FleetSample, controls: Controls) -> Iterator[str]:
-    quorums = [int(group["quorum"]) for sentinel in sample.sentinels for group in sentinel.groups]
-    if len(sample.sentinels) <= max([len(sample.sentinels) // 2 + 1, *quorums]):
+    answering, needed = voters(sample)
+    if not sample.sentinels or len(answering) <= needed:
         yield "too few sentinels would remain for a failover" if sample.sentinels else "there are no sentinels"
     yield from _without_return(sample.sentinels, controls)
 

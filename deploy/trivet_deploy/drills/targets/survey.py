@@ -11,8 +11,17 @@ import trio
 
 from trivet_client import Options
 from trivet_deploy.admin.monitoring.monitor import open_monitor
-from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ServerConnection, describe, parsing_replies
-from trivet_deploy.admin.queries.sampling import ask_proxy, sample_node, sample_sentinel
+from trivet_deploy.admin.queries.connection import (
+    SERVER_ERRORS,
+    ConnectionPool,
+    ServerConnection,
+    describe,
+    parsing_replies,
+)
+from trivet_deploy.admin.queries.sampling import (
+    ask_proxy,
+    take_sample,
+)
 from trivet_deploy.drills.targets.controls import Control, Engine, Fingerprint, find_up_server
 from trivet_deploy.drills.targets.safety import health_problems, lack_of_room
 from trivet_deploy.errors import LocalServerError
@@ -47,16 +56,9 @@ class System:
 
     async def sample_again(self) -> FleetSample:
         """Return the current state of the same servers."""
-        nodes = [await self.sample_node(node.address) for node in self.sample.nodes]
-        sentinels = []
-        for sentinel in self.sample.sentinels:
-            async with connected(sentinel.address, self.options) as server:
-                sentinels.append(await sample_sentinel(server))
-        return FleetSample(trio.current_time(), nodes, sentinels)
-
-    async def sample_node(self, address: Address) -> NodeSample:
-        async with connected(address, self.options) as server:
-            return await sample_node(server)
+        nodes, sentinels = ([each.address for each in kind] for kind in (self.sample.nodes, self.sample.sentinels))
+        async with ConnectionPool(self.options, _TIMEOUT_S) as pool:
+            return await take_sample(pool, nodes, sentinels)
 
 
 @asynccontextmanager
@@ -112,7 +114,7 @@ def run_ids(sample: FleetSample) -> Sequence[str | None]:
 async def _primary_behind(server: ServerConnection) -> Address | None:
     """Return the primary of a proxy, or None for another kind of server."""
     try:
-        primary = primary_of(await ask_proxy(server))
+        primary = primary_of((await ask_proxy(server)).info)
     except ErrorReply:
         return None
     if not primary:

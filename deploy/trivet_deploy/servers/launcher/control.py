@@ -8,8 +8,9 @@ import contextlib
 import trio
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, server_connections
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
+from trivet_deploy.admin.queries.connection import UNREACHABLE, server_connections
+from trivet_deploy.admin.queries.sampling import ask_node
+from trivet_deploy.model.cluster_nodes import owner_of
 from trivet_deploy.servers.launcher import members, temporary
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.known import KnownCluster, TemporaryCluster
@@ -43,28 +44,17 @@ async def find_primary(plan: ClusterPlan, key: str) -> ServerPlan:
     async with server_connections(servers, plan.options.client_options()) as nodes:
         for node in nodes:
             try:
-                name = await (_owner(plan, node, key) if plan.shape.is_cluster else _primary(plan, node))
+                sample = await ask_node(node, "replication")
             except (ErrorReply, ConnectionRejected, *UNREACHABLE):
                 continue
-            if name is not None:
-                return find_server(plan, name)
+            if owner := owner_of(key_slot(key.encode()), sample.known):
+                added = next((each for each in plan.added if each.id == owner.id), None)
+                return added or find_server(plan, str(owner.address.port))
+            if not plan.shape.is_cluster:
+                port = (sample.followed or sample.address).port
+                linked = next((each for each in plan.nodes if plan.link_port(each) == port), None)
+                return linked or find_server(plan, str(port))
     raise ControlError(f"no node names a primary for {key!r}: `trivet status` shows which nodes answer")
-
-
-async def _owner(plan: ClusterPlan, node: ServerConnection, key: str) -> str | None:
-    slot = key_slot(key.encode())
-    owners = [other for other in await ask_cluster_nodes(node) if slot in other.owned_slots()]
-    if not owners:
-        return None
-    return next((added.name for added in plan.added if added.id == owners[0].id), str(owners[0].address.port))
-
-
-async def _primary(plan: ClusterPlan, node: ServerConnection) -> str:
-    info = info_fields(await node.call("INFO", "replication"))
-    if info["role"] != "slave":
-        return node.name
-    port = info["master_port"]
-    return next((other.name for other in plan.nodes if str(plan.link_port(other)) == port), port)
 
 
 def kill(cluster: KnownCluster, server: ServerPlan) -> str:

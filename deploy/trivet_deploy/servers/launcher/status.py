@@ -1,39 +1,39 @@
 """Asks the servers of a cluster for their roles and states."""
 
 from collections.abc import Collection, Sequence
-from itertools import permutations
 
 import attrs
-import trio
 from rich.table import Table
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_difference, ask_proxy
-from trivet_deploy.model.cluster_nodes import own_view
+from trivet_deploy.admin.queries.connection import (
+    UNREACHABLE,
+    ConnectionPool,
+    server_connections,
+)
+from trivet_deploy.admin.queries.sampling import (
+    take_sample,
+)
+from trivet_deploy.model import readiness
 from trivet_deploy.model.info import (
     CANNOT_WRITE,
     ReportedWait,
     average_wait_ms,
     can_write,
     expiring,
-    follows,
     lost_sentinels,
     member_addresses,
-    pairs,
     primary_of,
     set_aside_notices,
     set_aside_warnings,
     sync_state,
-    waits_of_node,
-    waits_of_sentinel,
 )
-from trivet_deploy.servers.launcher.plan import ClusterPlan
-from trivet_deploy.servers.supervisor.port_holders import Holder, holder_of
+from trivet_deploy.model.sample import NodeSample, Sample, SentinelSample
+from trivet_deploy.servers.launcher.plan import ClusterPlan, ServerPlan
+from trivet_deploy.servers.supervisor.port_holders import holder_of
 from trivet_deploy.servers.supervisor.processes import ProcessId, identify
 from trivet_deploy.tables import styled
 from trivet_wire.connection import ErrorReply
-from trivet_wire.reply_parsing import info_fields
 
 OK = "ok"
 DOWN = "down"
@@ -64,32 +64,32 @@ async def gather(plan: ClusterPlan, running: dict[str, ProcessId]) -> list[Serve
 
     `running` are the processes that the launcher has started. Other processes can also hold the ports.
     """
-    rows: dict[str, ServerStatus] = {}
-    infos: dict[ServerConnection, dict[str, str]] = {}
-    members = (*plan.nodes, *plan.added, *plan.sentinels, *plan.proxies)
+    kinds = ((*plan.nodes, *plan.added), plan.sentinels, plan.proxies)
+    members = [server for kind in kinds for server in kind]
     # The search blocks, so it must end before the timeout of any request begins.
-    holders = {
-        server.name: holder_of(server.address.port)
-        for server in members
-        if server.name not in running and plan.is_own_host(server.address.host)
-    }
+    others = [server for server in members if server.name not in running and plan.is_own_host(server.address.host)]
+    holders = {server.name: holder for server in others if (holder := holder_of(server.port))}
+    processes = running | {name: identify(holder.pid) for name, holder in holders.items()}
+    paused = {name for name, process in processes.items() if process.is_paused()}
+    async with ConnectionPool(plan.options.client_options()) as pool:
+        asked = ([server.address for server in kind if server.name not in paused] for kind in kinds)
+        samples = {each.address: each for _, each in (await take_sample(pool, *asked, is_full=False)).servers}
 
-    async def add(server: ServerConnection) -> None:
+    def row_of(server: ServerPlan) -> ServerStatus:
         name = server.name
-        rows[name], infos[server] = await _ask_status(server, plan, running.get(name), holders.get(name))
+        row = ServerStatus(name, server.port, processes[name].pid if name in processes else None, "-", "-", DOWN)
+        if name in paused:
+            return attrs.evolve(row, state=PAUSED)
+        sample = samples[server.address]
+        if not sample.problem:
+            return _described(row, sample)
+        if name in holders:
+            return attrs.evolve(row, pid=None, state=f"its port is in use by {holders[name]}")
+        return attrs.evolve(row, state=f"does not answer: {sample.error}") if name in running else row
 
-    servers = ((server.name, server.address) for server in members)
-    async with server_connections(servers, plan.options.client_options()) as asked:
-        async with trio.open_nursery() as nursery:
-            for server in asked:
-                nursery.start_soon(add, server)
-        for primary, replica in permutations(infos.items(), 2):
-            if follows(replica[1], primary[1]) and (difference := await ask_difference(primary, replica)):
-                row = rows[replica[0].name]
-                rows[row.name] = attrs.evolve(row, state=_joined(row.state, f"has {difference}"))
     removed = [node for node in plan.removed if node.name in running]
     return [
-        *(rows[server.name] for server in members),
+        *map(row_of, members),
         *(ServerStatus(node.name, node.port, running[node.name].pid, "removed", "-", OK) for node in removed),
     ]
 
@@ -126,94 +126,36 @@ def _copies(row: ServerStatus) -> list[str]:
     return [f"{len(row.members)}{wait}"] if row.members else []
 
 
-def _joined(state: str, *problems: str) -> str:
-    return ", ".join(text for text in (state, *problems) if text and text != OK) or OK
-
-
-async def _ask_status(
-    server: ServerConnection,
-    plan: ClusterPlan,
-    process: ProcessId | None,
-    holder: Holder | None,
-) -> tuple[ServerStatus, dict[str, str]]:
-    """Return the status of a server, and the fields of its INFO."""
-    role, serves, state = "-", "-", DOWN
-    info: dict[str, str] = {}
-    waits: list[ReportedWait] = []
-    pid = None if process is None else process.pid
-    if process is not None and process.is_paused():
-        state = PAUSED
-    elif holder is not None and identify(holder.pid).is_paused():
-        pid, state = holder.pid, PAUSED
-    else:
-        try:
-            role, serves, state = await _role_of(server, plan)
-            if role == "sentinel":
-                groups = [pairs(each) for each in await server.call("SENTINEL", "MASTERS")]
-                waits = waits_of_sentinel(server.address, groups)
-                # This makes the sentinel try its disk.
-                await server.call_all([("SENTINEL", "CKQUORUM", group["name"]) for group in groups[:1]])
-                info = info_fields(await server.call("INFO"))
-            elif role != "proxy":
-                info = info_fields(await server.call("INFO", "replication", "keyspace", "tls", "disk"))
-                waits = waits_of_node(server.address, info)
-            if holder is not None:
-                pid = holder.pid
-        except (ErrorReply, ConnectionRejected, *UNREACHABLE) as error:
-            if process is not None:
-                state = f"does not answer: {describe(error)}"
-            elif holder is not None:
-                state = f"its port is in use by {holder}"
-    disk = "" if can_write(info) else CANNOT_WRITE
-    state = _joined(state, sync_state(info), "waits" if waits else "", disk, *expiring(info))
-    members, wait_ms = (member_addresses(info), average_wait_ms({}, info)) if role == "primary" else ((), None)
+def _described(row: ServerStatus, server: Sample) -> ServerStatus:
+    info = server.info
+    role, serves, states = _role_of(server)
+    states += [sync_state(info), "waits" if server.waits else "", "" if can_write(info) else CANNOT_WRITE]
+    states += expiring(info)
+    if isinstance(server, NodeSample) and server.count_difference:
+        states.append(f"has {server.count_difference}")
+    if role == "primary":
+        row = attrs.evolve(row, members=member_addresses(info), wait_ms=average_wait_ms({}, info))
     set_aside = [*set_aside_warnings(server.address, info), *set_aside_notices(server.address, info)]
-    row = ServerStatus(server.name, server.address.port, pid, role, serves, state, members, wait_ms, waits, set_aside)
-    return row, info
+    state = ", ".join(filter(None, states)) or OK
+    return attrs.evolve(row, role=role, serves=serves, state=state, waits=server.waits, set_aside=set_aside)
 
 
-async def _role_of(server: ServerConnection, plan: ClusterPlan) -> tuple[str, str, str]:
-    """Return the role of a server, what it serves, and its state."""
-    if any(sentinel.name == server.name for sentinel in plan.sentinels):
-        return await _sentinel(server)
-    if any(proxy.name == server.name for proxy in plan.proxies):
-        return await _proxy(server)
-    return await (_cluster_node(server) if plan.shape.is_cluster else _plain_node(server))
-
-
-async def _cluster_node(server: ServerConnection) -> tuple[str, str, str]:
-    state = info_fields(await server.call("CLUSTER", "INFO")).get("cluster_state", "unknown")
-    # That is the state of the whole cluster. The node itself has just answered.
-    state = "up, cluster down" if state == "fail" else state
-    nodes = await ask_cluster_nodes(server)
-    myself = own_view(nodes)
-    if myself.is_replica:
-        primary = next((node.name for node in nodes if node.id == myself.primary_id), myself.primary_id)
-        return "replica", f"of {primary}", state
-    return "primary", "slots " + (" ".join(myself.slots) or "none"), state
-
-
-async def _plain_node(server: ServerConnection) -> tuple[str, str, str]:
-    info = info_fields(await server.call("INFO", "replication"))
-    if info.get("role") != "slave":
-        return "primary", "all keys", OK
-    state = OK if info.get("master_link_status") == "up" else "not in sync"
-    return "replica", f"of {info['master_host']}:{info['master_port']}", state
-
-
-async def _proxy(server: ServerConnection) -> tuple[str, str, str]:
-    fields = await ask_proxy(server)
-    primary, held = primary_of(fields), int(fields["held_clients"])
-    problem = "knows no primary" if not primary else f"holds {held} of its clients" if held else ""
-    state = _joined(problem, lost_sentinels(fields), *expiring(fields))
-    return "proxy", f"for {primary}" if primary else "-", state
-
-
-async def _sentinel(server: ServerConnection) -> tuple[str, str, str]:
-    shards = [pairs(each) for each in await server.call("SENTINEL", "MASTERS")]
-    down = [shard["port"] for shard in shards if "down" in shard.get("flags", "")]
-    return (
-        "sentinel",
-        "1 shard" if len(shards) == 1 else f"{len(shards)} shards",
-        f"sees {', '.join(down)} down" if down else OK,
-    )
+def _role_of(server: Sample) -> tuple[str, str, list[str]]:
+    """Return the role of a server, what it serves, and the states that only its kind can have."""
+    if isinstance(server, SentinelSample):
+        down = ", ".join(group["port"] for group in server.groups if "down" in group["flags"])
+        count = len(server.groups)
+        return "sentinel", "1 shard" if count == 1 else f"{count} shards", [down and f"sees {down} down"]
+    if not isinstance(server, NodeSample):
+        primary, held = primary_of(server.info), int(server.info["held_clients"])
+        problem = readiness.proxy_problem(server) or (f"holds {held} of its clients" if held else "")
+        return "proxy", f"for {primary}" if primary else "-", [problem, lost_sentinels(server.info)]
+    view, outage = server.view, readiness.outage(server)
+    # The whole cluster is down, but this node has just answered.
+    states = ["up", outage] if outage == readiness.CLUSTER_DOWN else [outage]
+    if view is None:
+        return ("primary", "all keys", states) if server.is_primary else ("replica", f"of {server.followed}", states)
+    if view.is_replica:
+        primary = next((node.name for node in server.known if node.id == view.primary_id), view.primary_id)
+        return "replica", f"of {primary}", states
+    return "primary", "slots " + (" ".join(view.slots) or "none"), states

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from tests.support.pytest_project import PytestProject
 from trivet_deploy import LocalCluster, LocalServer, LocalServerError
+from trivet_wire.cluster_shards import parse_shards
 
 pytestmark = pytest.mark.long
 
@@ -58,7 +59,8 @@ def test_a_failover_while_a_node_of_another_shard_is_dead(cluster):
 
 
 def test_the_majority_names_the_primary_in_whatever_order_it_replies(cluster, monkeypatch):
-    primary, shards = cluster.primary_of("a"), cluster._shards()
+    primary, server = cluster.primary_of("a"), cluster.servers[0]
+    shards = parse_shards(server.call("CLUSTER", "SHARDS"), server.address)
     outdated = [evolve(shard, slots=other.slots) for shard, other in zip(shards, shards[::-1], strict=True)]
     views = iter([outdated, shards, shards[::-1], [evolve(shard, nodes=shard.nodes[::-1]) for shard in shards]])
     monkeypatch.setattr("trivet_deploy.testing.cluster.parse_shards", lambda *_: next(views))

@@ -40,9 +40,11 @@ def answered_by(answer, login_s=0):
 
 def knowing(count_at):
     async def answer(_port, *request):
+        if request == ("CLUSTER", "NODES"):
+            return b"a :1@2 myself,master - 0 0 1 connected 0-16383"
         if request[0] == "CLUSTER":
             return b"cluster_state:ok\r\ncluster_known_nodes:%d\r\n" % count_at(trio.current_time())
-        return b"role:master\r\nconnected_slaves:0\r\nsync_members:\r\n"
+        return b"cluster_enabled:1\r\nrole:master\r\nconnected_slaves:0\r\nsync_members:\r\n"
 
     return answered_by(answer)
 
