@@ -13,7 +13,7 @@ from trivet_deploy import LocalCluster
 from trivet_deploy.drills.targets.kinds import TARGETS
 from trivet_deploy.drills.targets.target import Ability
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.servers.backends.docker import DockerBackend
+from trivet_deploy.servers.backends.compose import DockerBackend
 
 pytestmark = [pytest.mark.release, pytest.mark.alone]
 

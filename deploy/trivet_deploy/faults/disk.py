@@ -7,7 +7,7 @@ import contextlib
 import resource
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.servers.backends.backend import Instance
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_wire.process import linux
 

@@ -19,7 +19,7 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults import clock, disk, links
 from trivet_deploy.faults.rules import LinkFaults
 from trivet_deploy.network import can_listen, free_ports, release_ports, reserve_port
-from trivet_deploy.servers.backends.backend import Instance
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.supervisor.owner import supervisor
 from trivet_deploy.signals import interrupt_delayed
 from trivet_deploy.testing.blocks import in_thread

@@ -18,9 +18,10 @@ from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import MODE_SETTING, SYNC
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
+from trivet_deploy.servers.backends.backend import Backend, ServerSpec
 from trivet_deploy.servers.backends.redis import RedisBackend
 from trivet_deploy.servers.backends.trivet import TrivetBackend
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.launcher.plan import (
     PLANNED_SETTINGS,
     ClusterPlan,

@@ -10,7 +10,8 @@ import attrs
 from trivet_deploy.errors import LocalServerError as LocalServerError  # noqa: PLC0414 (callers import it from here, too)
 from trivet_deploy.model.sample import NodeSample
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
+from trivet_deploy.servers.backends.backend import Backend, ServerSpec
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.supervisor.processes import last_lines
 from trivet_deploy.testing.environment import Aspect, Environment
 from trivet_wire.addresses import Address

@@ -75,7 +75,7 @@ class TargetKind:
 
 def _docker(layout: Layout) -> Backend:
     try:
-        from trivet_deploy.servers.backends.docker import DockerBackend  # noqa: PLC0415 (the Docker SDK is optional)
+        from trivet_deploy.servers.backends.compose import DockerBackend  # noqa: PLC0415 (the Docker SDK is optional)
     except ImportError as error:
         raise LocalServerError("the Docker SDK is missing: pip install 'trivet[docker]'") from error
     return DockerBackend({**layout.settings, "replication-mode": "sync"} if layout.sync else layout.settings)

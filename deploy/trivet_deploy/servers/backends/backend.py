@@ -3,11 +3,11 @@
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Protocol
 
 import attrs
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.supervisor.owner import supervisor
 from trivet_deploy.servers.supervisor.processes import ProcessId, kill_all
 from trivet_deploy.servers.supervisor.programs import Program
@@ -28,25 +28,6 @@ class ServerSpec:
     @property
     def log_path(self) -> Path:
         return self.config_path.with_name("log")
-
-
-class Instance(Protocol):
-    """The process or container of a server. If it has ended, the methods do nothing."""
-
-    def is_running(self) -> bool:
-        """Return whether it runs or is paused."""
-
-    def kill(self) -> None:
-        """End it at once, as in a crash, and wait for that."""
-
-    def stop(self) -> None:
-        """Let it shut down, and wait for that. Raises LocalServerError if it had to be killed."""
-
-    def pause(self) -> None:
-        """Stop it without closing its connections."""
-
-    def resume(self) -> None:
-        """End pause()."""
 
 
 class Backend(ABC):

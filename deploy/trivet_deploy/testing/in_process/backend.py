@@ -11,7 +11,8 @@ from typing import Final, TypeVar
 import attrs
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
+from trivet_deploy.servers.backends.backend import Backend, ServerSpec
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.simulated_host.disk import HOME, Storage
 from trivet_deploy.servers.simulated_host.process import SimulatedHost
 from trivet_deploy.testing.environment import Aspect, Environment

@@ -18,7 +18,8 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.exchanges import Exchange, Observer, Verdict
 from trivet_deploy.faults.remote_observer import OwnerSide
 from trivet_deploy.faults.rules import Delays, LinkFaults, Rule
-from trivet_deploy.servers.backends.backend import Backend, Instance, ServerSpec
+from trivet_deploy.servers.backends.backend import Backend, ServerSpec
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.servers.simulated_host.disk import HOME
 from trivet_deploy.testing.environment import Aspect, Environment
 from trivet_deploy.testing.in_process.answers import Answers

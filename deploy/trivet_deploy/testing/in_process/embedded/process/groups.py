@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.servers.backends.backend import Instance, ServerSpec
+from trivet_deploy.servers.backends.backend import ServerSpec
+from trivet_deploy.servers.control import Instance
 from trivet_deploy.testing.environment import Aspect
 from trivet_deploy.testing.in_process.embedded import messages
 from trivet_deploy.testing.in_process.embedded.process.clock import OWNER_CLOCK
