@@ -129,8 +129,10 @@ def test_state_of_a_node_has_one_writer(pattern: str, owners: set[str]) -> None:
     [
         # The metrics only export these fields.
         (r'"(master_link_status|cluster_state)"', {"admin/monitoring/families.py"}),
+        (r"signal\.SIGSTOP", {"servers/supervisor/processes.py"}),
+        (r'\["docker", "|import docker', {"servers/control.py", "servers/backends/compose.py"}),
     ],
-    ids=["health"],
+    ids=["health", "processes", "containers"],
 )
 def test_tools_have_no_copies_of_shared_jobs(pattern: str, owners: set[str]) -> None:
     """The checks of Trivet itself keep their own oracles, so that a fault of the model cannot hide another."""

@@ -70,7 +70,7 @@ def test_a_killed_container_stays_down_despite_its_restart_policy_and_its_look_a
     assert (control.id, control.restart_obstacle) == (real, None)
     control.kill()
     assert (state_of(real), state_of(twin)) == ("exited always", "running always")
-    control.revive()
+    control.restart()
     assert info_at(port)["run_id"] != run_id
     assert state_of(real) == "running always"
 
@@ -96,7 +96,7 @@ def test_a_container_with_rm_can_only_be_paused(start):
     assert "--rm" in control.restart_obstacle
     control.pause()
     assert state_of(container).startswith("paused")
-    control.revive()
+    control.resume()
     assert state_of(container).startswith("running")
 
 

@@ -7,5 +7,5 @@ watch/        `trivet watch`
 hotkeys/      `trivet hotkeys`
 files/        `trivet rdb`, `trivet aof`
 undo/         the data of an earlier moment, from the nodes' files
-queries/      connections to single servers, and parsers of their replies
+queries/      connections to servers, and the questions that give a sample of them
 """

@@ -1,6 +1,5 @@
 """The command lines of `trivet kill`, `pause`, `resume` and `restart`."""
 
-from collections.abc import Callable
 from pathlib import Path
 
 import click
@@ -8,15 +7,13 @@ import trio
 
 from trivet_deploy.cli.directory_options import cluster_options, errors_shown
 from trivet_deploy.servers.launcher import control
-from trivet_deploy.servers.launcher.known import KnownCluster, TemporaryCluster, find
-from trivet_deploy.servers.launcher.plan import ServerPlan
-from trivet_deploy.tables import echo
+from trivet_deploy.servers.launcher.known import find
 
 
-def _command(act: Callable[[KnownCluster, ServerPlan], str], explanation: str) -> click.Command:
+def _command(verb: str, explanation: str) -> click.Command:
     """Return a command that does something to one server."""
 
-    @click.command(act.__name__, help=f"{explanation}\n\nNODE is a name or port that `trivet status` shows.")
+    @click.command(verb, help=f"{explanation}\n\nNODE is a name or port that `trivet status` shows.")
     @click.argument("node", required=False)
     @click.option("--primary-of", "key", help="Choose the primary that serves this key.")
     @cluster_options
@@ -27,15 +24,12 @@ def _command(act: Callable[[KnownCluster, ServerPlan], str], explanation: str) -
             cluster = find(port, folder, node)
             plan = cluster.state.plan
             server = control.find_server(plan, node) if node else trio.run(control.find_primary, plan, key or "")
-            if isinstance(cluster, TemporaryCluster):
-                echo(control.ask_owner(act.__name__, cluster, server))
-            else:
-                echo(act(cluster, server))
+            control.act(verb, cluster, server)
 
     return command
 
 
-kill = _command(control.kill, "End a node or sentinel at once, as in a crash (SIGKILL).")
-pause = _command(control.pause, "Stop a node or sentinel. Its connections stay open, but it does not answer (SIGSTOP).")
-resume = _command(control.resume, "Let a paused node or sentinel continue (SIGCONT).")
-restart = _command(control.restart, "Start a node or sentinel with its data. If it runs, end it first.")
+kill = _command("kill", "End a node or sentinel at once, as in a crash (SIGKILL).")
+pause = _command("pause", "Stop a node or sentinel. Its connections stay open, but it does not answer (SIGSTOP).")
+resume = _command("resume", "Let a paused node or sentinel continue (SIGCONT).")
+restart = _command("restart", "Start a node or sentinel with its data. If it runs, end it first.")

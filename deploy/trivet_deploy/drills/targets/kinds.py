@@ -6,9 +6,9 @@ from pathlib import Path
 import attrs
 
 from trivet_deploy.drills.targets.target import Ability, GroupTarget, Target
-from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults import clock, disk, links
 from trivet_deploy.servers.backends.backend import Backend
+from trivet_deploy.servers.backends.compose import DockerBackend
 from trivet_deploy.testing.layout import CLUSTER, WITH_SENTINELS, Layout
 
 # Of fewer voters, no majority is left when one has failed.
@@ -74,10 +74,6 @@ class TargetKind:
 
 
 def _docker(layout: Layout) -> Backend:
-    try:
-        from trivet_deploy.servers.backends.compose import DockerBackend  # noqa: PLC0415 (the Docker SDK is optional)
-    except ImportError as error:
-        raise LocalServerError("the Docker SDK is missing: pip install 'trivet[docker]'") from error
     return DockerBackend({**layout.settings, "replication-mode": "sync"} if layout.sync else layout.settings)
 
 

@@ -20,13 +20,13 @@ from trivet_client import BaseClient, Client, ClusterClient, OptionArguments, Op
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, describe
 from trivet_deploy.admin.queries.sampling import ask_info
 from trivet_deploy.drills.keys import keys_between
-from trivet_deploy.drills.targets.controls import Control
 from trivet_deploy.drills.targets.safety import health_problems
 from trivet_deploy.drills.targets.survey import System, connected, ready_sample, run_ids
 from trivet_deploy.drills.targets.target import Ability, Process, Target
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.model.cluster_nodes import ranges_of
 from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample
+from trivet_deploy.servers.control import Member
 from trivet_deploy.servers.launcher import temporary
 from trivet_deploy.signals import interrupt_delayed, run_until_signal
 from trivet_wire.failures import unwrap_group
@@ -136,7 +136,8 @@ class RunningTarget(Target):
         """Bring back a server that is paused or has ended."""
         if process in self._killed_primaries:
             trio.run(self._wait_for, partial(self._succession_problem, process))
-        self._system.controls[process.address].revive()
+        member = self._system.controls[process.address]
+        (member.resume if member.is_running() else member.restart)()
         self._killed_primaries.discard(process)
         self._broken.discard(process)
 
@@ -185,9 +186,11 @@ class RunningTarget(Target):
         own = self._system.options
         return {"username": own.username, "password": own.password, "tls": own.tls, "address_remap": own.address_remap}
 
-    def _breaking(self, process: Process) -> Control:
+    def _breaking(self, process: Process) -> Member:
         control = self._system.controls[process.address]
         self._broken.add(process)
+        if not control.is_running():
+            raise LocalServerError(f"{process.name} no longer runs")
         return control
 
     async def _sample(self, node: Process) -> NodeSample:

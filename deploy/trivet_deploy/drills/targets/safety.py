@@ -7,10 +7,10 @@ count as a copy: the drill cannot know how old they are, or whether the node wou
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from trivet_deploy.drills.targets.controls import Control
 from trivet_deploy.model import readiness
 from trivet_deploy.model.health import check, no_failover, voters
 from trivet_deploy.model.sample import FleetSample, Sample
+from trivet_deploy.servers.control import Member
 from trivet_wire.addresses import Address
 
 # The health rules that make no fault of a drill more dangerous. Each scenario checks `no-failover` if it needs one.
@@ -21,7 +21,7 @@ _HARMLESS_RULES: Final = (
 # Several times what the keys and connections of a drill need on one node.
 _ROOM_BYTES: Final = 16 * 2**20
 
-Controls = Mapping[Address, Control]
+Controls = Mapping[Address, Member]
 _Condition = Callable[[FleetSample, Controls], Iterator[str]]
 
 

@@ -22,11 +22,12 @@ from trivet_deploy.admin.queries.sampling import (
     ask_proxy,
     take_sample,
 )
-from trivet_deploy.drills.targets.controls import Control, Engine, Fingerprint, find_up_server
+from trivet_deploy.drills.targets.controls import Engine, Fingerprint, find_up_server
 from trivet_deploy.drills.targets.safety import health_problems, lack_of_room
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.model.info import pairs, primary_of
 from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
+from trivet_deploy.servers.control import Member
 from trivet_wire.addresses import Address, parse_address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
@@ -49,7 +50,7 @@ class System:
     options: Options
     proxy: Address | None
     sample: FleetSample
-    controls: dict[Address, Control] = attrs.Factory(dict)
+    controls: dict[Address, Member] = attrs.Factory(dict)
 
     def name_of(self, address: Address) -> str:
         return self.controls[address].name if address in self.controls else str(address)
@@ -122,7 +123,7 @@ async def _primary_behind(server: ServerConnection) -> Address | None:
     return parse_address(primary)
 
 
-async def identify(sample: Sample, options: Options, engine: Engine) -> Control | None:
+async def identify(sample: Sample, options: Options, engine: Engine) -> Member | None:
     """Return the means to break a server, if any. The connection is the proof, so it stays open during the search."""
     async with connected(sample.address, options) as server:
         try:

@@ -1,7 +1,7 @@
-"""The kinds of servers, behind one interface.
+"""The kinds of servers, and how to start them.
 
 backend     the interface, and its common part for processes of this machine
 trivet      nodes and sentinels of Trivet, as forks
 redis       redis-server and valkey-server
-docker      the containers of docker-compose.yml; compose finds the command that starts them
+compose     the containers of docker-compose.yml
 """

@@ -1,25 +1,21 @@
 """The compose project of this repository, under a name and with ports of its own: six nodes and three sentinels.
 
-Compose creates and removes the containers. The Docker SDK breaks them. They have the configuration of the image.
+Compose creates and removes the containers. They have the configuration of the image.
 """
 
 import json
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import attrs
-from docker.errors import DockerException
-from docker.models.containers import Container
 
-import docker
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.servers.backends.backend import Backend, ServerSpec
-from trivet_deploy.servers.control import Instance
+from trivet_deploy.servers.control import Container, Instance, ask_docker, list_containers, run_tool
 from trivet_deploy.servers.supervisor.owner import supervisor
 from trivet_deploy.servers.supervisor.processes import log_tail
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
@@ -28,9 +24,6 @@ from trivet_wire.config_text import setting_lines
 _COMPOSE_FILE: Final = Path("docker-compose.yml")
 _NODE_CONFIG: Final = Path("deploy/image/node.conf")
 _DOWN: Final = ("down", "--volumes", "--remove-orphans", "--timeout", "0")
-# As stop_grace_period in the compose file.
-_GRACE_S: Final = 600
-_KILLED: Final = 137
 
 
 def compose_command() -> list[str]:
@@ -42,48 +35,6 @@ def compose_command() -> list[str]:
     if shutil.which("docker-compose") is None:
         raise LocalServerError("docker-compose is not installed")
     return ["docker-compose"]
-
-
-@contextmanager
-def _docker_errors() -> Iterator[None]:
-    try:
-        yield
-    except (DockerException, OSError) as error:
-        raise LocalServerError(f"Docker: {error}") from error
-
-
-@attrs.frozen
-class _Container:
-    container: Container
-
-    @_docker_errors()
-    def is_running(self) -> bool:
-        self.container.reload()
-        return self.container.status in ("running", "paused")
-
-    @_docker_errors()
-    def kill(self) -> None:
-        if self.is_running():
-            self.container.kill()
-            self.container.wait()
-
-    @_docker_errors()
-    def stop(self) -> None:
-        if not self.is_running():
-            return
-        self.container.stop(timeout=_GRACE_S)
-        if self.container.wait()["StatusCode"] == _KILLED:
-            raise LocalServerError(f"{self.container.name} was killed. Writes that it had not saved are lost")
-
-    @_docker_errors()
-    def pause(self) -> None:
-        if self.is_running():
-            self.container.pause()
-
-    @_docker_errors()
-    def resume(self) -> None:
-        if self.is_running() and self.container.status == "paused":
-            self.container.unpause()
 
 
 class DockerBackend(Backend):
@@ -105,32 +56,25 @@ class DockerBackend(Backend):
     def server_name(self, kind: str, number: int, port: int) -> str:
         return f"{kind}-{number}"
 
-    @_docker_errors()
     def start(self, servers: Sequence[ServerSpec]) -> Sequence[Instance]:
         if not self._containers:
             self._create(servers)
-        else:
-            for server in servers:
-                self._containers[server.port].start()
-        return [_Container(self._containers[server.port]) for server in servers]
+        elif servers:
+            run_tool(["docker", "start", *(self._containers[server.port].id for server in servers)])
+        return [self._containers[server.port] for server in servers]
 
-    @_docker_errors()
     def log(self, server: ServerSpec, offset: int = 0) -> bytes:
-        return self._containers[server.port].logs()[offset:]
+        return run_tool(["sh", "-c", 'docker logs "$0" 2>&1', self._containers[server.port].id]).encode()[offset:]
 
-    @_docker_errors()
     def isolate(self, ports: set[int]) -> None:
         for port in ports ^ self._isolated:
-            network, container = self._engine.networks.get(f"{self._project}_default"), self._containers[port]
-            if port in ports:
-                network.disconnect(container)
-            else:
-                network.connect(container, aliases=[container.labels["com.docker.compose.service"]])
+            container = self._containers[port]
+            change = ["disconnect"] if port in ports else ["connect", "--alias", container.name]
+            ask_docker("network", *change, f"{self._project}_default", container.id)
             self._isolated ^= {port}
 
     def close(self) -> None:
         if self._command:
-            self._engine.close()
             self._compose(_DOWN, {})
             supervisor().set_cleanup(self._project, [])
             shutil.rmtree(self._folder)
@@ -140,7 +84,8 @@ class DockerBackend(Backend):
         if not _COMPOSE_FILE.exists():
             raise LocalServerError(f"there is no {_COMPOSE_FILE} here; run this command in a clone of Trivet")
         compose = compose_command()
-        self._engine = docker.from_env()
+        # Without an engine, the clean-up would fail as well, and hide the reason.
+        ask_docker("version")
         self._folder = supervisor().folder / self._project
         files = ["--file", str(_COMPOSE_FILE.resolve()), "--file", str(self._write_override(servers))]
         self._command = [*compose, *files, "--project-name", self._project]
@@ -152,10 +97,10 @@ class DockerBackend(Backend):
 
     def _find(self, service: str) -> Container:
         labels = [f"com.docker.compose.project={self._project}", f"com.docker.compose.service={service}"]
-        containers = self._engine.containers.list(all=True, filters={"label": labels})
+        containers = list_containers("--all", *(f"--filter=label={label}" for label in labels))
         if len(containers) != 1:
             raise LocalServerError(f"{service} has {len(containers)} containers instead of one")
-        return containers[0]
+        return attrs.evolve(containers[0], name=service)
 
     def _write_override(self, servers: Sequence[ServerSpec]) -> Path:
         """Write a compose file that gives the nodes their settings. Return its path."""

@@ -113,6 +113,7 @@ def launch(
 
     With `mode`, that becomes the replication mode of all nodes.
     Raises LaunchError if a port is in use, or if a write or a fork fails. After any error, no new process runs.
+    A signal undoes the start of a whole cluster, but not that of `only` some servers, which have run before.
     """
     running = state.running()
     wanted = state.plan.servers if only is None else [each for each in state.plan.own_servers if each.name in only]
@@ -134,11 +135,15 @@ def launch(
             _make_certificates(folder, state.plan)
         # Save first, so that `trivet down` finds the cluster even if this launch is interrupted.
         state_file.save(folder, attrs.evolve(state, processes=running))
-    processes = _start(folder, attrs.evolve(state, processes=running), missing, die_with_parent)
+    processes = _start(
+        folder, attrs.evolve(state, processes=running), missing, die_with_parent, is_restart=only is not None
+    )
     return Cluster(folder, state.plan, processes, state.formed, mode)
 
 
-def _start(folder: Path, state: ClusterState, servers: list[ServerPlan], die_with_parent: bool) -> dict[str, ProcessId]:
+def _start(
+    folder: Path, state: ClusterState, servers: list[ServerPlan], die_with_parent: bool, is_restart: bool
+) -> dict[str, ProcessId]:
     """Start servers, and return all processes of the cluster. Raises LaunchError.
 
     Sentinels replace a synchronous primary that loads for longer than its replica. If an operator has edited its files,
@@ -160,7 +165,7 @@ def _start(folder: Path, state: ClusterState, servers: list[ServerPlan], die_wit
                 started |= {server.name: process for server, process in zip(group, processes, strict=True)}
                 with _write_errors(folder):
                     state_file.save(folder, attrs.evolve(state, processes=state.processes | started))
-            if signals:
+            if signals and not is_restart:
                 raise Interrupted
         except BaseException as error:
             kill_all(started.values())

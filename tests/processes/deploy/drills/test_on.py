@@ -19,10 +19,11 @@ from tests.support.tools import newer_server
 from trivet_client import Options
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 from trivet_deploy.drills.targets import running
-from trivet_deploy.drills.targets.controls import Fingerprint, _run, find_up_server
+from trivet_deploy.drills.targets.controls import Fingerprint, find_up_server
 from trivet_deploy.drills.targets.running import NotRestored, RunningTarget
 from trivet_deploy.drills.targets.survey import survey
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.servers.control import run_tool
 from trivet_deploy.servers.launcher.known import find
 from trivet_wire.addresses import Address
 
@@ -35,7 +36,7 @@ DATA = {b"slot:1": b"mine", b"counter:0:0": b"mine", b"never-written:0": b"mine"
 # These texts run before the command, in its process. Trio sets the wakeup descriptor whenever a run begins or ends.
 SIGTERM_AROUND_EACH_RUN = """
 import os, signal
-from trivet_deploy.drills.targets.controls import UpServer
+from trivet_deploy.servers.launcher.control import UpServer
 
 def set_wakeup_fd(fd, real=signal.set_wakeup_fd, **options):
     former = real(fd, **options)
@@ -295,7 +296,8 @@ class KitControl:
     def __init__(self, group, port):
         self.name = str(port)
         self.kill = lambda: group.kill(port)
-        self.revive = lambda: group.restart(port)
+        self.is_running = lambda: group._server(port).state != "dead"
+        self.restart = lambda: group.restart(port)
 
 
 @pytest.fixture
@@ -360,4 +362,4 @@ def test_a_cluster_with_tls(tmp_path):
 
 def test_a_repair_that_a_signal_has_hit_runs_again(tmp_path):
     script = 'if [ -e "$0" ]; then echo repaired; else : > "$0"; kill -TERM $$; fi'
-    assert _run(["sh", "-c", script, str(tmp_path / "tried")]) == "repaired\n"
+    assert run_tool(["sh", "-c", script, str(tmp_path / "tried")]) == "repaired\n"

@@ -131,6 +131,17 @@ def test_the_end_of_a_server_is_noticed_with_the_fallbacks(trivet, tmp_path):
     assert servers_of(tmp_path) == []
 
 
+@pytest.mark.parametrize("step", ["stop_all", "start_all"])
+def test_a_signal_waits_for_the_end_of_a_restart(trivet, tmp_path, step):
+    trivet("up", "--detach", "--port", "0", "--no-cluster", "--replicas", "0", "--sentinels", "0")
+    (node,) = json.loads(trivet("status", "--json"))["servers"]
+    interrupted = f"from trivet_deploy.servers.launcher import lifecycle\ninterrupt_each(lifecycle, {step!r})"
+    output = trivet("restart", node["name"], before=interrupted, status=-signal.SIGTERM)
+    assert any(f"started {node['name']} (process {pid})" in output for pid in servers_of(tmp_path))
+    assert "was started again" in trivet("restart", node["name"], before=interrupted + FAILED_SAVES, status=1)
+    assert "stopped 1 " in trivet("down")
+
+
 @pytest.mark.parametrize("failure", FAILURES)
 def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
     cause, message = FAILURES[failure]

@@ -11,10 +11,12 @@ from trivet_deploy.cli.drill_on import aimed_keys
 from trivet_deploy.drills.application.runner import Application
 from trivet_deploy.drills.drill import DrillOptions
 from trivet_deploy.drills.scenarios import SCENARIOS
-from trivet_deploy.drills.targets.controls import Container, Fingerprint, UpServer, restart_obstacle
+from trivet_deploy.drills.targets.controls import Fingerprint, restart_obstacle
 from trivet_deploy.drills.targets.running import RunningKind, RunningTarget
 from trivet_deploy.drills.targets.safety import health_problems, lack_of_room, obstacle
 from trivet_deploy.drills.targets.survey import System
+from trivet_deploy.servers.control import Container
+from trivet_deploy.servers.launcher.control import UpServer
 from trivet_wire.addresses import Address
 from trivet_wire.slots import key_slot
 
@@ -51,7 +53,7 @@ def test_healthy_servers_get_only_the_scenarios_that_keep_a_running_copy():
 def test_one_node_that_is_unknown_or_would_not_return_limits_the_scenarios():
     sample = servers()
     controls, address = identified(sample), sample.nodes[4].address
-    assert offered(sample, controls | {address: Container("a", "1", "--rm", None)}) == ALL - KILLS
+    assert offered(sample, controls | {address: Container("a", "1", "--rm")}) == ALL - KILLS
     del controls[address]
     assert offered(sample, controls) == {"planned-failover"}
 
