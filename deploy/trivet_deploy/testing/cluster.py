@@ -13,8 +13,9 @@ from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, owner_of, parse_nodes, roles, views_of_shards
 from trivet_deploy.model.info import SENTINELS_MIN
 from trivet_deploy.model.sample import NodeSample, read_role
+from trivet_deploy.model.settings import Shape
 from trivet_deploy.network import LOOPBACK
-from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan, Shape
+from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind

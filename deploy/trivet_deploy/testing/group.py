@@ -17,6 +17,7 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import MODE_SETTING, SYNC
+from trivet_deploy.model.settings import Shape
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.backends.backend import Backend, ServerSpec
 from trivet_deploy.servers.backends.redis import RedisBackend
@@ -29,7 +30,6 @@ from trivet_deploy.servers.launcher.plan import (
     Options,
     SentinelPlan,
     ServerPlan,
-    Shape,
     make_plan,
     node_config,
     proxy_config,

@@ -10,7 +10,8 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import pairs
 from trivet_deploy.model.sample import read_role
-from trivet_deploy.servers.launcher.plan import PRIMARY_NAME, Shape
+from trivet_deploy.model.settings import Shape
+from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
 from trivet_deploy.testing.blocks import Block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind

@@ -1,6 +1,6 @@
 """`trivet form` and `trivet cluster`: form a cluster of running nodes, move slots, and add and remove nodes.
 
-upkeep        the rounds of `trivet form`
+upkeep        the rounds of `trivet form`, which also change roles so that copies are apart
 formation     forms a cluster of running nodes, and waits until it is ready
 progress      tells how far the forming is
 node_operations  adds, replaces and removes a node

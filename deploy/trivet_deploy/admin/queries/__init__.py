@@ -1,8 +1,7 @@
-"""Connections to single servers, and what they say about their cluster.
+"""Connections to servers, and the questions that all tools ask.
 
 runtime         time, tasks and sockets: those of trio, or of a simulation
 connection      a connection to a server that reconnects
 sampling        asks servers for their samples
 locations       asks a node for hosts and zones, and for its address inside the cluster's network
-sync_view, sentinel_view  names that have moved
 """
