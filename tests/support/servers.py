@@ -45,6 +45,7 @@ OWN_SETTINGS: Final = {
     "huge-pages",
     "lua-memory-limit",
     "nat-gateway",
+    "rdb-short-back-lengths",
     "replica-recovery-wait",
     "replica-replaced-files",
     *("receipts-max-age", "receipts-max-memory", "receipts-max-sessions"),

@@ -224,6 +224,7 @@ class Config:
     save: tuple[tuple[int, int], ...] = setting(SavePoints(), ((3600, 1), (300, 100), (60, 10000)))
     dbfilename: str = setting(_plain_file_name("dbfilename"), "dump.rdb", protected=True)
     rdbcompression: bool = setting(_YES_NO, True)
+    rdb_short_back_lengths: bool = setting(_YES_NO, False)
     rdbchecksum: bool = setting(_YES_NO, True, mutable=False)
     rdb_save_incremental_fsync: bool = setting(_YES_NO, True)
     rdb_del_sync_files: bool = setting(

@@ -8,6 +8,7 @@ rdb_modules.py                 the data of Redis' modules, such as RedisJSON
 rdb_sink.py rdb_source.py      buffers with the format's lengths and strings
 rdb_format.py aux_fields.py    the constants of the format; fields about the file itself
 dump.py                        DUMP and FUNCTION DUMP payloads
+back_lengths.py                which form of listpacks another server reads
 lzf.py crc64.py                compression and checksum
 ziplist.py zipmap.py           packed collections of older Redis versions
 snapshots.py                   save points, and the state of the last snapshots

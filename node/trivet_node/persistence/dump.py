@@ -38,9 +38,10 @@ _FOOTER_BYTES: Final = 10
 _NO_CHECKSUM: Final = b"\0\0\0\0\0\0\0\0"
 
 
-def dump_value(value: object, limits: EncodingLimits, compress: bool) -> bytes:
+def dump_value(value: object, limits: EncodingLimits, compress: bool, short_back_lengths: bool = False) -> bytes:
     """Return the payload of a value. `compress` is the setting `rdbcompression`."""
     sink = RdbSink(compress)
+    sink.short_back_lengths = short_back_lengths
     rdb_type = rdb_type_of(value)
     sink.byte(rdb_type)
     _write(sink, value, limits)
@@ -89,6 +90,11 @@ def restore_value(payload: bytes, limits: EncodingLimits, json_limit_bytes: int 
 
     Raises RdbError, or JsonError for a JSON document that needs more memory than the limit.
     """
+    return read_payload(payload, limits, json_limit_bytes)[0]
+
+
+def read_payload(payload: bytes, limits: EncodingLimits, json_limit_bytes: int) -> tuple[object, bool]:
+    """Return the result of restore_value(), and whether the payload has disputed entries (back_lengths.py)."""
     source = _source(payload)
     source.json_limit_bytes = json_limit_bytes
     rdb_type = int(source.byte())
@@ -102,7 +108,7 @@ def restore_value(payload: bytes, limits: EncodingLimits, json_limit_bytes: int 
             raise source.error("further data follows the value")
     except RdbError as error:
         raise judged_by_version(error, version) from None
-    return value
+    return value, source.has_disputed
 
 
 def is_of_newer_server(payload: bytes) -> bool:

@@ -36,7 +36,8 @@ _TRIPLET: Final = 3
 
 def expiring_hash_rdb_type(value: ExpiringHash) -> i64:
     """Return the RDB type for a hash with expiring fields."""
-    return HASH_LISTPACK_EX if value.hash.buckets is None else HASH_METADATA
+    is_packed = value.hash.buckets is None and not listpack.has_disputed(value.hash.pack)
+    return HASH_LISTPACK_EX if is_packed else HASH_METADATA
 
 
 def write_expiring(sink: RdbSink, value: ExpiringHash, part: i64) -> i64:
@@ -45,24 +46,31 @@ def write_expiring(sink: RdbSink, value: ExpiringHash, part: i64) -> i64:
     buckets = value.hash.buckets
     if part == 0:
         sink.raw(first_ms.to_bytes(8, "little"))
-    if buckets is None:
+    if expiring_hash_rdb_type(value) == HASH_LISTPACK_EX:
         sink.string(_triplets(value))
         return DONE
     if part == 0:
-        sink.length(buckets.size)
+        sink.length(len(value.hash))
+    if buckets is None:
+        _write_fields(sink, value, value.hash.pairs(), first_ms)
+        return DONE
     while part < buckets.bucket_count():
         pairs: list[bytes] = []
         buckets.collect(part, pairs, True)
-        for index in range(0, len(pairs), 2):
-            field, text = pairs[index], pairs[index + 1]
-            expires_at_ms = value.expiry_times.get(field)
-            sink.length(0 if expires_at_ms == NO_EXPIRY else expires_at_ms - first_ms + 1)
-            sink.string(field)
-            sink.string(text)
+        _write_fields(sink, value, pairs, first_ms)
         part += 1
         if sink.is_full():
             return part
     return DONE
+
+
+def _write_fields(sink: RdbSink, value: ExpiringHash, pairs: list[bytes], first_ms: int) -> None:
+    for index in range(0, len(pairs), 2):
+        field, text = pairs[index], pairs[index + 1]
+        expires_at_ms = value.expiry_times.get(field)
+        sink.length(0 if expires_at_ms == NO_EXPIRY else expires_at_ms - first_ms + 1)
+        sink.string(field)
+        sink.string(text)
 
 
 def _triplets(value: ExpiringHash) -> bytes:

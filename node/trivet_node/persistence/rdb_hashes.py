@@ -49,18 +49,22 @@ class HashFormat(ValueFormat[Hash | ExpiringHash]):
     def rdb_type(self, value: Hash | ExpiringHash) -> i64:
         if isinstance(value, ExpiringHash):
             return expiring_hash_rdb_type(value)
-        return HASH_LISTPACK if value.buckets is None else HASH
+        return HASH_LISTPACK if value.buckets is None and not listpack.has_disputed(value.pack) else HASH
 
     def write(self, sink: RdbSink, value: Hash | ExpiringHash, part: i64, limits: EncodingLimits) -> i64:
         """Write a hash from bucket `part` on."""
         if isinstance(value, ExpiringHash):
             return write_expiring(sink, value, part)
-        buckets = value.buckets
-        if buckets is None:
+        if self.rdb_type(value) == HASH_LISTPACK:
             sink.string(value.pack)
             return DONE
         if part == 0:
             sink.length(len(value))
+        buckets = value.buckets
+        if buckets is None:
+            for text in value.pairs():
+                sink.string(text)
+            return DONE
         while part < buckets.bucket_count():
             pairs: list[bytes] = []
             buckets.collect(part, pairs, True)

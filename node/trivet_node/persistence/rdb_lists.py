@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Iterator
+from itertools import groupby
 from typing import Final, final
 
 from mypy_extensions import i64
@@ -37,7 +38,7 @@ class ListFormat(ValueFormat[List]):
         """Write a list from node `part` on."""
         # Pack the ends only once: the limit, and so the number of nodes, can change between two parts.
         is_first = part == 0
-        nodes = value.nodes(limits.list_max_listpack_size) if is_first else sink.list_nodes
+        nodes = _undisputed(value.nodes(limits.list_max_listpack_size)) if is_first else sink.list_nodes
         if is_first:
             sink.length(len(nodes))
         while part < len(nodes):
@@ -59,6 +60,22 @@ class ListFormat(ValueFormat[List]):
     def commands(self, key: bytes, value: List) -> Iterator[list[bytes]]:
         for start in range(0, len(value), ELEMENTS_PER_COMMAND):
             yield [b"RPUSH", key, *value.values(start, min(start + ELEMENTS_PER_COMMAND, len(value)))]
+
+
+def _undisputed(nodes: list[Node]) -> list[Node]:
+    """Return the nodes with each disputed element (back_lengths.py) in a plain node of its own."""
+    written: list[Node] = []
+    for node in nodes:
+        if node.is_plain or not listpack.has_disputed(node.data):
+            written.append(node)
+            continue
+        for is_disputed, group in groupby(listpack.texts(node.data), listpack.is_disputed):
+            texts = list(group)
+            if is_disputed:
+                written += [Node(text, 1, True) for text in texts]
+            else:
+                written.append(Node(listpack.build(texts), len(texts), False))
+    return written
 
 
 def _read_list(rdb_type: int, source: RdbSource, limits: EncodingLimits) -> List:

@@ -62,6 +62,8 @@ class RdbSink:
         self, compress: bool, checksum: bool = True, in_frames: bool = False, credit_bytes: int = _PAYLOAD_CREDIT_BYTES
     ) -> None:
         self.crc: int = 0
+        # The form of streams that the reader needs: see back_lengths.py.
+        self.short_back_lengths: bool = False
         # The nodes of a list that is partly written.
         self.list_nodes: list[Node] = []
         self._in_frames: bool = in_frames

@@ -27,7 +27,7 @@ from trivet_node.persistence.rdb_format import (
 )
 from trivet_node.persistence.ziplist import MalformedPack, ziplist_texts
 from trivet_node.values.json.sizes import UNLIMITED
-from trivet_node.values.listpack import is_valid
+from trivet_node.values.listpack import has_disputed, is_valid, with_back_lengths
 from trivet_node.values.progress import PROGRESS
 
 PIECE_BYTES: Final = 256 * 1024
@@ -47,6 +47,8 @@ class RdbSource:
         self._piece_crc: int = 0
         # The memory that a JSON document may need. Only the payload of a client has a limit.
         self.json_limit_bytes: int = UNLIMITED
+        # Not every server can read these bytes: see back_lengths.py.
+        self.has_disputed: bool = False
 
     def offset(self) -> int:
         """Return the file offset of the next byte."""
@@ -112,7 +114,10 @@ class RdbSource:
         begin = self.offset()
         pack = self.string()
         if not is_valid(pack):
-            raise RdbError(begin, "a listpack is malformed")
+            pack = with_back_lengths(pack, short=False)
+            if not is_valid(pack):
+                raise RdbError(begin, "a listpack is malformed")
+        self.has_disputed = self.has_disputed or has_disputed(pack)
         return pack
 
     def ziplist(self) -> list[bytes]:

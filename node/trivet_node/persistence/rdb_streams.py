@@ -20,6 +20,7 @@ from trivet_node.persistence.rdb_sink import RdbSink
 from trivet_node.persistence.rdb_source import RdbSource
 from trivet_node.persistence.rdb_unsupported import unsupported
 from trivet_node.persistence.value_format import ValueFormat
+from trivet_node.values import listpack
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.stream_groups import Consumer, Group, Pending
 from trivet_node.values.stream_ids import (
@@ -71,7 +72,7 @@ class StreamFormat(ValueFormat[Stream]):
             for node_id, pack in zip(chunk.keys, chunk.values, strict=True):
                 assert isinstance(pack, bytes)
                 sink.string(id_bytes(node_id))
-                sink.string(pack)
+                sink.string(listpack.with_back_lengths(pack, short=True) if sink.short_back_lengths else pack)
             part += 1
             if sink.is_full():
                 return part
@@ -89,6 +90,14 @@ class StreamFormat(ValueFormat[Stream]):
 
     def commands(self, key: bytes, value: Stream) -> Iterator[list[bytes]]:
         return stream_commands(key, value)
+
+
+def depends_on_reader(value: object) -> bool:
+    """Return whether a value has no form that all servers read: see back_lengths.py."""
+    if not isinstance(value, Stream):
+        return False
+    packs = [pack for chunk in value.closed_nodes().chunks for pack in chunk.values]
+    return any(isinstance(pack, bytes) and listpack.has_disputed(pack) for pack in packs)
 
 
 def _write_groups(sink: RdbSink, value: Stream, part: i64, begin: i64) -> i64:
@@ -206,7 +215,7 @@ class _StreamReader:
     def _read_node(self) -> None:
         source = self._source
         key = source.string()
-        pack = source.string()
+        pack = source.listpack()
         if len(key) != ID_BYTES or not is_valid_node(pack):
             raise source.error("a node of a stream is malformed")
         node_id = id_from_bytes(key)

@@ -4,6 +4,7 @@
 """
 
 import math
+import struct
 from collections.abc import Iterator
 from typing import Final, final
 
@@ -36,16 +37,21 @@ class SortedSetFormat(ValueFormat[SortedSet]):
         return [ZSET, ZSET_2, ZSET_ZIPLIST, ZSET_LISTPACK]
 
     def rdb_type(self, value: SortedSet) -> i64:
-        return ZSET_LISTPACK if value.order is None else ZSET_2
+        return ZSET_LISTPACK if value.order is None and not listpack.has_disputed(value.pack) else ZSET_2
 
     def write(self, sink: RdbSink, value: SortedSet, part: i64, limits: EncodingLimits) -> i64:
         """Write a sorted set in descending order, after the first `part` members."""
-        order = value.order
-        if order is None:
+        if self.rdb_type(value) == ZSET_LISTPACK:
             sink.string(value.pack)
             return DONE
         if part == 0:
-            sink.length(order.size)
+            sink.length(len(value))
+        order = value.order
+        if order is None:
+            for member, score in reversed(value.items()):
+                sink.string(member)
+                sink.raw(struct.pack("<d", score))
+            return DONE
         left = order.size - part
         binary = BytesWriter()
         while left > 0:

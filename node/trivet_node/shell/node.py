@@ -61,7 +61,7 @@ class Node:
         saver = KeyspaceSaver(process, server, background)
         drivers.sockets = self.reactor = reactor = Reactor(host, engine)
         drivers.config = NodeConfig(server, reactor, process, tls)
-        drivers.snapshots = self._snapshots = Snapshots(host, server, reactor, saver)
+        drivers.snapshots = self._snapshots = Snapshots(host, server, reactor, saver, tls)
         drivers.aof = self._aof = AofFiles(host, server, reactor, saver)
         drivers.primary_link = self._primary_link = PrimaryLink(host, engine, reactor, tls)
         drivers.in_sync = InSyncFile(host, config)

@@ -5,17 +5,21 @@ child writes. The slowest replica sets the pace. Otherwise the child writes a te
 then sent to each replica. (Redis: startBgsaveForReplication, rdbSaveToSlavesSockets.)
 """
 
+from contextlib import suppress
 from typing import BinaryIO, Final
 
 from trivet_node.clients.client import CLOSE_NOW
+from trivet_node.persistence.back_lengths import QUESTIONS, is_short_by_replies
 from trivet_node.replication.history import new_replication_id
-from trivet_node.replication.replicas import Replica
+from trivet_node.replication.replicas import WAITS_FOR_SNAPSHOT, Replica
 from trivet_node.server.replication import sync
 from trivet_node.server.state import Server
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.saving import BACKGROUND_SAVING, KeyspaceSaver, Saving
+from trivet_node.shell.tls import NodeTls
 from trivet_wire.host.host import Host
-from trivet_wire.host.tasks import Nursery
+from trivet_wire.host.streams import Stream
+from trivet_wire.host.tasks import Nursery, TooSlowError
 
 _CHUNK_BYTES: Final = 256 * 1024
 # The next chunk is read when a replica has fewer unsent bytes.
@@ -23,23 +27,31 @@ _UNSENT_MAX_BYTES: Final = 512 * 1024
 _POLL_S: Final = 0.001
 # If a snapshot cannot start, the next try is after this time.
 _RETRY_S: Final = 1.0
+_QUESTIONS_TIMEOUT_S: Final = 3.0
+_REPLIES_MAX_BYTES: Final = 4096
 
 
 class ReplicaSnapshots:
     """Writes snapshots and sends them to the replicas that wait, one snapshot after the other."""
 
-    def __init__(self, host: Host, server: Server, reactor: Reactor, saver: KeyspaceSaver) -> None:
+    def __init__(self, host: Host, server: Server, reactor: Reactor, saver: KeyspaceSaver, tls: NodeTls) -> None:
         self._host = host
         self._server = server
         self._reactor = reactor
         self._saver = saver
+        self._tls = tls
         self._is_writing = False
         self._next_try_s = 0.0
 
     def start(self, nursery: Nursery) -> bool:
-        """Start a snapshot. Return False if one is written already, or if that failed."""
+        """Start a snapshot. Return False if one is written already, if it must wait, or if that failed."""
         if self._is_writing or self._host.monotonic_s() < self._next_try_s:
             return False
+        for replica in self._server.replication.replicas.in_state(WAITS_FOR_SNAPSHOT):
+            if replica.short_back_lengths is None:
+                self._is_writing = True
+                nursery.start_soon(self._ask_for_form, replica)
+                return False
         try:
             started = (
                 self._start_stream(nursery) if sync.can_stream_snapshot(self._server) else self._start_file(nursery)
@@ -54,9 +66,31 @@ class ReplicaSnapshots:
             self._next_try_s = self._host.monotonic_s() + _RETRY_S
         return started
 
+    async def _ask_for_form(self, replica: Replica) -> None:
+        """Ask a Redis 8 at its own port which form of streams it reads, because its handshake names no version."""
+        host, source, replies = self._host, self._server.config.bind_source_addr, b""
+        # Not the host that it announces: a client must not make this node connect to other machines.
+        address = replica.client.host(), replica.listening_port
+        with suppress(OSError, TooSlowError), host.fail_after(_QUESTIONS_TIMEOUT_S):
+            async with Stream(host, await host.connect(*address, self._tls.for_replication(), source)) as stream:
+                await stream.send_all(b"".join(QUESTIONS))
+                while replies.count(b"\n") < len(QUESTIONS) and len(replies) < _REPLIES_MAX_BYTES:
+                    if not (data := await stream.receive_some(_REPLIES_MAX_BYTES)):
+                        break
+                    replies += data
+        if not replies.startswith(b"-ERR") and not self._server.config.rdb_short_back_lengths:
+            self._server.log.warning(
+                f"Cannot ask replica {replica.name()} for its version. If it runs Redis 8.8 or later, set "
+                "rdb-short-back-lengths to yes and synchronize it again, or some streams can crash it."
+            )
+        replica.short_back_lengths = is_short_by_replies(replies.splitlines())
+        self._written()
+
     def _start_child(self, output: BinaryIO | None) -> Saving | None:
         cpulist = self._server.config.bgsave_cpulist
         writer = self._saver.new_writer()
+        if any(replica.short_back_lengths for replica in sync.next_receivers(self._server)):
+            writer.sink.short_back_lengths = True
         return self._saver.start(writer, BACKGROUND_SAVING, cpulist, path=None, output=output, syncs=False)
 
     def _start_file(self, nursery: Nursery) -> bool:

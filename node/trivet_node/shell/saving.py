@@ -84,7 +84,10 @@ class KeyspaceSaver:
         config = server.config
         keeps_usage = config.maxmemory_policy.endswith(("-lru", "-lfu"))
         options = WriterOptions(config.rdbchecksum, config.rdbcompression, keeps_usage, in_frames)
-        return RdbWriter(server.keyspace, aux_fields, server.encoding_limits, options, server.scripts.libraries.codes())
+        libraries = server.scripts.libraries.codes()
+        writer = RdbWriter(server.keyspace, aux_fields, server.encoding_limits, options, libraries)
+        writer.sink.short_back_lengths = config.rdb_short_back_lengths
+        return writer
 
     def start(
         self,

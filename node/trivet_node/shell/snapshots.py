@@ -18,6 +18,7 @@ from trivet_node.shell import backups
 from trivet_node.shell.reactor import Reactor
 from trivet_node.shell.replica_snapshots import ReplicaSnapshots
 from trivet_node.shell.saving import BACKGROUND_SAVING, SYNC_EVERY_BYTES, KeyspaceSaver, Saving
+from trivet_node.shell.tls import NodeTls
 from trivet_wire.host.disk import temporary_path
 from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import Nursery
@@ -29,13 +30,13 @@ _EXTEND_TIMEOUT: Final = "EXTEND_TIMEOUT_USEC=120000000"
 class Snapshots(SnapshotControl):
     """Writes snapshots of the keyspace. Child processes can start only while run() runs."""
 
-    def __init__(self, host: Host, server: Server, reactor: Reactor, saver: KeyspaceSaver) -> None:
+    def __init__(self, host: Host, server: Server, reactor: Reactor, saver: KeyspaceSaver, tls: NodeTls) -> None:
         self._host = host
         self._disk = host.disk
         self.server = server
         self.reactor = reactor
         self._saver = saver
-        self._for_replicas = ReplicaSnapshots(host, server, reactor, saver)
+        self._for_replicas = ReplicaSnapshots(host, server, reactor, saver, tls)
         self._background_save: Saving | None = None
         self._nursery: Nursery | None = None
 

@@ -12,8 +12,8 @@
 Each entry is followed by its length, in groups of seven bits that are read backwards. So a listpack can be read from
 both ends. A string that is a canonical integer is always stored as an integer, so equal strings have equal entries.
 
-All functions are pure: a change returns a new listpack. Positions are byte offsets of entries. Only is_valid() accepts
-any bytes; the other functions trust their input. (Redis: listpack.c.)
+All functions are pure: a change returns a new listpack. Positions are byte offsets of entries. Only is_valid() and
+with_back_lengths() accept any bytes; the other functions trust their input. (Redis: listpack.c.)
 """
 
 from typing import Final
@@ -55,6 +55,14 @@ _INTEGER_16: Final = 0xF1
 _INTEGER_24: Final = 0xF2
 _INTEGER_32: Final = 0xF3
 _INTEGER_64: Final = 0xF4
+# The sizes of disputed entries (persistence/back_lengths.py), with their back lengths in the long and the short form.
+_DISPUTED: Final[dict[int, tuple[bytes, bytes]]] = {
+    2**14 - 1: (b"\x00\xff\xff", b"\x7f\xff"),
+    2**21 - 1: (b"\x00\xff\xff\xff", b"\x7f\xff\xff"),
+    2**28 - 1: (b"\x00\xff\xff\xff\xff", b"\x7f\xff\xff\xff"),
+}
+_DISPUTED_MIN_BYTES: Final = 16383
+_WALKED_MAX_ENTRIES: Final = 64
 
 
 def count(pack: bytes) -> i64:
@@ -473,6 +481,51 @@ def some_texts(pack: bytes, at: i64, entries: i64) -> list[bytes]:
         at = after(pack, at)
         entries -= 1
     return found
+
+
+def is_disputed(value: bytes) -> bool:
+    """Return whether servers differ in the back length of the entry for a string."""
+    return int(len(value) + _head_size(_STRING_32)) in _DISPUTED
+
+
+def has_disputed(pack: bytes) -> bool:
+    """Return whether a listpack has such an entry."""
+    last: i64 = len(pack) - _DISPUTED_MIN_BYTES
+    # A search for the long back length is faster than a walk over many entries.
+    if last < 0 or (_counted(pack) > _WALKED_MAX_ENTRIES and _DISPUTED[_DISPUTED_MIN_BYTES][0] not in pack):
+        return False
+    at: i64 = FIRST
+    while at < last:
+        if int(_size(pack, at)) in _DISPUTED:
+            return True
+        at = after(pack, at)
+    return False
+
+
+def with_back_lengths(pack: bytes, short: bool) -> bytes:
+    """Return a listpack whose disputed entries have the short or the long form. The other functions need the long one.
+
+    Bytes that are otherwise malformed stay so.
+    """
+    last: i64 = len(pack) - _DISPUTED_MIN_BYTES
+    if last < 0 or i64(read_i32_le(pack, 0)) & _BITS_32 != len(pack) or pack[-1] != _END:
+        return pack
+    pieces: list[bytes] = []
+    done: i64 = FIRST
+    at: i64 = FIRST
+    while at < last:
+        size = _size(pack, at)
+        at += size
+        forms = _DISPUTED.get(int(size))
+        if forms is not None:
+            old, new = forms if short else (forms[1], forms[0])
+            if at + len(old) < len(pack) and has_at(pack, at, old):
+                pieces += [pack[done:at], new]
+                at += len(old)
+                done = at
+                continue
+        at += _back_length_size(size)
+    return with_entries(pack, [*pieces, pack[done : end(pack)]]) if pieces else pack
 
 
 def is_valid(pack: bytes) -> bool:

@@ -255,11 +255,11 @@ class NodeCursor:
 
 
 def is_valid_node(pack: bytes) -> bool:
-    """Return whether any bytes are a valid node.
+    """Return whether a valid listpack is a node.
 
     (Redis: streamValidateListpackIntegrity.)
     """
-    return listpack.is_valid(pack) and _NodeValidator(pack).is_valid()
+    return _NodeValidator(pack).is_valid()
 
 
 @final

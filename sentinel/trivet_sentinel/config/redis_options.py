@@ -60,7 +60,7 @@ advertised-version busy-failover-timeout cluster-secret cluster-secret-previous 
 cluster-databases cluster-forget-failed-after cluster-isolation-timeout cluster-slot-migration-log-max-len
 cluster-slot-stats-enabled huge-pages lua-memory-limit replica-recovery-wait replica-replaced-files
 aof-history-max-size aof-history-seconds receipts-max-age receipts-max-memory receipts-max-sessions
-replication-mode availability-zone host-id search-default-dialect search-timeout
+replication-mode availability-zone host-id search-default-dialect search-timeout rdb-short-back-lengths
 enable-test-clock test-clock-offset-ms
 """
 # Redis does not use them in a sentinel either, or they change nothing that its clients notice.

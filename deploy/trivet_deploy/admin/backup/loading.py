@@ -16,6 +16,7 @@ import trio
 from trivet_client import Connection, Options, open_connection
 from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary
 from trivet_deploy.admin.backup.reporting import errors_of, quoted_key, refusal
+from trivet_node.persistence.back_lengths import is_short_by_version
 from trivet_node.persistence.dump import dump_value
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -45,6 +46,9 @@ class Loader:
         self.kept_keys = 0
         self._keeps_existing = keeps_existing
         self._options = options
+        self._short_back_lengths = is_short_by_version(
+            primary.info.get("valkey_version", ""), primary.info.get("redis_version", "")
+        )
         self._connection: Connection | None = None
         # The requests that are not sent yet, the key of each, and the database of the last one.
         self._requests: list[bytes] = []
@@ -60,7 +64,7 @@ class Loader:
             self._database = database
             self._requests.append(encode_request(["SELECT", database]))
             self._keys.append(key)
-        self._requests.append(_request(key, value, expires_at_ms, self._keeps_existing))
+        self._requests.append(_request(key, value, expires_at_ms, self._keeps_existing, self._short_back_lengths))
         self._keys.append(key)
 
     async def send(self) -> None:
@@ -128,12 +132,12 @@ class Loader:
             self._connection = None
 
 
-def _request(key: bytes, value: object, expires_at_ms: int, keeps_existing: bool) -> bytes:
+def _request(key: bytes, value: object, expires_at_ms: int, keeps_existing: bool, short_back_lengths: bool) -> bytes:
     """Return a request that writes the key. Payloads have the oldest RDB version that can hold their value."""
     if isinstance(value, int):
         value = b"%d" % value
     if not isinstance(value, bytes):
-        payload = dump_value(value, _LIMITS, False)
+        payload = dump_value(value, _LIMITS, False, short_back_lengths)
         expiry = 0 if expires_at_ms == NO_EXPIRY else expires_at_ms
         replace = () if keeps_existing else (b"REPLACE",)
         return encode_request([b"RESTORE", key, expiry, payload, *replace, b"ABSTTL"])

@@ -6,12 +6,14 @@ from trivet_node.clients.client import PRIMARY, Client
 from trivet_node.command import ASKING, DENYOOM, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import INTEGER_MAX, integer, option
 from trivet_node.commands.json.lookup import memory_limit_bytes
-from trivet_node.persistence.dump import dump_value, is_intact, is_of_newer_server, restore_value
+from trivet_node.persistence.aof_streams import stream_commands
+from trivet_node.persistence.dump import dump_value, is_intact, is_of_newer_server, read_payload
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.server.connections.notifications import GENERIC, notify
 from trivet_node.server.replication import replaced_data
 from trivet_node.server.state import Server
 from trivet_node.values.json.sizes import UNLIMITED
+from trivet_node.values.streams import Stream
 from trivet_wire import errors
 from trivet_wire.host.steps import declare_step
 from trivet_wire.units import MS_PER_S
@@ -29,7 +31,10 @@ def dump(server: Server, client: Client, arguments: list[bytes]) -> None:
     if value is None:
         client.reply.null()
     else:
-        client.reply.bulk(dump_value(value, server.encoding_limits, server.config.rdbcompression))
+        config = server.config
+        client.reply.bulk(
+            dump_value(value, server.encoding_limits, config.rdbcompression, config.rdb_short_back_lengths)
+        )
 
 
 @final
@@ -76,7 +81,7 @@ def _restore(server: Server, client: Client, arguments: list[bytes], json_limit_
     if not options.replace and database.find(key) is not None:
         raise CommandError(errors.BUSY_KEY)
     expires_at_ms = _parse_expiry_ms(arguments[2], options, int(server.keyspace.now_ms))
-    value = _parse_payload(server, arguments[3], json_limit_bytes)
+    value, has_disputed = _parse_payload(server, arguments[3], json_limit_bytes)
     if _counts_as_checked(server, client, value):
         server.stats.payloads_checked += 1
     deleted = options.replace and database.delete_even_expired(key)
@@ -90,11 +95,26 @@ def _restore(server: Server, client: Client, arguments: list[bytes], json_limit_
     if expires_at_ms != 0:
         database.set_expiry(key, expires_at_ms)
         if not options.is_absolute:
-            server.propagation.rewrite_as([[*arguments[:2], b"%d" % expires_at_ms, *arguments[3:], b"ABSTTL"]])
+            arguments = [*arguments[:2], b"%d" % expires_at_ms, *arguments[3:], b"ABSTTL"]
+            server.propagation.rewrite_as([arguments])
+    if has_disputed and server.propagation.enabled:
+        server.propagation.rewrite_as(_for_all_replicas(server, arguments, value))
     idle_ms = _UNKNOWN if options.idle_s == _UNKNOWN else options.idle_s * MS_PER_S
     client.database.restore_usage(key, idle_ms, options.frequency)
     notify(server, GENERIC, b"restore", key, database)
     client.reply.ok()
+
+
+def _for_all_replicas(server: Server, request: list[bytes], value: object) -> list[list[bytes]]:
+    """Return what to propagate for a RESTORE whose payload has disputed entries (persistence/back_lengths.py)."""
+    filling: list[list[bytes]] = []
+    may_need_short = server.config.rdb_short_back_lengths or server.replication.replicas.may_need_short_back_lengths
+    if isinstance(value, Stream) and may_need_short:
+        # All replicas get the same bytes, and only commands suit both kinds.
+        filling = list(stream_commands(request[1], value))
+        value = Stream()
+    payload = dump_value(value, server.encoding_limits, server.config.rdbcompression)
+    return [[*request[:3], payload, *request[4:]], *filling]
 
 
 def restore_asking(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -118,18 +138,18 @@ def _parse_expiry_ms(text: bytes, options: RestoreOptions, now_ms: int) -> int:
     return ttl_ms + now_ms if ttl_ms <= INTEGER_MAX - now_ms else -1
 
 
-def _parse_payload(server: Server, payload: bytes, json_limit_bytes: int) -> object:
+def _parse_payload(server: Server, payload: bytes, json_limit_bytes: int) -> tuple[object, bool]:
     if not is_intact(payload, not server.debug.skips_checksums):
         raise CommandError(b"ERR DUMP payload version or checksum are wrong")
     try:
-        value = restore_value(payload, server.encoding_limits, json_limit_bytes)
+        value, has_disputed = read_payload(payload, server.encoding_limits, json_limit_bytes)
     except RdbError as error:
         if error.is_unsupported and is_of_newer_server(payload):
             raise CommandError(b"%b: %b" % (_BAD_DATA, error.reason.encode())) from None
         raise CommandError(_BAD_DATA) from None
     if value is None:
         raise CommandError(_BAD_DATA)
-    return value
+    return value, has_disputed
 
 
 def _counts_as_checked(server: Server, client: Client, value: object) -> bool:

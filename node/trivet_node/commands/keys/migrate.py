@@ -5,14 +5,17 @@ cluster/key_moves.py makes that harmless while its slot is migrating.
 The deletions are propagated. (Redis: cluster.c migrateCommand.)
 """
 
+from collections.abc import Iterator
 from typing import Final, final
 
 from trivet_node.clients.client import Client
 from trivet_node.command import WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import integer, option
+from trivet_node.persistence import back_lengths
 from trivet_node.persistence.dump import dump_value
+from trivet_node.persistence.rdb_streams import depends_on_reader
 from trivet_node.server.connections.notifications import GENERIC, notify
-from trivet_node.server.drivers import ANSWERED, NOT_CONNECTED, NOT_WRITTEN, MigrateResult
+from trivet_node.server.drivers import ANSWERED, NOT_CONNECTED, NOT_READ, NOT_WRITTEN, MigrateResult
 from trivet_node.server.slot_migration import fencing
 from trivet_node.server.state import Server
 from trivet_node.values.expiry_times import NO_EXPIRY
@@ -29,6 +32,11 @@ _PORT_MAX: Final = 65535
 _FIRST_OPTION: Final = 6
 # The number of arguments after these options.
 _FOLLOWING: Final[dict[bytes, int]] = {b"AUTH": 1, b"AUTH2": 2}
+_IO_ERRORS: Final = {
+    NOT_CONNECTED: b"IOERR error or timeout connecting to the client",
+    NOT_WRITTEN: b"IOERR error or timeout writing to target instance",
+    NOT_READ: b"IOERR error or timeout reading to target instance",
+}
 
 _SENDING: Final = declare_step("key move: MIGRATE is about to send the keys")
 _ANSWERED: Final = declare_step("key move: MIGRATE has the replies, and has not deleted the keys")
@@ -67,34 +75,40 @@ class MigrateOptions:
         timeout_ms = integer(arguments[5])
         self.timeout_ms: int = min(timeout_ms, _TIMEOUT_MAX_MS) if timeout_ms > 0 else _DEFAULT_TIMEOUT_MS
         self.database: int = integer(arguments[4])
+        self.host: str = arguments[1].decode("latin-1")
+        self.port: int = _parse_port(arguments[2])
+
+    def send(self, server: Server, requests: list[bytes]) -> MigrateResult:
+        return server.drivers.migrate.send(self.host, self.port, b"".join(requests), len(requests), self.timeout_ms)
 
 
 def migrate(server: Server, client: Client, arguments: list[bytes]) -> None:
     """MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]."""
     options = MigrateOptions(arguments)
     keys: list[bytes] = []
-    restores: list[bytes] = []
+    values: list[object] = []
     for key in options.keys:
         PROGRESS.step()
         value = client.database.read(key)
         if value is not None:
             keys.append(key)
-            restores.append(_restore_request(server, client, key, value, options))
+            values.append(value)
     if not keys:
         client.reply.simple(b"NOKEY")
         return
     preamble = [encode_command([b"SELECT", b"%d" % options.database])]
     if options.credentials:
         preamble.insert(0, encode_command([b"AUTH", *options.credentials]))
+    payloads = _payloads(server, values, options, preamble)
+    restores = [_restore_request(server, client, *pair, options) for pair in zip(keys, payloads, strict=True)]
     fence = b"" if options.copy else fencing.request(server, keys[0])
     requests = [*preamble, fence, *restores] if fence else preamble + restores
-    host, port = arguments[1].decode("latin-1"), _parse_port(arguments[2])
     server.reach(_SENDING)
-    result = server.drivers.migrate.send(host, port, b"".join(requests), len(requests), options.timeout_ms)
+    result = options.send(server, requests)
     if fence:
         result = _check_fence(server, client, keys, result, len(preamble))
     if result.outcome == NOT_CONNECTED:
-        raise CommandError(b"IOERR error or timeout connecting to the client")
+        raise CommandError(_IO_ERRORS[NOT_CONNECTED])
     refused = [line[1:] for line in result.lines if line.startswith(b"-")]
     if not options.copy:
         server.reach(_ANSWERED)
@@ -102,10 +116,22 @@ def migrate(server: Server, client: Client, arguments: list[bytes]) -> None:
     if refused and len(result.lines) > len(preamble):
         client.reply.error(b"ERR Target instance replied with error: " + refused[0])
     elif result.outcome != ANSWERED:
-        step = b"writing" if result.outcome == NOT_WRITTEN else b"reading"
-        client.reply.error(b"IOERR error or timeout %s to target instance" % step)
+        client.reply.error(_IO_ERRORS[result.outcome])
     else:
         client.reply.ok()
+
+
+def _payloads(server: Server, values: list[object], options: MigrateOptions, preamble: list[bytes]) -> Iterator[bytes]:
+    """Yield the values in the form that the target reads. Raises CommandError if it does not tell which that is."""
+    is_short = server.config.rdb_short_back_lengths
+    if not is_short and any(map(depends_on_reader, values)):
+        result = options.send(server, preamble + back_lengths.QUESTIONS)
+        if result.outcome != ANSWERED:
+            raise CommandError(_IO_ERRORS[result.outcome])
+        is_short = back_lengths.is_short_by_replies(result.lines[len(preamble) :])
+    for value in values:
+        PROGRESS.step()
+        yield dump_value(value, server.encoding_limits, server.config.rdbcompression, is_short)
 
 
 def _check_fence(
@@ -135,10 +161,9 @@ def _has_error(lines: list[bytes]) -> bool:
     return any(line.startswith(b"-") for line in lines)
 
 
-def _restore_request(server: Server, client: Client, key: bytes, value: object, options: MigrateOptions) -> bytes:
+def _restore_request(server: Server, client: Client, key: bytes, payload: bytes, options: MigrateOptions) -> bytes:
     expires_at_ms = client.database.expires_at_ms(key)
     ttl_ms = 0 if expires_at_ms == NO_EXPIRY else max(expires_at_ms - int(server.keyspace.now_ms), 1)
-    payload = dump_value(value, server.encoding_limits, server.config.rdbcompression)
     name = b"RESTORE-ASKING" if server.config.cluster_enabled else b"RESTORE"
     request = [name, key, b"%d" % ttl_ms, payload]
     if options.replace:

@@ -17,6 +17,7 @@ from typing import Final
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, CLOSE_NOW, REPLICA, Client
 from trivet_node.keyspace.keyspace import Keyspace
 from trivet_node.persistence.aux_fields import snapshot_aux_fields
+from trivet_node.persistence.back_lengths import is_short_by_version
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
 from trivet_node.replication.replicas import (
     ONLINE,
@@ -49,6 +50,10 @@ def synchronize_replica(server: Server, client: Client, replication_id: bytes, n
     """
     replica = server.replication.replicas.get_or_create(client)
     server.log.notice(f"Replica {replica.name()} asks for synchronization")
+    if is_short_by_version(replica.valkey_version):
+        replica.short_back_lengths = True
+    if replica.short_back_lengths is not False:
+        server.replication.replicas.may_need_short_back_lengths = True
     if server.replication.empty_start is not None and replica.listening_port != 0:
         server.replication.empty_start.served.add(f"{replica.host()}:{replica.listening_port}")
     if server.config.repl_disable_tcp_nodelay:
@@ -62,11 +67,17 @@ def synchronize_replica(server: Server, client: Client, replication_id: bytes, n
     report_change(server)
 
 
+def next_receivers(server: Server) -> list[Replica]:
+    """Return the replica that has waited longest for a snapshot, and the others that read the same form of it."""
+    waiting = server.replication.replicas.in_state(WAITS_FOR_SNAPSHOT)
+    return [replica for replica in waiting if replica.short_back_lengths == waiting[0].short_back_lengths]
+
+
 def snapshot_started(server: Server) -> None:
-    """Tell the waiting replicas the offset of their snapshot: the present one. Call this when it is taken."""
+    """Tell next_receivers() the offset of their snapshot: the present one. Call this when it is taken."""
     # The stream after the snapshot must begin with SELECT: the replicas have no database selected.
     server.propagation.selected = -1
-    for replica in server.replication.replicas.in_state(WAITS_FOR_SNAPSHOT):
+    for replica in next_receivers(server):
         replica.held = []
         replica.held_bytes = 0
         _send_full_resync(server, replica, server.replication.history.offset)
@@ -233,6 +244,7 @@ def _start_full_sync(server: Server, replica: Replica) -> None:
     others = [] if server.held_replies.is_on else replication.replicas.in_state(SNAPSHOT_UNDER_WAY)
     # Only a replica that wants the stream has the writes since the snapshot began.
     others = [other for other in others if other.wants_stream or not replica.wants_stream]
+    others = [other for other in others if other.short_back_lengths == replica.short_back_lengths]
     replication.replicas.add(replica, WAITS_FOR_SNAPSHOT)
     if count_offsets(server) or replication.has_backlog_without_replica:
         replication.has_backlog_without_replica = False

@@ -100,6 +100,7 @@ def test_deleted_entries_are_flagged_and_counted() -> None:
         places.append(int(walk.at))
         more = walk.next()
     left = with_deleted(pack, places[::2])
+    assert listpack.is_valid(left)
     assert is_valid_node(left)
     assert live_count(left) == 100
     assert listpack.texts(left)[:2] == [b"100", b"100"]
@@ -107,6 +108,7 @@ def test_deleted_entries_are_flagged_and_counted() -> None:
 
 def test_a_malformed_node_is_refused_and_never_trips_the_check() -> None:
     pack = node_of(CONTENTS)
+    assert listpack.is_valid(pack)
     assert is_valid_node(pack)
     rng = random.Random(3)
     accepted = 0
@@ -114,7 +116,8 @@ def test_a_malformed_node_is_refused_and_never_trips_the_check() -> None:
         data = bytearray(pack)
         for _ in range(rng.choice((1, 1, 2, 5))):
             data[rng.randrange(len(data))] = rng.choice((0, 1, 2, 127, 128, 255, rng.randrange(256)))
-        if is_valid_node(bytes(data[: rng.choice((len(data), rng.randrange(len(data) + 1)))])):
+        damaged = bytes(data[: rng.choice((len(data), rng.randrange(len(data) + 1)))])
+        if listpack.is_valid(damaged) and is_valid_node(damaged):
             accepted += 1
             walk = NodeCursor(0, bytes(data))
             more = walk.first()
