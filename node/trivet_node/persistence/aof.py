@@ -60,6 +60,8 @@ NEVER: Final = "no"
 
 # For so long a write waits for a running sync. It would block anyway.
 _WAIT_MAX_MS: Final = 2 * MS_PER_S
+# Nor does more than this wait: clients can send a gigabyte in that time, and a WRITE needs a copy of the buffer.
+_WAIT_MAX_BYTES: Final = 16 * 1024 * 1024
 
 
 @final
@@ -113,7 +115,7 @@ class AofMachine:
         self.next_write: i64 = 1
         self._syncing_write: i64 = 0
         self._synced_write: i64 = 0
-        # How often a write did not wait any longer for a running sync.
+        # How often a write did not wait any longer for a sync that had run for two seconds.
         self.delayed_syncs: int = 0
         self.is_rewriting: bool = False
         self.rewrites: Rewrites = Rewrites()
@@ -249,16 +251,18 @@ class AofMachine:
         self.size_bytes += size_bytes
 
     def flush(self, now_ms: int, at_once: bool) -> list[AofEffect]:
-        """Write the buffer. While a sync runs, `everysec` waits for up to two seconds, unless `at_once`."""
+        """Write the buffer. While a sync runs, `everysec` waits for up to two seconds or 16 MB, unless `at_once`."""
         if not self.buffer:
             return []
         if self.is_syncing and not at_once and self._config.appendfsync == EVERY_SECOND:
             file = self._file
             if file.waits_since_ms == 0:
                 file.waits_since_ms = now_ms
-            if abs(now_ms - file.waits_since_ms) < _WAIT_MAX_MS:
+            if abs(now_ms - file.waits_since_ms) < _WAIT_MAX_MS and self.buffer_bytes < _WAIT_MAX_BYTES:
                 return []
-            self.delayed_syncs += 1
+            # An alert takes this count for a slow disk, which a full buffer alone does not show.
+            if abs(now_ms - file.synced_ms) >= _WAIT_MAX_MS:
+                self.delayed_syncs += 1
         return [AofEffect(WRITE)]
 
     def flush_and_sync(self, now_ms: int) -> list[AofEffect]:

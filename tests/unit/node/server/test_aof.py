@@ -111,6 +111,20 @@ def test_a_write_waits_two_seconds_for_a_slow_disk() -> None:
         assert fields(client, "aof_delayed_fsync", "aof_pending_bio_fsync") == [delayed, "1"]
 
 
+@pytest.mark.parametrize(("sync_ms", "delayed"), [(100, "0"), (2000, "1")])
+def test_at_most_16_mb_wait_for_a_sync_and_only_a_slow_one_counts_as_a_delay(sync_ms, delayed) -> None:
+    node = node_with_aof()
+    client = node.connect()
+    client.run("SET a 1")
+    aof.flush(node.server)
+    node.tick(sync_ms)
+    for count in (2, 4):
+        node.call("SET", "a", bytes(8 << 20))
+        aof.flush(node.server)
+        assert len(parse_replies(node.host.aof_files[0])) == count
+    assert fields(client, "aof_delayed_fsync", "aof_pending_bio_fsync") == [delayed, "1"]
+
+
 def test_writes_are_refused_until_the_file_can_be_written() -> None:
     node = node_with_aof()
     client = node.connect()
