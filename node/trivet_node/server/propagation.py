@@ -4,12 +4,18 @@ Commands collect their effects in `Server.propagation`. The file and the replica
 a restart can find the replication offset by counting them.
 """
 
-from trivet_node.clients.client import Client
+from typing import Final
+
+from trivet_node.clients.client import CLOSE_NOW, Client
+from trivet_node.clients.limits import replica_limit
 from trivet_node.persistence.aof import OFF
 from trivet_node.persistence.aof_reader import OMISSION_MARK, RECEIPTS_MARK
 from trivet_node.persistence.aux_fields import NO_POINT, history_annotation
-from trivet_node.replication.replicas import ONLINE, RECEIVES_SNAPSHOT, SNAPSHOT_UNDER_WAY
+from trivet_node.replication.replicas import ONLINE, RECEIVES_SNAPSHOT, SNAPSHOT_UNDER_WAY, Replica
 from trivet_node.server.state import Server
+
+# A ReplyBuffer takes a chunk of this size without copying it.
+_CHUNK_BYTES: Final = 64 * 1024
 
 
 def collect_expired(server: Server) -> None:
@@ -83,7 +89,25 @@ def feed_stream(server: Server, data: bytes, has_write: bool = True) -> None:
             replica.client.reply.raw(data)
             server.mark_pending(replica.client)
         elif replica.state in (SNAPSHOT_UNDER_WAY, RECEIVES_SNAPSHOT):
-            replica.hold(data)
+            _hold(server, replica, data)
     for export in server.slot_exports:
         if export.records_writes():
             export.stream.feed(data)
+
+
+def _hold(server: Server, replica: Replica, data: bytes) -> None:
+    """Keep a part of the stream for a replica that still needs its snapshot, or close the replica at its limit."""
+    held, config = replica.held, server.config
+    if (replica.held_bytes + len(data)) % (2 * _CHUNK_BYTES) < len(data):
+        # Single short writes would need twice their size now, and two more copies when all are sent at once.
+        first = len(held)
+        while first > 0 and len(held[first - 1]) < _CHUNK_BYTES:
+            first -= 1
+        if first < len(held):
+            held[first:] = [b"".join(held[first:])]
+    replica.hold(data)
+    limit = replica_limit(config.client_output_buffer_limit.replica, config.repl_backlog_size).hard_bytes
+    if 0 < limit < replica.held_bytes and replica.client.flags & CLOSE_NOW == 0:
+        server.log.warning(f"Replica {replica.name()} closed for overcoming of output buffer limits.")
+        server.stats.output_buffer_limit_disconnections += 1
+        server.close_client(replica.client, CLOSE_NOW)

@@ -6,7 +6,6 @@ Here and elsewhere, `abs(now_ms - since_ms)` lets a timeout come even if the sys
 from typing import Final
 
 from trivet_node.clients.client import CLOSE_NOW
-from trivet_node.clients.limits import replica_limit
 from trivet_node.replication.history import new_replication_id
 from trivet_node.replication.primary_link import PrimaryLinkState
 from trivet_node.replication.replicas import ONLINE, SNAPSHOT_UNDER_WAY, WAITS_FOR_SNAPSHOT, Replica
@@ -96,8 +95,6 @@ def _waits_for_replica(server: Server) -> bool:
 
 
 def _check_replicas(server: Server, now_ms: int) -> None:
-    config = server.config
-    limit = replica_limit(config.client_output_buffer_limit.replica, config.repl_backlog_size).hard_bytes
     for replica in list(server.replication.replicas.connected):
         if replica.state in (WAITS_FOR_SNAPSHOT, SNAPSHOT_UNDER_WAY):
             # Empty lines before the snapshot keep the replica from timing out.
@@ -105,10 +102,6 @@ def _check_replicas(server: Server, now_ms: int) -> None:
             server.mark_pending(replica.client)
         elif _has_timed_out(server, replica, now_ms):
             server.log.warning(f"Disconnecting timedout replica (streaming sync): {replica.name()}")
-            server.close_client(replica.client, CLOSE_NOW)
-        if limit and replica.held_bytes > limit:
-            server.log.warning(f"Replica {replica.name()} closed for overcoming of output buffer limits.")
-            server.stats.output_buffer_limit_disconnections += 1
             server.close_client(replica.client, CLOSE_NOW)
 
 
