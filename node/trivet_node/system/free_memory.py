@@ -7,6 +7,9 @@ glibc's malloc_trim() releases all free memory at once. Meanwhile no thread can 
 25 ms or more. So FreeMemory allocates the free memory as large blocks, tells the kernel that their pages are not
 needed, and frees the blocks again. Then malloc_trim() has little to do. The kernel tells when the free memory is used
 up: a further block makes the process larger.
+
+malloc() itself returns only the end of its heap. After heavy writes, values lie between the freed buffers of the
+append-only file, of replicas and of snapshots, so the process would keep its largest size. Surplus notices that.
 """
 
 import ctypes
@@ -19,6 +22,34 @@ from trivet_wire.process import linux
 # The sizes of the blocks. malloc_trim() releases smaller pieces of free memory.
 _BLOCK_SIZES: Final = (1024 * 1024, 64 * 1024, 16 * 1024, 8 * 1024)
 _STEP_S: Final = 0.001
+# A smaller surplus stays. The share exceeds what huge_pages.py may fill again, or the two would take turns for ever.
+_SURPLUS_MIN_BYTES: Final = 16 * 1024 * 1024
+_SURPLUS_SHARE: Final = 9
+# Memory that was in use without being counted, such as Lua's, can become free unnoticed. So a release is tried again.
+_RETRY_EVERY_CHECKS: Final = 60
+
+
+class Surplus:
+    """Decides when to return the resident memory that the node does not count as used."""
+
+    def __init__(self, interpreter_bytes: int) -> None:
+        self._interpreter_bytes = interpreter_bytes
+        self._checks = 0
+        # What a release cannot return: the interpreter, Lua, and the gaps between small objects.
+        self._kept_bytes = interpreter_bytes
+
+    def is_due(self, resident_bytes: int, used_bytes: int, traffic_bytes: int) -> bool:
+        """`traffic_bytes` has passed the node's sockets since the last call, some seconds ago."""
+        self._checks += 1
+        if self._checks % _RETRY_EVERY_CHECKS == 0:
+            self._kept_bytes = self._interpreter_bytes
+        self._kept_bytes = min(self._kept_bytes, resident_bytes - used_bytes)
+        surplus_bytes = resident_bytes - used_bytes - self._kept_bytes
+        # Heavy traffic would need the memory again at once, and pay a page fault for each 4 KB.
+        return surplus_bytes > max(_SURPLUS_MIN_BYTES, resident_bytes // _SURPLUS_SHARE, traffic_bytes)
+
+    def released(self, resident_bytes: int, used_bytes: int) -> None:
+        self._kept_bytes = resident_bytes - used_bytes
 
 
 class FreeMemory:
@@ -42,8 +73,15 @@ class FreeMemory:
 
     def release_some(self) -> bool:
         """Return free memory for about a millisecond. Return whether the caller must call this again."""
+        if self.release_large_pieces():
+            return True
+        # Release the small pieces that are left. After most data were deleted they are few, so this is fast.
+        self.release_all()
+        return False
+
+    def release_large_pieces(self) -> bool:
+        """Do the same as release_some(), without its last step, which can take long among many living values."""
         if not linux.HAS_GLIBC:
-            self.release_all()
             return False
         if not self._sizes and not self._blocks:
             self._sizes = sorted(_BLOCK_SIZES)
@@ -55,11 +93,7 @@ class FreeMemory:
             self._sizes.clear()
         while self._blocks and time.monotonic() < until:
             self._libc.free(self._blocks.pop())
-        if self._sizes or self._blocks:
-            return True
-        # Release the small pieces that are left. They are few, so this is fast.
-        self.release_all()
-        return False
+        return bool(self._sizes or self._blocks)
 
     def _release_blocks(self, until: float) -> None:
         """Allocate blocks of free memory and release their pages, until a monotonic time. Raises OSError."""

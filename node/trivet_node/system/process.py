@@ -17,12 +17,13 @@ from typing import Final, cast
 import trio
 
 from trivet_node.config.settings import Config
+from trivet_node.server.info.memory_usage import MemoryOverview
 from trivet_node.server.shutdown_state import NOT_REQUESTED
 from trivet_node.server.state import Server
 from trivet_node.shell.other_tasks import OtherTasks
 from trivet_node.shell.process import NodeProcess
 from trivet_node.system.clock import SystemClock
-from trivet_node.system.free_memory import FreeMemory
+from trivet_node.system.free_memory import FreeMemory, Surplus
 from trivet_node.system.garbage import GarbageCollector, empty_free_lists
 from trivet_node.system.huge_pages import HugePages
 from trivet_node.system.imports import report_imports
@@ -41,6 +42,7 @@ _END_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 # Files of a node that are not sockets of clients.
 _RESERVED_FILES: Final = 32
 _COLLECT_OLDER_EVERY_S: Final = 60
+_SURPLUS_EVERY_S: Final = 5
 _SYSTEM_BYTES: Final = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
@@ -71,6 +73,11 @@ def memory_info() -> dict[str, int]:
     """Return the fields of INFO for the memory of the process, in bytes. `used_memory` is the private memory."""
     private, resident, peak = linux.memory_sizes()
     return {"used_memory": private, "used_memory_rss": resident, "used_memory_peak": peak}
+
+
+def _traffic_bytes(server: Server) -> int:
+    stats = server.stats
+    return stats.input_bytes + stats.output_bytes + stats.replication_input_bytes + stats.replication_output_bytes
 
 
 class Invocation:
@@ -116,10 +123,29 @@ class SystemProcess(NodeProcess):
         self._has_data = lambda: server.keyspace.size() != 0
         with self._receive_end_signals() as received:
             async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._return_surplus, server)
                 if self._config.huge_pages:
                     nursery.start_soon(self._huge_pages.run)
                 async for number in received:
                     shut_down(self._handle_signal(server, number))
+
+    async def _return_surplus(self, server: Server) -> None:
+        """Return the memory of freed buffers and values to the system, whenever much of it lies unused."""
+        surplus, free_memory = Surplus(self._memory_at_start), FreeMemory()
+        while True:
+            before_bytes = _traffic_bytes(server)
+            await trio.sleep(_SURPLUS_EVERY_S)
+            if server.snapshots.is_loading:
+                # A replica counts the new data only when they replace the old.
+                continue
+            # The size of the process is unknown while no more files can be opened.
+            with contextlib.suppress(OSError):
+                memory = MemoryOverview(server)
+                if surplus.is_due(memory.resident, memory.used, _traffic_bytes(server) - before_bytes):
+                    while free_memory.release_large_pieces():
+                        await trio.lowlevel.checkpoint()
+                    memory = MemoryOverview(server)
+                    surplus.released(memory.resident, memory.used)
 
     def _handle_signal(self, server: Server, number: int) -> frozenset[str]:
         """Return the options of the shutdown."""

@@ -5,7 +5,13 @@ import sys
 
 import pytest
 
+from tests.support.processes import start_trivet_node, wait_until
+from trivet_node.system.free_memory import Surplus
+from trivet_wire.reply_parsing import info_fields
+
 pytestmark = pytest.mark.long
+
+MB = 1024 * 1024
 
 # It fills 75 MB, frees nearly all of it in a mixed order, and prints the released MB and the number of steps.
 _PROGRAM = """
@@ -84,3 +90,36 @@ def test_deleted_objects_that_python_keeps_hold_no_memory() -> None:
 
 def test_the_slow_log_keeps_no_free_memory() -> None:
     assert run(_SLOW_LOG_PROGRAM)[0] < 10
+
+
+def test_a_node_returns_the_free_memory_between_its_values(tmp_path) -> None:
+    def resident_bytes():
+        return int(info_fields(node.call("INFO", "memory"))["used_memory_rss"])
+
+    with start_trivet_node(tmp_path, "--enable-debug-command", "yes") as node:
+        node.call("DEBUG", "POPULATE", 1000, "key", 100_000)
+        kept, full_bytes = node.call("GET", "key:509"), resident_bytes()
+        node.call("DEL", *[f"key:{number}" for number in range(1000) if number % 10 != 9])
+        wait_until(lambda: resident_bytes() < full_bytes - 60 * MB, 30, "the process shrinks")
+        assert node.call("GET", "key:509") == kept
+
+
+@pytest.mark.parametrize(
+    ("resident_mb", "used_mb", "traffic_mb", "is_due"),
+    [(400, 160, 10, True), (400, 160, 500, False), (60, 5, 0, False), (2200, 2000, 0, False)],
+)
+def test_a_surplus_stays_if_it_is_small_or_soon_needed(resident_mb, used_mb, traffic_mb, is_due) -> None:
+    assert Surplus(40 * MB).is_due(resident_mb * MB, used_mb * MB, traffic_mb * MB) == is_due
+
+
+def test_what_a_release_has_left_is_rarely_tried_again() -> None:
+    surplus = Surplus(40 * MB)
+    surplus.released(400 * MB, 100 * MB)
+    assert [surplus.is_due(400 * MB, 100 * MB, 0) for _ in range(60)] == [False] * 59 + [True]
+
+
+def test_gaps_that_new_data_have_filled_do_not_hide_a_later_surplus() -> None:
+    surplus = Surplus(40 * MB)
+    surplus.released(400 * MB, 100 * MB)
+    assert not surplus.is_due(400 * MB, 350 * MB, 0)
+    assert surplus.is_due(500 * MB, 350 * MB, 0)
