@@ -17,7 +17,7 @@ import click
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
-from trivet_deploy.internal.bench import proxy_crowd
+from trivet_deploy.internal.bench import overwrites, proxy_crowd
 from trivet_deploy.internal.bench.cases import (
     FULL_CACHE,
     Case,
@@ -369,6 +369,8 @@ def _print_held_keys(cases: Sequence[Case], samples: Sequence[Sample], console: 
 
 
 def _bench_memory(options: Options, programs: list[_Program], console: Console) -> dict[str, Any]:
+    if options.only == overwrites.NAME:
+        return overwrites.bench_overwrites({program.name: program.command for program in programs}, console)
     count = QUICK_COUNT if options.quick else COUNT
     newer = [program for program in programs if program.has_field_expiry]
     offered = (*KINDS, EXPIRING_FIELD) if len(newer) > 1 else KINDS

@@ -139,6 +139,12 @@ def memory_sizes() -> tuple[int, int, int]:
     return sizes.get(b"RssAnon", 0), sizes.get(b"VmRSS", 0), sizes.get(b"VmHWM", 0)
 
 
+def peak_resident_bytes(pid: int) -> int:
+    """Return the highest resident memory of a process; 0 on other systems. Raises OSError."""
+    status = b"" if IS_PORTABLE else Path(f"/proc/{pid}/status").read_bytes()
+    return int(dict(_MEMORY_SIZES.findall(status)).get(b"VmHWM", 0)) * _KIB
+
+
 def private_bytes(pid: int) -> int:
     """Return the memory that a process shares with no other, or 0 if it has ended. The fallback counts all of it."""
     if IS_PORTABLE:
