@@ -6,17 +6,15 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
 
     cases         the list of measurements           datasets      the data that they need
     servers       runs the servers                   subscribers   the clients that receive messages of PUBLISH
-    measure       one measurement                    transactions  load of MULTI and EXEC
+    measure       one measurement                    tables        the output of `trivet bench`
     summary       computes the ratios                memory        compares the memory instead of the speed
-    clients       compares client libraries          client_loads  their work
-    setups        the settings of the servers        tables        the output of `trivet bench`
+    clients       compares client libraries          overwrites    the memory after heavy writes
     replication   compares the two modes             embedded      servers in this process, and fakeredis
     growth        every command at two sizes         delays        how long large work delays other clients
     large         clusters of many nodes             receipts      the speed and memory of sessions
-    proxy         `trivet proxy` beside HAProxy      recipes       locks and rate limits
+    proxy         `trivet proxy` beside HAProxy      documents     JSON and search
     hit_rates     compares eviction                  errors        the error of a measurement
     libraries     the work of real libraries         sandbox       the functions of scripts
     proxy_crowd   a failover of a proxy with TLS and many blocked clients
-    documents     JSON and search                    overwrites    the memory after heavy writes
     training      the work from which a tuned build gets its profile
 """

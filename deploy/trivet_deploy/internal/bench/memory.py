@@ -26,7 +26,7 @@ _STABLE_BYTES: Final = 64 * 1024
 
 @attrs.frozen
 class Kind:
-    """One kind of data. `make(count)` returns the requests for that many keys or members. See setups.py for `setup`."""
+    """One kind of data. `make(count)` returns the requests for that many keys or members. running() gets `setup`."""
 
     name: str
     make: Callable[[int], Iterator[bytes]]

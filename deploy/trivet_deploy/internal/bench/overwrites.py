@@ -21,7 +21,7 @@ LOADS: Final = tuple(
     Case(f"SET of {size} bytes", ("SET", f"{size}:__rand_int__", "x" * size), 50, 4, requests, "", range=keys)
     for keys, size, requests in ((20_000, 2000, 150_000), (3000, 20_000, 40_000), (600, 100_000, 10_000))
 )
-# The setup of setups.py, and the requests before each load. A new replication ID forces a full synchronization.
+# The name of the setup, and the requests before each load. A new replication ID forces a full synchronization.
 _SCENES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
     "append-only file": ("everysec", ()),
     "snapshots": ("", ("CONFIG,SET,save,1 1",)),
