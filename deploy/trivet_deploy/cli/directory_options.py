@@ -11,7 +11,6 @@ from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster.formation import NotReady
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.model.settings import PlanError
-from trivet_deploy.servers.launcher.control import ControlError
 from trivet_deploy.servers.launcher.known import NotFound, find_temporary
 from trivet_deploy.servers.launcher.lifecycle import LaunchError, StopError
 from trivet_deploy.servers.launcher.state import StateError
@@ -42,7 +41,7 @@ def errors_shown() -> Iterator[None]:
     """Print the launcher's errors without a traceback. The exit status is 1."""
     try:
         yield
-    except (PlanError, LaunchError, StopError, StateError, NotFound, NotReady, ControlError, LocalServerError) as error:
+    except (PlanError, LaunchError, StopError, StateError, NotFound, NotReady, LocalServerError) as error:
         raise click.ClickException(str(error)) from error
     except (ErrorReply, ConnectionRejected) as error:
         raise click.ClickException(f"a server has refused a command: {error}") from error

@@ -11,7 +11,7 @@ from trivet_deploy.faults import refusals
 from trivet_deploy.faults.insight import Insight
 from trivet_deploy.faults.links import Links
 from trivet_deploy.faults.rules import Rule
-from trivet_deploy.servers.launcher.plan import Shape
+from trivet_deploy.model.settings import Shape
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.chaos.director import Chaos, run_chaos
 from trivet_deploy.testing.chaos.stage import Setting

@@ -6,9 +6,10 @@ from typing import Any, Final
 import attrs
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.settings import Shape
 from trivet_deploy.servers.backends.backend import Backend
 from trivet_deploy.servers.backends.trivet import TrivetBackend
-from trivet_deploy.servers.launcher.plan import Shape, proxy_obstacle, sync_obstacle
+from trivet_deploy.servers.launcher.plan import proxy_obstacle, sync_obstacle
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_deploy.testing.standalone import LocalSentinels, LocalServer

@@ -12,8 +12,7 @@ import attrs
 
 from trivet_client import Options as ClientOptions
 from trivet_deploy.model.info import SENTINELS_MIN
-from trivet_deploy.model.settings import Configuration, PlanError, Purpose
-from trivet_deploy.model.settings import Shape as Shape  # noqa: PLC0414 (a plan's users need its shape)
+from trivet_deploy.model.settings import Configuration, PlanError, Purpose, Shape
 from trivet_deploy.network import LOOPBACK
 from trivet_wire.addresses import BUS_PORT_OFFSET, Address, is_loopback
 from trivet_wire.config_text import Line, config_lines, quoted

@@ -14,7 +14,7 @@ import attrs
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.table import spelled_as
-from trivet_deploy.servers.launcher.plan import Shape
+from trivet_deploy.model.settings import Shape
 
 
 class Kind(StrEnum):

@@ -11,8 +11,8 @@ import attrs
 from trivet_deploy.faults.exchanges import Exchange
 from trivet_deploy.faults.insight import ExpiryTimes, Insight
 from trivet_deploy.faults.rules import LinkFaults
+from trivet_deploy.model.settings import Shape
 from trivet_deploy.servers.backends.backend import Backend
-from trivet_deploy.servers.launcher.plan import Shape
 from trivet_deploy.testing.chaos.draw import Abilities, Kind
 from trivet_deploy.testing.chaos.story import Attempt, Event, RoleSeen, Story
 from trivet_deploy.testing.chaos.words import command_text, database_text

@@ -6,8 +6,8 @@ import socket
 import pytest
 
 from tests.support.processes import HOST, free_port, free_ports
+from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.network import release_ports, reserve_ports
-from trivet_deploy.servers.launcher.plan import PlanError, Shape
 from trivet_deploy.servers.launcher.ports import choose_ports
 from trivet_deploy.servers.supervisor.port_holders import holder_of
 

@@ -15,9 +15,10 @@ from tests.support.processes import TRIVET, wait_until
 from trivet_deploy.admin.monitoring.families import families
 from trivet_deploy.admin.monitoring.monitor import open_monitor
 from trivet_deploy.cli.monitor_options import choose_target
+from trivet_deploy.model.settings import Shape
 from trivet_deploy.network import free_port
 from trivet_deploy.servers.launcher import state as state_file
-from trivet_deploy.servers.launcher.plan import Shape, make_plan
+from trivet_deploy.servers.launcher.plan import make_plan
 from trivet_deploy.servers.launcher.state import ClusterState
 
 pytestmark = pytest.mark.long

@@ -6,10 +6,11 @@ from pathlib import Path
 import attrs
 import pytest
 
+from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.servers.launcher import known, members, renames
 from trivet_deploy.servers.launcher import state as state_file
 from trivet_deploy.servers.launcher.folders import config_path, write_configuration
-from trivet_deploy.servers.launcher.plan import Options, PlanError, Shape, check_ports, make_plan, on_ports
+from trivet_deploy.servers.launcher.plan import Options, check_ports, make_plan, on_ports
 from trivet_deploy.servers.launcher.reconfiguration import reconfigure
 
 PLAN = make_plan(Shape(1, 2, 1), [7000, 7001, 7002], [26379])

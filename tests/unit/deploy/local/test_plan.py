@@ -7,9 +7,8 @@ import attrs
 import pytest
 
 from trivet_deploy.admin.cluster.placement import slot_ranges
+from trivet_deploy.model.settings import PlanError, Shape
 from trivet_deploy.servers.launcher.plan import (
-    PlanError,
-    Shape,
     consecutive_ports,
     make_plan,
     node_config,

@@ -5,8 +5,9 @@ import trio
 import trio.testing
 
 from trivet_deploy.admin.queries.connection import ServerConnection
+from trivet_deploy.model.settings import Shape
 from trivet_deploy.servers.launcher import status
-from trivet_deploy.servers.launcher.plan import Shape, make_plan
+from trivet_deploy.servers.launcher.plan import make_plan
 
 
 def test_servers_are_ok_after_a_slow_search(monkeypatch: pytest.MonkeyPatch) -> None:
