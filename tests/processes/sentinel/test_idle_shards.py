@@ -9,7 +9,7 @@ from trivet_deploy import LocalCluster, LocalSentinels
 pytestmark = pytest.mark.long
 
 PATIENCE_S = 40
-FILES = {"appendonly": "yes", "repl-ping-replica-period": 1}
+FILES = {"appendonly": "yes"}
 
 
 def check_failover(servers, primary, replica, away_s):
