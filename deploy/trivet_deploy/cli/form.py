@@ -7,8 +7,7 @@ import attrs
 import click
 import trio
 
-from trivet_deploy.admin.cluster.formation import Layout, Member
-from trivet_deploy.admin.cluster.progress import Progress
+from trivet_deploy.admin.cluster.formation import Layout, Member, Progress
 from trivet_deploy.admin.cluster.upkeep import Upkeep
 from trivet_deploy.cli.connecting import address_of, client_options, connection_options
 from trivet_deploy.cli.directory_options import errors_shown

@@ -1,6 +1,6 @@
 """Local servers that tests start and break: `LocalCluster`, `LocalSentinels` and `LocalServer`.
 
-cluster         a cluster; nodes_conf has the state with which its nodes start
+cluster         a cluster, and the state with which its nodes start
 standalone      a single node, and a primary with replicas and sentinels
 layout          describes the servers of `trivet run` or a drill, and makes their group
 lending         the variables of a command that uses a group, and the answers to its `trivet` commands

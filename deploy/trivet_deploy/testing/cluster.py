@@ -1,7 +1,7 @@
 """A cluster on this machine that tests can break."""
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
 import attrs
@@ -19,8 +19,8 @@ from trivet_deploy.servers.launcher.plan import ClusterPlan, NodePlan
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind
-from trivet_deploy.testing.nodes_conf import saved_states
 from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
+from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.cluster_shards import parse_shards
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
@@ -294,3 +294,30 @@ def _own_line(server: Server) -> NodeView:
 def _known_slots_and_nodes(server: Server) -> tuple[int, int]:
     info = info_fields(server.call("CLUSTER", "INFO"))
     return int(info["cluster_slots_assigned"]), int(info["cluster_known_nodes"])
+
+
+# The saved state (nodes.conf) of nodes that have formed a cluster.
+#
+# Nodes that start with it form the cluster at once, without CLUSTER MEET and gossip. (Format: Redis 7, nodes.conf.)
+
+
+def saved_states(plan: ClusterPlan, has_shard_ids: bool, new_id: Callable[[], str]) -> dict[str, str]:
+    """Return the contents of nodes.conf for each node, by name."""
+    ids = {node.name: new_id() for node in plan.nodes}
+    ranges = slot_ranges(plan.shape.primaries)
+    # The parts of each line before and after `myself,`.
+    lines: dict[str, tuple[str, str]] = {}
+    for number, node in enumerate(plan.nodes):
+        shard = number % plan.shape.primaries
+        shard_id = ids[plan.nodes[shard].name]
+        address = f"{node.address}@{node.port + BUS_PORT_OFFSET},{node.address.host}"
+        if has_shard_ids:
+            address += f",shard-id={shard_id}"
+        role = f"slave {ids[node.primary]}" if node.primary else "master -"
+        slots = "" if node.primary else " {}-{}".format(*ranges[shard])
+        lines[node.name] = f"{ids[node.name]} {address} ", f"{role} 0 0 {shard + 1} connected{slots}\n"
+    variables = f"vars currentEpoch {plan.shape.primaries} lastVoteEpoch 0\n"
+    return {
+        name: "".join(f"{start}{'myself,' * (other == name)}{end}" for other, (start, end) in lines.items()) + variables
+        for name in lines
+    }

@@ -2,7 +2,6 @@
 
 upkeep        the rounds of `trivet form`, which also change roles so that copies are apart
 formation     forms a cluster of running nodes, and waits until it is ready
-progress      tells how far the forming is
 node_operations  adds, replaces and removes a node
 lost_shard    gives up a shard whose data are lost
 replication_mode  switches between asynchronous and synchronous replication
@@ -14,7 +13,6 @@ preparation   checks a new node, and gives it settings, users and functions
 functions     copies libraries of functions
 succession    lets a replica take the place of a node that leaves
 sentinels     waits until sentinels watch a node, or have dropped a shard
-waiting       waits until a step has had its effect
 replacement   takes nodes back that have lost their data
 placement     chooses shards and roles by hosts and zones; no I/O
 plan          chooses the slots to move; no I/O

@@ -17,19 +17,25 @@ replication, all nodes must be members. (Redis Cluster specification; commands o
 """
 
 import re
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import attrs
 
 from trivet_client import ConnectionRejected, Options
 from trivet_deploy.admin.cluster import placement
-from trivet_deploy.admin.cluster.progress import Progress
 from trivet_deploy.admin.queries.connection import TIMED_OUT, UNREACHABLE, ServerConnection, server_connections
-from trivet_deploy.admin.queries.locations import internal_address, meeting_addresses
 from trivet_deploy.admin.queries.runtime import TRIO, Runtime
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_node, ask_proxy
+from trivet_deploy.admin.queries.sampling import (
+    ask_cluster_nodes,
+    ask_info,
+    ask_node,
+    ask_proxy,
+    internal_address,
+    meeting_addresses,
+)
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_wire.addresses import Address
@@ -50,10 +56,34 @@ _WAVE = 8
 _MISSING_SHOWN_MAX = 12
 # A problem tells how far its server has come in this form: "knows 7 of 30 nodes".
 _COUNT = re.compile(r"(\d+) of \d+ (\w+)")
+_FIRST_LINE_S: Final = 3.0
+_LINE_INTERVAL_S: Final = 1.0
 
 
 class NotReady(Exception):
     """The cluster was not ready in time. The message contains the problem of each server."""
+
+
+class Progress:
+    """Passes a line to `show` when there is news, but at most one each second. A quick start shows none."""
+
+    def __init__(
+        self, show: Callable[[str], None] = lambda _: None, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._show = show
+        self._clock = clock
+        self._started_s = clock()
+        self._next_line_s = self._started_s + _FIRST_LINE_S
+        self._shown = ""
+
+    def report(self, step: str, done: int, total: int) -> None:
+        """Say that `done` of `total` servers have finished a step, such as `nodes answer`."""
+        text = f"{done} of {total} {step}"
+        now_s = self._clock()
+        if text != self._shown and now_s >= self._next_line_s:
+            self._shown = text
+            self._next_line_s = now_s + _LINE_INTERVAL_S
+            self._show(f"after {now_s - self._started_s:.0f} s: {text}")
 
 
 @attrs.frozen

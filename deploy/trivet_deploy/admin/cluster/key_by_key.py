@@ -11,7 +11,7 @@ from trivet_deploy.admin.cluster.atomic import MoveFailed
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
-from trivet_deploy.admin.queries.locations import internal_address
+from trivet_deploy.admin.queries.sampling import internal_address
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict

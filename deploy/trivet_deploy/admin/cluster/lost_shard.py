@@ -23,8 +23,14 @@ from trivet_deploy.admin.cluster.operation import Operation
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.rebalancing import Progress
 from trivet_deploy.admin.cluster.sentinels import FindSentinels, wait_until_dropped, wait_until_watched
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem, parse_exports
-from trivet_deploy.admin.cluster.waiting import wait_until_none
+from trivet_deploy.admin.cluster.view import (
+    Cluster,
+    ClusterProblem,
+    ClusterView,
+    connection_problem,
+    parse_exports,
+    wait_until_none,
+)
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, ranges_of, slots_text

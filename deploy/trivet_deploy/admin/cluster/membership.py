@@ -6,11 +6,9 @@ from typing import Final
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster import placement
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S, Progress
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem
-from trivet_deploy.admin.cluster.waiting import wait_until_none
+from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView, connection_problem, wait_until_none
 from trivet_deploy.admin.queries.connection import UNREACHABLE
-from trivet_deploy.admin.queries.locations import ask_places, meeting_addresses
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_places, meeting_addresses
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_wire.addresses import Address, parse_address

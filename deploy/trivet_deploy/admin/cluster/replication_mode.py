@@ -5,8 +5,7 @@ The setting of a primary decides for its shard. So primaries are the last to swi
 
 from collections.abc import Sequence
 
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
-from trivet_deploy.admin.cluster.waiting import wait_until_none
+from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, wait_until_none
 from trivet_deploy.model.info import MODE_SETTING, SYNC, is_active, sync_problem
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply

@@ -3,8 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 
 from trivet_client import ConnectionRejected, Options
-from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem
-from trivet_deploy.admin.cluster.waiting import wait_until_none
+from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, wait_until_none
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_groups
 from trivet_deploy.model.info import pairs

@@ -3,8 +3,7 @@
 from typing import Final
 
 from trivet_deploy.admin.cluster.rebalancing import SETTLE_TIMEOUT_S
-from trivet_deploy.admin.cluster.view import Cluster, ClusterView
-from trivet_deploy.admin.cluster.waiting import wait_until_none
+from trivet_deploy.admin.cluster.view import Cluster, ClusterView, wait_until_none
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_wire.connection import ErrorReply

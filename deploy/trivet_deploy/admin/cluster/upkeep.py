@@ -10,8 +10,7 @@ from trivet_deploy.admin.cluster import membership, placement, succession
 from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_answering, wait_until_ready
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
-from trivet_deploy.admin.queries.locations import ask_places
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node, ask_places
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_deploy.model.info import sync_problem
 from trivet_wire.addresses import Address

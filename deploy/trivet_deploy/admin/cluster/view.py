@@ -1,7 +1,7 @@
 """Asks all primaries of a cluster for their state, and waits until they agree."""
 
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
 from attrs import define, field, frozen
@@ -24,6 +24,7 @@ _TIMEOUT_S: Final = 30.0
 MIGRATE_TIMEOUT_MS: Final = 20_000
 KEYS_AT_ONCE: Final = 100
 _OVER: Final = ("success", "failed", "cancelled")
+_EFFECT_TIMEOUT_S: Final = 20.0
 
 
 class ClusterProblem(Exception):
@@ -265,3 +266,20 @@ def outdated_slots(nodes: Sequence[NodeView], owners: Mapping[int, str]) -> list
     """
     working = {slot for node in nodes if node.is_usable and not node.is_replica for slot in node.owned_slots()}
     return [slot for slot in own_view(nodes).open_slots() if slot not in working and slot in owners]
+
+
+async def wait_until_none(
+    find_problem: Callable[[], Awaitable[str]], timeout_s: float = _EFFECT_TIMEOUT_S, runtime: Runtime = TRIO
+) -> None:
+    """Wait until there is no problem. Raises ClusterProblem if that takes too long."""
+    deadline = runtime.now_s() + timeout_s
+    while True:
+        try:
+            problem = await find_problem()
+        except (*UNREACHABLE, ErrorReply) as error:
+            problem = describe(error)
+        if not problem:
+            return
+        if runtime.now_s() > deadline:
+            raise ClusterProblem(problem)
+        await runtime.sleep(_POLL_INTERVAL_S)

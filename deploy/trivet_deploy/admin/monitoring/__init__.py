@@ -12,6 +12,5 @@ views           the form of all tables, and how a terminal shows them
 screen          the screen of `trivet top`, for a terminal of any size; no I/O
 history         throughput, latency, memory and failovers of the last minutes; no I/O
 charts          positions in the drawings of the live page; no I/O
-page            the live page as HTML, from the template page.html
-web             the HTTP server: the metrics and the live page
+web             the HTTP server: the metrics, and the live page from the template page.html
 """

@@ -14,8 +14,7 @@ from trivet_deploy.admin.queries.connection import (
     parsing_replies,
     server_connections,
 )
-from trivet_deploy.admin.queries.locations import internal_address
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
 from trivet_deploy.model.sample import NodeSample
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address

@@ -1,25 +1,31 @@
 """The HTTP server of `trivet metrics`: `/metrics` for Prometheus, `/` and `/hotkeys` for people."""
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 import attrs
 import h11
+import jinja2
 import trio
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from trivet_client import Options
+from trivet_deploy.admin.monitoring import views
+from trivet_deploy.admin.monitoring.charts import history_charts, slot_shares
 from trivet_deploy.admin.monitoring.families import families
-from trivet_deploy.admin.monitoring.history import History
+from trivet_deploy.admin.monitoring.history import History, Period
 from trivet_deploy.admin.monitoring.hot_keys import count_hot_keys
 from trivet_deploy.admin.monitoring.monitor import Monitor
-from trivet_deploy.admin.monitoring.page import live_page, table_page
-from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.admin.monitoring.overview import overview
+from trivet_deploy.admin.monitoring.report import findings_view, status, summary
+from trivet_deploy.admin.monitoring.views import View, failovers_view
+from trivet_deploy.model.health import check
 from trivet_deploy.model.sample import FleetSample
 from trivet_wire.addresses import Address
+from trivet_wire.slots import SLOT_COUNT
 
 _LOG: Final = logging.getLogger(__name__)
 _RECEIVE_BYTES: Final = 65536
@@ -31,6 +37,9 @@ _FIRST_INTERVAL_S: Final = 1.0
 _INTERVAL_S: Final = 2.0
 # A large cluster is asked less often: the work for one sample grows with the square of the nodes.
 _INTERVAL_PER_NODE_S: Final = 0.1
+_TEMPLATE: Final = jinja2.Environment(
+    loader=jinja2.PackageLoader(__package__, "."), autoescape=True, trim_blocks=True, lstrip_blocks=True
+).get_template("page.html", globals={"views": views, "slot_count": SLOT_COUNT})
 
 
 @attrs.frozen
@@ -178,3 +187,29 @@ class Follower:
             self._samples, before = (before, now), now
             self._has_tried.set()
             await trio.sleep_until(now.time_s + max(_INTERVAL_S, _INTERVAL_PER_NODE_S * len(now.nodes)))
+
+
+def live_page(
+    name: str,
+    samples: tuple[FleetSample, FleetSample],
+    periods: Sequence[Period],
+    ignored: Collection[str] = (),
+    more: Sequence[View] = (),
+) -> str:
+    """Return the page of the servers called `name`. `samples` are the last two, and `more` are further tables."""
+    before, now = samples
+    findings = check(now, ignored)
+    tables = [findings_view(findings), overview(before, now), failovers_view(now.failovers)]
+    return _TEMPLATE.render(
+        title=f"Trivet: {name}",
+        status=status(findings),
+        summary=summary(findings),
+        shares=slot_shares(now),
+        charts=history_charts(periods),
+        tables=[*(view for view in tables if view.rows), *more],
+    )
+
+
+def table_page(name: str, view: View) -> str:
+    """Return a page with only one table."""
+    return _TEMPLATE.render(title=f"Trivet: {name}", tables=[view])

@@ -2,6 +2,5 @@
 
 runtime         time, tasks and sockets: those of trio, or of a simulation
 connection      a connection to a server that reconnects
-sampling        asks servers for their samples
-locations       asks a node for hosts and zones, and for its address inside the cluster's network
+sampling        asks servers for their samples, places and addresses
 """

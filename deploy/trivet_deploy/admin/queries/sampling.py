@@ -37,7 +37,9 @@ from trivet_deploy.model.sample import (
     read_node,
 )
 from trivet_wire.addresses import Address
+from trivet_wire.cluster_shards import ShardNode, parse_shards
 from trivet_wire.connection import ErrorReply, Reply
+from trivet_wire.places import Place, place_of
 from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.reply_reader import checked
 from trivet_wire.units import MS_PER_S, US_PER_MS
@@ -291,3 +293,38 @@ async def ask_difference(
                 return proof
             before = after
     return None
+
+
+async def ask_places(server: ServerConnection) -> dict[str, Place]:
+    """Return the places of all nodes that a node knows, by their IDs. Empty if it refuses."""
+    return {node.id: place_of(node.address.host, node.host_id, node.zone) for node in await _ask_shard_nodes(server)}
+
+
+async def internal_address(server: ServerConnection) -> Address:
+    """Return the address at which other nodes reach a node.
+
+    It differs from the address of the connection if that leads to the node's `external-port`.
+    """
+    nodes = await _ask_shard_nodes(server)
+    if outside := {node.id: node for node in nodes if node.endpoint == node.external_endpoint}:
+        itself = outside.get((await server.call("CLUSTER", "MYID")).decode())
+        if itself is not None:
+            return Address(itself.address.host, int(info_fields(await server.call("INFO", "server"))["tcp_port"]))
+    return server.address
+
+
+async def meeting_addresses(server: ServerConnection) -> list[Address]:
+    """Return the addresses of a node for CLUSTER MEET.
+
+    Redis takes no host name there. Trivet does, which helps if the name is known only inside the cluster's network.
+    """
+    address = await internal_address(server)
+    if address != server.address:
+        return [address]
+    return await server.runtime.resolve(address)
+
+
+async def _ask_shard_nodes(server: ServerConnection) -> list[ShardNode]:
+    (reply,) = await server.call_all([("CLUSTER", "SHARDS")])
+    shards = [] if isinstance(reply, ErrorReply) else parse_shards(reply, server.address)
+    return [node for shard in shards for node in shard.nodes]

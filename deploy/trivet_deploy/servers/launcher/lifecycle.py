@@ -20,8 +20,15 @@ import attrs
 import trio
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_answering, wait_until_ready
-from trivet_deploy.admin.cluster.progress import Progress
+from trivet_deploy.admin.cluster.formation import (
+    Layout,
+    Member,
+    NotReady,
+    Progress,
+    form,
+    wait_until_answering,
+    wait_until_ready,
+)
 from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
 from trivet_deploy.model.info import SYNC
 from trivet_deploy.network import LOOPBACK, can_listen

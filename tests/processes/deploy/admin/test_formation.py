@@ -12,8 +12,7 @@ import trio
 from tests.support import cluster_processes
 from tests.support.processes import ServerProcess, require_redis_server, start_redis_server
 from trivet_deploy.admin.cluster import formation
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_ready
-from trivet_deploy.admin.cluster.progress import Progress
+from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, Progress, form, wait_until_ready
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields

@@ -8,8 +8,8 @@ from attrs import evolve
 from tests.support.fleets import changed, fleet, node, without
 from trivet_deploy.admin.monitoring.charts import history_charts, slot_shares
 from trivet_deploy.admin.monitoring.history import History
-from trivet_deploy.admin.monitoring.page import live_page, table_page
 from trivet_deploy.admin.monitoring.views import View
+from trivet_deploy.admin.monitoring.web import live_page, table_page
 
 
 def periods(*samples):
