@@ -3,6 +3,8 @@
 import pytest
 from attrs import evolve
 
+from trivet_client import Options
+from trivet_deploy.admin.backup.layout import Servers
 from trivet_deploy.model import readiness
 from trivet_deploy.model.sample import Sample, read_node, read_role
 from trivet_wire.addresses import Address
@@ -71,3 +73,15 @@ def test_all_nodes_must_see_the_same_roles():
     assert ":3 as failed" in readiness.views_problem([seeing(), seeing("slave a", "slave,fail a")])
     assert readiness.views_problem([moved]) == ""
     assert readiness.views_problem([moved], needs_replicas=True) == "127.0.0.1:1 has no replica"
+
+
+async def test_a_backup_takes_no_replica_with_an_open_slot_for_a_primary(monkeypatch):
+    """Valkey's replicas list the open slots of their primary."""
+    nodes = NODES.replace("myself,", "").replace("1 connected\n", "1 connected [100-<-b]\n")
+
+    async def sample(_servers, address):
+        own = nodes.replace(f"@1{address.port} ", f"@1{address.port} myself,")
+        return read_node(address, {"role": "master" if address.port < 3 else "slave"}, b"", own.encode())
+
+    monkeypatch.setattr(Servers, "_sample", sample)
+    assert [each.address.port for each in await Servers(Address(HERE.host, 3), Options()).layout()] == [1, 2]

@@ -152,7 +152,7 @@ class Servers:
         self._entries += [node.address for node in known if node.is_usable and node.address not in self._entries]
         if problem := readiness.owner_problem(known):
             raise TemporaryError(problem)
-        listed = [node for node in known if node.slots or (node.is_usable and not node.is_replica)]
+        listed = [node for node in known if node.is_usable and not node.is_replica]
         listed.sort(key=lambda node: (node.ranges[-1:], node.id))
         primaries = [await self._sample(node.address) for node in listed]
         if problem := readiness.slots_problem(known, primaries):

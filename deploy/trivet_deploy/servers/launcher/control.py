@@ -35,7 +35,6 @@ _REPORTS: Final = {
     "resume": "{server} continues",
     "restart": "started {server}",
 }
-ControlError = LocalServerError
 
 
 @attrs.define
