@@ -91,7 +91,7 @@ _COMMAND_ALIASES: Final = (
     "indexes.Row",
 )
 # The classes that methods of the test kit return.
-_KIT_RESULTS: Final = ("testing.chaos.block.Chaos", "testing.workers.Worker", "faults.slots.SlotMove")
+_KIT_RESULTS: Final = ("testing.chaos.director.Chaos", "testing.workers.Worker", "faults.slots.SlotMove")
 _KIT_ALIASES: Final = ("group.ServerKind", "breakable.Nodes", "servers.Role", "servers.State")
 _OTHER_BASES: Final = {
     "BreakableGroup": "[All servers](#all-servers)",
