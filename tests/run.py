@@ -270,7 +270,7 @@ def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> No
 
 def fetch_programs(run: Run, stage: str) -> None:
     """Install what the tests of a stage need now, so that the downloads do not count for their timeouts."""
-    packages = [*tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, *tools.WORKFLOW_CHECKERS]
+    packages = [*tools.NEWER_SERVERS.values(), tools.REPORTED_REDIS, tools.KUBECTL, *tools.WORKFLOW_CHECKERS]
     if stage not in TIERS["long"]:
         packages += [tools.OTHER_PYTHON, tools.NEWER_COMPOSE]
     for package, version in packages:
@@ -297,6 +297,7 @@ def benchmarks(run: Run) -> None:
     run.step("JSON and search", *bench, "--documents")
     run.step("single commands", *bench, "--quick", "--rounds=3", "--only=50 -P 16")
     run.step("memory", *bench, "--memory", *peers)
+    run.step("memory after overwrites", *bench, "--memory", "--only=overwrites", *peers)
     run.step("hit rates", *bench, "--hit-rates")
     run.step("growth", *bench, "--growth", *peers)
     run.step("delays", *bench, "--delays", "--rounds=3", *peers)

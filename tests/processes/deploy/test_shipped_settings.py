@@ -9,20 +9,18 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.tools import ROOT
+from tests.support.tools import KUBECTL, ROOT, conda_program
 from trivet_deploy.model.settings import SHIPPED, Purpose
 from trivet_node.config.loading import load_config
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.addresses import Address
 from trivet_wire.config_text import config_line, words_of
 
+pytestmark = pytest.mark.long
+
 PASSWORD = "secret"
 COMPOSE = [name for name, each in SHIPPED.items() if each.purpose is Purpose.COMPOSE]
-KUBERNETES = [
-    pytest.param(name, marks=[pytest.mark.long, pytest.mark.needs("kubectl")])
-    for name, each in SHIPPED.items()
-    if each.purpose is Purpose.KUBERNETES
-]
+KUBERNETES = [name for name, each in SHIPPED.items() if each.purpose is Purpose.KUBERNETES]
 # The model leaves addresses, paths and sizes to each deployment.
 OF_THE_PLACE = {
     *(
@@ -42,7 +40,8 @@ OF_THE_PLACE = {
 
 @functools.cache
 def resources(name):
-    built = subprocess.check_output(["kubectl", "kustomize", ROOT / name], text=True)
+    kubectl = conda_program(*KUBECTL).with_name("kubectl")
+    built = subprocess.check_output([kubectl, "kustomize", ROOT / name], text=True)
     return {(each["kind"], each["metadata"]["name"]): each["spec"] for each in yaml.safe_load_all(built)}
 
 
