@@ -58,6 +58,7 @@ def test_a_test_fails_if_it_has_not_declared_a_program(tmp_path):
     assert "this test needs the marker `long`" in output
 
 
+@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize(
     ("printed", "outcome"),
     [

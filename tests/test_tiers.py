@@ -50,7 +50,7 @@ def collect(directory, *options):
         ([pytest.mark.long, pytest.mark.release], "rrrrrrr"),
         ([pytest.mark.long(but_every=3)], "qllqllq"),
         ([pytest.mark.release(but_first=2), pytest.mark.long], "llrrrrr"),
-        ([pytest.mark.release(but_first=1), pytest.mark.nightly(but_every=2)], "qnrnrnr"),
+        ([pytest.mark.nightly(but_every=2), pytest.mark.release(but_first=2), pytest.mark.long], "llrnrnr"),
         ([pytest.mark.long(but_first=3), pytest.mark.long(but_first=1)], "qqqllll"),
         ([pytest.mark.long(but_first=1), pytest.mark.release], "rrrrrrr"),
     ],

@@ -35,7 +35,7 @@ class Cases:
     def next_tier(self, markers: Iterable[Any]) -> str:
         """Return the latest tier among the markers, without those whose arguments exempt this case.
 
-        A marker counts only the cases that would run earlier without it.
+        A marker with arguments counts and moves only the cases of the tier just before its own.
         """
         rank, samples = 0, {}
         for marker in markers:
@@ -44,8 +44,8 @@ class Cases:
                 samples.setdefault(TIERS.index(marker.name), marker)
             elif marker.name in TIERS:
                 rank = max(rank, TIERS.index(marker.name))
-        for later, marker in sorted(samples.items(), reverse=True):
-            if later > rank:
+        for later, marker in sorted(samples.items()):
+            if later == rank + 1:
                 if not _is_exempt(self._counts[later], *marker.args, **marker.kwargs):
                     rank = later
                 self._counts[later] += 1

@@ -15,6 +15,7 @@ from trivet_client import ClusterClient, ConnectionLost, sync
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release(but_every=2)
 async def test_each_of_many_callers_gets_its_own_reply(shell, client):
     count = 100 if shell.name == "sync" else 2000
 
@@ -27,6 +28,7 @@ async def test_each_of_many_callers_gets_its_own_reply(shell, client):
     assert await client.dbsize() == count
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(("count", "limit"), [(100, 1024), (6, 3)])
 async def test_blocked_callers_do_not_keep_out_the_one_who_serves_them(shell, server, count, limit):
     popped = []
@@ -145,6 +147,7 @@ def test_a_forked_child_connects_anew(redis_server):
     assert run_program(program, *redis_server.address) == "child True\nparent True"
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("receiver", ["caller", "another thread"])
 def test_the_blocking_client_works_after_ctrl_c_at_any_moment(own_redis_server, receiver):
     program = """

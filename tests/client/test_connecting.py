@@ -61,6 +61,7 @@ async def test_a_unix_socket(shell, secure):
         assert secure.path.encode() in await client.execute("CLIENT", "INFO")
 
 
+@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("remap", [None, lambda it: ("localhost", it.port)])
 async def test_tls(shell, secure, remap):
     value = bytes(range(256)) * 20_000

@@ -168,6 +168,7 @@ class Failover:
                 await transaction.get("{a}watched")
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("kind", "number"),
@@ -195,7 +196,8 @@ def test_clusters_of_newer_servers(name):
 _ALL_AT_ONCE = "open_slot shake_hands empty_replica"
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("server", "states", "number"),
     [

@@ -88,6 +88,7 @@ def test_web_servers(name, own_redis_server, tmp_path):
     assert "Traceback" not in (tmp_path / "host.log").read_text()
 
 
+@pytest.mark.release
 def test_the_prefork_pool_of_celery(own_redis_server, tmp_path):
     def request(name):
         # The results of one Celery object cannot be awaited from several threads.
@@ -140,7 +141,7 @@ GREEN_THREADS = """
 """
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("order", ["patch first", "import first"])
 @pytest.mark.parametrize("patch", PATCHES)
 def test_green_threads(own_redis_server, patch, order):
@@ -205,6 +206,7 @@ RETRY_IN_FROZEN_TIME = """
 """
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("freeze", "jump"),
     [

@@ -84,6 +84,7 @@ async def test_limits(shell, server):
         assert client.cache_statistics.entries == 3
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 @pytest.mark.parametrize("program", ["trivet", pytest.param("redis-server", marks=pytest.mark.needs("redis-server"))])
 def test_a_primary_that_is_cut_off_is_not_trusted(program, monkeypatch):

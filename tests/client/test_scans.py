@@ -19,6 +19,7 @@ async def take(scan, count):
     return {await anext(scan) for _ in range(count)}
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(
     ("cluster", "how"), [("redis", "move"), ("trivet", "move"), ("trivet", "move_atomically")], indirect=["cluster"]
 )
@@ -32,6 +33,7 @@ async def test_a_slot_moves_to_a_node_that_has_been_scanned(client, cluster, how
             assert start | {key async for key in scan} == keys
 
 
+@pytest.mark.release(but_every=2)
 async def test_a_slot_is_half_moved(client, cluster):
     keys = await fill(client)
     early, late = client.scan_iter(count=10), client.scan_iter(count=10)
@@ -46,6 +48,7 @@ async def test_a_slot_is_half_moved(client, cluster):
         assert start | {key async for key in late} == keys
 
 
+@pytest.mark.release(but_every=2)
 async def test_a_collection_moves(client, cluster):
     # Short names would be packed, and come in one step.
     names = {b"%070d" % number for number in range(100)}

@@ -165,6 +165,7 @@ def flush_and_undo(system):
     assert system.damage(first.name) == [0, 0]
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize("kind", [DockerHost, SystemdHost])
 @pytest.mark.parametrize("form", FORMS)
 def test_one_host_after_the_other_fails_and_no_write_is_lost(system):

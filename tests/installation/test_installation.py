@@ -177,6 +177,7 @@ def quickly_compiled(source, tmp_path_factory):
     return f"git+file://localhost{quote(str(copy))}@{run(copy, 'git', 'rev-parse', 'HEAD').strip()}"
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("tool", "environment"), [("uv tool", "uv/trivet"), ("pipx", "pipx/venvs/trivet"), ("pip", "venv")]

@@ -62,6 +62,7 @@ def check_folder(server: ServerProcess) -> None:
     assert "All AOF files and manifest are valid" in checked.stdout, checked.stdout[-2000:]
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 def test_redis_server_and_a_node_use_the_same_folder(tmp_path: Path, preamble: str) -> None:
     require_redis_server()

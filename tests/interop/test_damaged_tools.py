@@ -102,6 +102,7 @@ def check_changes_of_nodes(site):
     site.members[site.members.index(site.entry)] = at(successor.port)
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(("server", "state"), [(server, state) for server in SERVERS for state in SURVIVED])
 def test_a_cluster_that_still_serves(site, state):

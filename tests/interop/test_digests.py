@@ -68,6 +68,7 @@ def writing(server: ServerProcess) -> Iterator[None]:
         writer.join()
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(("primary_kind", "replica_kind"), PAIRS)
 def test_digests_are_equal(tmp_path: Path, primary_kind: str, replica_kind: str) -> None:
     options = ("--enable-debug-command", "yes", "--repl-backlog-size", "100mb", *WITHOUT_PINGS)

@@ -79,6 +79,7 @@ def running_agent(kind, url):
             agent.kill()
 
 
+@pytest.mark.release
 def test_langgraph_keeps_its_memory_through_failovers_behind_the_proxy():
     with LocalSentinels(sync=True, proxy=True) as servers, running_agent("plain", servers.proxy_url) as take_turn:
         take_turn(0)
@@ -90,6 +91,7 @@ def test_langgraph_keeps_its_memory_through_failovers_behind_the_proxy():
             take_turn(3)
 
 
+@pytest.mark.release
 def test_langgraph_keeps_its_memory_through_a_failover_in_a_cluster():
     with LocalCluster(sync=True) as cluster, running_agent("cluster", cluster.url) as take_turn:
         take_turn(0)

@@ -21,6 +21,7 @@ CASES = [
 ]
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize("scenario", CASES)
 def test_no_replicated_write_is_lost(scenario: str) -> None:
     command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--wait", "--seed", "1"]

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.long
 FAILOVER_TIMEOUT_S = 20.0
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("kind", KINDS)
 async def test_an_importing_node_learns_the_new_owner(kind: str) -> None:
     with kit_cluster(kind) as running:

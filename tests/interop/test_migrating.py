@@ -69,6 +69,7 @@ def _can_be_promoted(sentinel: ServerProcess) -> bool:
     return len(replicas) == 1 and b"ok" in replicas[0] and b"slave" in replicas[0]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("first", ["redis", "trivet"])
 def test_with_sentinels_clients_follow_without_a_lost_write(tmp_path: Path, first: str) -> None:
     starters = [start_redis_server, start_trivet_node]

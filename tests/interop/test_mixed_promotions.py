@@ -30,6 +30,8 @@ def wait_for_replica(sentinel):
     wait_until(knows_it, TIMEOUT_S, "the sentinel knows the replica")
 
 
+@pytest.mark.nightly(but_every=5)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("old_part", ["nodes", "sentinel"])
 @pytest.mark.parametrize("name", cases())
 def test_a_shard_fails_over(name, old_part, tmp_path):

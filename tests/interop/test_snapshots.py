@@ -170,6 +170,7 @@ def test_save_points(tmp_path: Path) -> None:
         assert "10 changes in 1 seconds. Saving..." in node.log()
 
 
+@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize(("position", "byte"), [(0, b"X"), (5, b"9"), (60, b""), (-30, b""), (-1, b""), (None, b"")])
 def test_a_broken_snapshot_is_refused_and_left_alone(tmp_path: Path, position: int | None, byte: bytes) -> None:
     """One byte is replaced, by `byte` if that is given. If `position` is None, half of the file is missing."""

@@ -135,6 +135,7 @@ def test_the_certificate_for_links_and_its_key_may_be_set_one_by_one(server: Tls
     assert "Unable to update TLS configuration. Check server logs." in str(missing)
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(
     ("primary_kind", "replica_kind"), [("trivet", "trivet"), ("trivet", "redis"), ("redis", "trivet")]
 )

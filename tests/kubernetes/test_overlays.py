@@ -236,12 +236,14 @@ def test_an_installation_has_a_password_a_history_metrics_and_backups(trivet, tm
         assert sum(b"saved-key" in backup.extractfile(each).read() for each in backup if each.isfile()) == 1
 
 
+@pytest.mark.nightly(but_first=1)
 def test_a_host_is_cut_off_with_a_client_of_its_own(trivet):
     host = trivet.host_with_most_primaries()
     with trivet.writing(other_than(host), host) as wait_for_writes, trivet.kubernetes.without(host, keeps_running=True):
         wait_for_writes()
 
 
+@pytest.mark.nightly(but_first=1)
 def test_a_host_restarts_and_two_pods_exchange_their_addresses(trivet):
     """For some seconds, DNS leads to the wrong server. The host's other pods get new addresses."""
     host = trivet.host_with_most_primaries()
@@ -293,6 +295,7 @@ def test_one_host_can_be_drained_but_no_second(trivet):
         trivet.follow(UNCORDON, HOST=host)
 
 
+@pytest.mark.nightly(but_first=1)
 def test_a_new_image_reaches_all_pods(trivet, tmp_path):
     name, tag = NEXT_IMAGE.split(":")
     form = os.path.relpath(ROOT / "deploy/kubernetes-sync" / trivet.form, tmp_path)

@@ -108,6 +108,7 @@ def test_with_the_newest_python_and_redis_8_but_no_apt(machine):
     assert re.search(r"(?m)^skipped: \d+ \(needs Redis 7.0: redis-server is Redis 8", machine.check_readme())
 
 
+@pytest.mark.nightly
 @pytest.mark.needs("apt-get")
 def test_with_the_oldest_python_and_apt_but_no_redis_or_compiler(machine):
     machine.link_programs(without=r"(^|-)(g?cc|[cg]\+\+|clang)\b")

@@ -1,6 +1,7 @@
 """A cluster of `trivet up`, with its default timeouts, survives its own load at maxmemory.
 
-The work lasts ten minutes, or TRIVET_HEAVY_SECONDS. With `pytest -s`, the test prints its figures.
+The work lasts ten minutes, a quarter of that in the release tier, or TRIVET_HEAVY_SECONDS.
+With `pytest -s`, the test prints its figures.
 """
 
 # ruff: noqa: T201
@@ -19,12 +20,13 @@ import psutil
 import pytest
 
 from tests.operation.site import TIMEOUT_S, Site
+from tests.support.amount import scaled
 from tests.support.processes import read_replies, wait_until
 from trivet_wire.connection import ErrorReply, encode_request
 from trivet_wire.reply_parsing import info_fields
 from trivet_wire.slots import key_slot
 
-SECONDS = float(os.environ.get("TRIVET_HEAVY_SECONDS", "600"))
+SECONDS = float(os.environ.get("TRIVET_HEAVY_SECONDS", scaled(600)))
 pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(SECONDS + 900)]
 
 MIB = 2**20

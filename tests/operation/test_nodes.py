@@ -108,6 +108,7 @@ def test_the_removal_of_a_shard_stops_if_a_replica_has_taken_over(site, monkeypa
     site.fail_over(primary)
 
 
+@pytest.mark.release
 def test_a_replica_and_a_failed_primary_are_replaced(site):
     slots, (primary, replica) = max(shards(site).items())
     second = bare_node(site)

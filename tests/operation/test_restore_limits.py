@@ -37,6 +37,7 @@ def used_bytes(server):
     return int(info_fields(server.call("INFO", "memory"))["used_memory"])
 
 
+@pytest.mark.nightly(but_every=5)
 @pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("data", DATA)
 @pytest.mark.parametrize(("start", "room"), [(start_trivet_node, 1.3), (start_redis_server, 1.6)])
@@ -54,6 +55,7 @@ def test_the_estimate_is_near_the_real_need(tmp_path, start, room, data):
             assert f"Restored {keys:,} keys" in restore(server, option).output
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
 def test_the_estimate_uses_the_encodings_of_the_target(tmp_path, start):
     with start(tmp_path) as server:

@@ -12,6 +12,7 @@ from tests.support.proxies import start_proxy, start_sentinel_of
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("old", ["proxy", "nodes", pytest.param("replica", marks=pytest.mark.release)])
 def test_a_failover_behind_a_proxy_with_old_parts(tmp_path, old):
     def version(*parts):

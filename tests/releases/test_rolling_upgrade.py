@@ -175,6 +175,7 @@ def test_sentinels_nodes_and_proxies_are_upgraded_under_writes(name, tmp_path):
         assert not any("Traceback" in server.log() for server in (primary, replica, *sentinels, *proxies))
 
 
+@pytest.mark.nightly(but_every=3)
 def test_a_session_outlasts_only_a_primary_whose_release_keeps_receipts(release, tmp_path):
     # 0.1 has only snapshots, and cannot ask a newer primary to pause.
     lines, options = ([], ["FORCE"]) if release.root.name == "0.1" else (["appendonly yes"], [])
@@ -199,6 +200,7 @@ def test_a_session_outlasts_only_a_primary_whose_release_keeps_receipts(release,
             assert old.call(*resume) == before
 
 
+@pytest.mark.nightly(but_every=3)
 def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
     if RELEASES.index(release.root.name) < RELEASES.index("0.5"):
         return
@@ -216,6 +218,7 @@ def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
         assert old.call("RECEIPTS", "RESUME", session, 0, 2)[1][0] == b"$5000\r\n%s\r\n" % (b"x" * 5000)
 
 
+@pytest.mark.nightly(but_every=3)
 def test_the_first_upgraded_primary_serves(release, tmp_path):
     with cluster_of(release, tmp_path, 3, 0) as (first, second, _):
         assert first.call("INCR", "b") == 1
@@ -225,6 +228,7 @@ def test_the_first_upgraded_primary_serves(release, tmp_path):
         assert "claim-req" not in second.log()
 
 
+@pytest.mark.nightly(but_every=3)
 def test_a_new_replica_takes_over_from_an_old_primary_with_a_password(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         upgrade(replica)
@@ -240,6 +244,7 @@ def test_a_new_replica_takes_over_from_an_old_primary_with_a_password(release, t
             client.incr("b")
 
 
+@pytest.mark.nightly(but_every=3)
 def test_an_old_replica_takes_over_from_a_primary_that_returns_without_data(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, 'save ""') as (primary, replica):
         assert primary.call("INCR", "b") == 1
@@ -256,6 +261,7 @@ def test_an_old_replica_takes_over_from_a_primary_that_returns_without_data(rele
         assert replica.call("INCR", "b") == 2
 
 
+@pytest.mark.nightly(but_every=3)
 def test_a_primary_is_upgraded_before_its_replica(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         assert primary.call("INCR", "b") == 1
@@ -268,6 +274,8 @@ def test_a_primary_is_upgraded_before_its_replica(release, tmp_path):
         assert replica.call("GET", "b") == b"2"
 
 
+@pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 def test_a_replaced_primary_learns_that_from_old_nodes_before_it_writes(release, tmp_path):
     with cluster_of(release, tmp_path, 3, 1) as nodes:
         primary, successor = nodes[0], nodes[3]
@@ -285,6 +293,7 @@ def test_a_replaced_primary_learns_that_from_old_nodes_before_it_writes(release,
         assert wait_until(answer, TIMEOUT_S, "the node knows the owner") == moved
 
 
+@pytest.mark.nightly(but_every=3)
 def test_old_and_new_sentinels_fail_over_together(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1, "cluster-replica-no-failover yes") as (primary, replica):
         lines = (f"sentinel monitor-cluster shop {HOST} {primary.port} 2", "sentinel down-after-milliseconds shop 2000")
@@ -300,6 +309,8 @@ def test_old_and_new_sentinels_fail_over_together(release, tmp_path):
             assert len(sentinels[0].call("SENTINEL", "MASTERS")) == 1
 
 
+@pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 def test_the_secret_of_the_bus_is_introduced_during_an_upgrade(release, tmp_path):
     def restart_with(node, *lines):
         with open(node.command[-1], "a") as file:
@@ -315,6 +326,7 @@ def test_the_secret_of_the_bus_is_introduced_during_an_upgrade(release, tmp_path
                 counters.wait_for_writes()
 
 
+@pytest.mark.nightly(but_every=3)
 def test_a_slot_moves_key_by_key_between_old_and_new_nodes(release, tmp_path):
     with cluster_of(release, tmp_path, 2, 0) as (new, old):
         assert new.call("SET", "b", "1") == b"OK"
@@ -333,6 +345,7 @@ def test_a_slot_moves_key_by_key_between_old_and_new_nodes(release, tmp_path):
             assert target.call("GET", "b") == b"2"
 
 
+@pytest.mark.nightly(but_every=3)
 def test_the_check_accepts_nodes_of_two_versions(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         upgrade(replica)

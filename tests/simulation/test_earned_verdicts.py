@@ -46,6 +46,7 @@ def test_the_rules_that_object_to_a_state(system, state, rules):
     assert verdict_and_kill(SYSTEMS[system](), state, "primary") == rules
 
 
+@pytest.mark.nightly(but_every=7)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("system", "state"),

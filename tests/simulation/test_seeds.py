@@ -196,6 +196,7 @@ def test_the_command_counts_faults_steps_and_excuses():
     assert "2 seeds, 0 failed" in result.output
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_no_worker_outlives_the_command(number):

@@ -69,6 +69,7 @@ def break_connections(servers):
             call(node.port, "CLIENT", "KILL", "TYPE", "normal")
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("clustered", [True, False], ids=["cluster", "sentinels"])
 def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
@@ -106,6 +107,7 @@ def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
         assert set(contenders.reported("confirmed")) <= {*contenders.reported("done"), *dead}
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(("role", "lost_updates"), [("count_with_pause", 0), ("count_with_pause_unfenced", 1)])
 def test_only_the_fence_stops_a_paused_holder(contenders, cluster, role, lost_updates):
     url = "redis://{}:{}".format(*cluster.startup_nodes[0])
@@ -162,6 +164,7 @@ def test_a_lease_survives_a_failover_and_the_lock_works_without_a_replica():
         wait_until(lambda: client.refresh_topology() and confirmations(), PATIENCE_S, "the replica confirms again")
 
 
+@pytest.mark.release
 def test_limits_are_exact_for_several_processes_with_broken_connections(contenders):
     def all_refuse():
         if contenders.reported("FixedWindow"):

@@ -80,7 +80,8 @@ def replicate(client, key):
     assert pipeline.execute()[-1] == 1
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.nightly(but_every=5)
+@pytest.mark.release
 @pytest.mark.parametrize("fault", ["primary_killed", None, "primary_paused"])
 def test_200_callers_cause_one_load(trivet_cluster, blocking, start_callers, tmp_path, fault):
     Cache(blocking, "c", ttl_s=0.001).set("key", "expired")
@@ -93,6 +94,7 @@ def test_200_callers_cause_one_load(trivet_cluster, blocking, start_callers, tmp
     assert values == [load] * 200
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("stop", [signal.SIGKILL, signal.SIGSTOP])
 def test_another_caller_replaces_a_stopped_loader(blocking, start_callers, tmp_path, stop):
     (process,) = start_callers(1, 1, lease_s=0.5)

@@ -11,6 +11,7 @@ from tests.support.tools import ROOT
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release
 @pytest.mark.one_form
 def test_the_tickets_example(tmp_path):
     project = PytestProject(tmp_path)

@@ -24,6 +24,7 @@ def project(tmp_path: Path) -> PytestProject:
     return PytestProject(tmp_path)
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize(
     ("server", "variables"),
     [
@@ -57,6 +58,7 @@ def test_the_examples_of_faults_pass_after_a_test_that_leaves_no_memory(project:
     )
 
 
+@pytest.mark.release
 def test_the_example_of_the_proxy_passes(project: PytestProject) -> None:
     (test,) = examples("docs/testing.md", "python", "Behind the proxy")
     assert "1 passed" in project.run(test, "--trivet-server", "simulated")
@@ -78,6 +80,7 @@ def test_the_examples_without_pytest_work(project: PytestProject) -> None:
     assert (project.folder / "data/dump.rdb").is_file()
 
 
+@pytest.mark.release
 def test_the_commands_of_the_example_workflow_succeed(project: PytestProject) -> None:
     workflow = yaml.safe_load((ROOT / ".github/workflows/example.yml").read_text())
     steps = [step for step in workflow["jobs"]["test"]["steps"] if "run" in step]

@@ -92,6 +92,7 @@ def is_ready(port: int) -> bool:
     return subprocess.run(["sh", ROOT / "deploy/image/health.sh", str(port)], check=False).returncode == 0
 
 
+@pytest.mark.release
 @pytest.mark.needs("timeout")
 def test_the_nodes_form_a_cluster_that_stays_ready_without_one_shard(tmp_path: Path) -> None:
     """Here all names of nodes are `localhost`. Ports take their place."""

@@ -57,6 +57,7 @@ def test_the_demo_heals():
     assert "HEALED: all 16384 slots serve again" in done.stdout
 
 
+@pytest.mark.release
 def test_files_memory_and_large_replies(tmp_path):
     output = PytestProject(tmp_path).run(NODE_TESTS)
     assert "2 passed" in output, output

@@ -11,8 +11,8 @@ from tests.support.pytest_project import PytestProject
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("seeds", [9, pytest.param(50, marks=pytest.mark.release)])
+@pytest.mark.release
+@pytest.mark.parametrize("seeds", [9, pytest.param(50, marks=pytest.mark.nightly)])
 @pytest.mark.parametrize("library", ["rq", "celery"])
 def test_a_crash_loses_an_order_unless_it_is_sent_again(tmp_path, library, seeds):
     project = PytestProject(tmp_path)

@@ -24,6 +24,7 @@ OVER_ALL_COMMANDS = (
 TOUR = (ROOT / "docs/tour.md").read_text()
 
 
+@pytest.mark.release
 def test_a_failover_can_be_followed(tmp_path):
     require_redis_server()
     start, find, follow, kill, read = examples(
@@ -61,6 +62,7 @@ def test_the_simulation_finds_nothing(tmp_path):
     Shell(tmp_path).run(simulate)
 
 
+@pytest.mark.release
 @pytest.mark.needs("redis-server")
 def test_a_command_can_be_added(tmp_path):
     if "SHOUT key" in (ROOT / "docs/commands.md").read_text():

@@ -53,6 +53,7 @@ def with_bridge(tmp_path_factory):
     return build_bridge(tmp_path_factory.mktemp("bridge"))
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("prelude", ["", WITHOUT_LOADLIB], ids=["installed", "without loadlib"])
 def test_scripts_run_with_each_lupa(tmp_path, with_bridge, prelude):
     """tests/machines repeats this with a lupa that is built from source."""

@@ -115,6 +115,7 @@ def test_redis_py_waits_through_an_outage_that_is_longer_than_its_timeout(proxie
         assert worker.get("n") == b"4"
 
 
+@pytest.mark.release
 def test_restarts_of_the_proxy_lose_no_job_and_repeat_no_request(proxied):
     _, proxy = proxied
     pushed, popped = [], []

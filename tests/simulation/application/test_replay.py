@@ -71,6 +71,7 @@ for seed in sys.argv[1:]:
 """
 
 
+@pytest.mark.release
 def test_runs_repeat_in_a_process_with_other_hashes_and_another_past():
     def run(hash_seed, *seeds):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

@@ -222,6 +222,7 @@ def forget_interruptions(errors):
     errors[:] = [text for text in errors if not text.endswith("Interruption")]
 
 
+@pytest.mark.release
 @pytest.mark.shells("asyncio")
 async def test_a_batch_that_is_interrupted_at_any_line_ends_and_runs_nothing_twice(
     connected, cluster, background_errors

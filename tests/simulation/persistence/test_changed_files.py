@@ -75,6 +75,7 @@ def rewrite(system, node):
     system.expect(lambda: not node.server.aof.is_rewriting, "the rewrite")
 
 
+@pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize(("how", "cut"), [("terminate", "command"), ("kill", "command"), ("terminate", "end")])
 def test_all_copies_get_the_keys_back_when_a_flushall_is_removed(simulate, shape, how, cut):
@@ -206,6 +207,7 @@ DAMAGE = {
 }
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("shape", ["cluster", "sync"])
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_a_replica_keeps_its_damaged_files_and_gets_the_rest_from_its_primary(simulate, shape, damage):

@@ -8,6 +8,7 @@ from trivet_node.server.search.cluster import answers, plans
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.release(but_first=2)
 @pytest.mark.parametrize("seed", range(40))
 def test_a_search_equals_a_plain_scan(seed):

@@ -169,6 +169,7 @@ def test_a_move_says_why_it_tries_again(simulate, mode, slow_step, first_reason)
     move.check_owner(move.target)
 
 
+@pytest.mark.release
 def test_a_move_that_cannot_end_fails_with_the_reason(simulate):
     move = Move(simulate(Deployment(shards=2)))
     system, world = move.system, move.system.world

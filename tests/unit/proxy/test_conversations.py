@@ -127,6 +127,7 @@ def seeds(long, release):
     return [pytest.param(seed, marks=[pytest.mark.release] * (seed >= long)) for seed in range(long + release)]
 
 
+@pytest.mark.nightly(but_every=7)
 @pytest.mark.parametrize("seed", seeds(12, 120))
 @pytest.mark.long
 def test_within_the_limits_a_break_changes_nothing(seed):
@@ -139,6 +140,7 @@ def test_within_the_limits_a_break_changes_nothing(seed):
         assert scene.node.run("GET n") == count, (fault, steps)
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize("limit", ["backlog", "no receipts"])
 @pytest.mark.parametrize("seed", seeds(4, 40))
 @pytest.mark.long

@@ -48,6 +48,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[RunningCluster]:
             yield running
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 def test_faults_of_a_cluster(cluster: RunningCluster) -> None:
     primary, replica, other = cluster.primary_port(b"a"), cluster.replica_port(b"a"), cluster.primary_port(b"b")

@@ -275,6 +275,7 @@ def test_the_page_shows_a_failover(cluster: LocalCluster) -> None:
     assert f'"new primary">{HOST}:{new.port}<' in page
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(
     ("right", "wrong"),
     [

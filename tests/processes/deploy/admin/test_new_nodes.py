@@ -92,6 +92,7 @@ def test_a_command_fails_if_its_target_dies_before_it_has_a_slot(member, tmp_pat
         assert member.call("GET", "key") == b"value"
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("command", ["add-node", "rebalance"])
 def test_a_command_continues_if_its_target_hands_over_to_a_new_replica(member, tmp_path, monkeypatch, command):
     move_slots, steps = atomic.move_slots, []

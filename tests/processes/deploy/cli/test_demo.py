@@ -36,6 +36,7 @@ def test_the_demo_heals_and_says_so() -> None:
     assert "+switch-master" in done.stdout
 
 
+@pytest.mark.release
 def test_with_sync_no_operation_fails_and_the_count_is_exact() -> None:
     done = run_demo("--sync")
     assert "+switch-master" in done.stdout

@@ -355,6 +355,7 @@ def test_the_shifts_of_a_clock_add_up():
         wait_until(lambda: hours_ahead() == -1, 60, "the clock has the second shift")
 
 
+@pytest.mark.release
 @pytest.mark.needs("curl")
 def test_the_requests_of_the_guide(tmp_path):
     (tmp_path / "guide.sh").write_text("".join(examples("docs/faults.md", "sh", "Cause and heal a fault")))
@@ -364,6 +365,7 @@ def test_the_requests_of_the_guide(tmp_path):
     assert healed == {"faults": [killed | {"active": False}]}
 
 
+@pytest.mark.release
 @pytest.mark.needs("ruby-redis", "ruby-minitest")
 def test_the_example_in_ruby():
     (command,) = examples("docs/faults.md", "sh", "Faults from any language")

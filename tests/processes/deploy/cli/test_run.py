@@ -74,6 +74,7 @@ sys.exit(7)
     assert done.returncode == 7
 
 
+@pytest.mark.release
 def test_the_example_of_the_manual(tmp_path):
     test = "class Test(unittest.TestCase):\n    def test(self): assert redis.from_url(url).incr('visits') == 1"
     (tmp_path / "test_visits.py").write_text(f"import unittest\n{PRELUDE}{test}")
@@ -120,6 +121,7 @@ def test_a_chosen_port_is_used_and_a_taken_one_keeps_the_command_from_running():
     assert run(command("print(url)", "--port", str(port))).stdout == f"redis://{HOST}:{port}\n"
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(
     ("words", "status", "text"),
     [

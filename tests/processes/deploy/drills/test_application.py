@@ -117,6 +117,7 @@ def test_the_shop_passes_the_drill_of_the_documentation(project):
     assert "GET /carts/ada" in (project.folder / "drills/index.html").read_text()
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize(
     ("options", "mode", "cause"),
     [
@@ -184,6 +185,7 @@ def test_an_application_that_crashes_fails(project):
     assert "&lt;b&gt;hello" in (project.folder / "drills/index.html").read_text()
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("options", "reason"),
     [

@@ -167,6 +167,7 @@ def test_a_wrong_password(proxy):
     assert "WRONGPASS" in done.stderr
 
 
+@pytest.mark.release
 def test_a_running_application_that_stays_with_the_old_primary_fails(proxy):
     with client_of(proxy) as client, service(client.info("server")["tcp_port"]) as url:
         output = drill(proxy, "kill-primary", "--yes", "--probe", url, "--recovery-timeout", "2", status=1)
@@ -185,6 +186,7 @@ def test_a_check_can_fail(proxy):
     assert "the check ended with status 3" in drill(proxy, "planned-failover", "--yes", "--check", "exit 3", status=1)
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("scenario", "number"),
     [

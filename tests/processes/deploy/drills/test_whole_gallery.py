@@ -19,6 +19,7 @@ def busy_processor():
         loop.kill()
 
 
+@pytest.mark.nightly(but_first=len(PAIRS))
 @pytest.mark.usefixtures("busy_processor")
 @pytest.mark.parametrize("name", PAIRS)
 @pytest.mark.parametrize("seed", range(1, 6), ids="seed{}".format)

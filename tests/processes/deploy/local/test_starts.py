@@ -118,6 +118,7 @@ def servers_of(tmp_path):
     return processes_with(str(tmp_path / "state"))
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_a_cluster_starts_and_stops_on_each_system(trivet, tmp_path, system):
     trivet("up", *SMALL, "--set", "repl-diskless-load=swapdb", before=SYSTEMS[system])
@@ -142,6 +143,7 @@ def test_a_signal_waits_for_the_end_of_a_restart(trivet, tmp_path, step):
     assert "stopped 1 " in trivet("down")
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("failure", FAILURES)
 def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
     cause, message = FAILURES[failure]
@@ -168,6 +170,7 @@ def test_a_folder_can_have_any_name(trivet, tmp_path, name):
     assert "stopped 3 processes" in trivet("down", "--dir", name)
 
 
+@pytest.mark.release
 def test_a_folder_can_be_copied_and_moved(trivet, tmp_path):
     # These ports stay reserved while the servers do not run.
     port = free_port()

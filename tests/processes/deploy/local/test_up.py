@@ -425,6 +425,7 @@ def test_an_impossible_folder_is_named(tmp_path: Path) -> None:
     assert f"Error: cannot read {tmp_path}/file/cluster/cluster.json: Not a directory" in result.stderr
 
 
+@pytest.mark.release
 def test_another_program_on_the_default_port_moves_a_new_cluster(tmp_path: Path) -> None:
     """On macOS, AirPlay has port 7000. Here a free port takes the place of 7000."""
     port = free_ports(2)

@@ -61,6 +61,7 @@ async def metrics(folder):
         return {each.name: each.value for family in families(await monitor.sample()) for each in family.samples}
 
 
+@pytest.mark.release
 def test_the_url_outlasts_a_failover_and_a_restart(folder):
     first = up(folder, f"--no-cluster --proxy --sync --tls --password {PASSWORD} --port 0 --sentinel-port 0")
     url = url_in(first)

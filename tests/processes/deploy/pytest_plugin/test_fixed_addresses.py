@@ -118,6 +118,7 @@ def at(text, port):
     return text.replace("PORT", str(port))
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(("kind", "count"), [(LocalServer, 1), (LocalSentinels, 5), (LocalCluster, 6)])
 def test_servers_take_the_chosen_ports(form, kind, count):
     ports = unused_ports(count)
@@ -158,6 +159,7 @@ def test_a_suite_runs_unchanged_beside_a_real_server(project, real, options):
     assert "at exit True" in output
 
 
+@pytest.mark.release
 def test_other_clients_do_not_reach_the_real_server_either(project, real):
     output = project.run(at(OTHER_CLIENTS, real), f"--trivet-at=127.0.0.1:{real}")
     assert "8 passed" in output, output
@@ -249,6 +251,7 @@ def test_tool():
     assert "1 passed" in output, output
 
 
+@pytest.mark.release
 def test_seeds_strike_a_client_from_the_import(project, real):
     tests = """
 import pytest, redis
@@ -327,6 +330,7 @@ def test_sentinels():
     assert "secret" not in output
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=trivet", marks=pytest.mark.release)])
 def test_scripts_settings_and_users_of_a_session_survive_a_test_that_takes_the_servers(project, real, server):
     tests = """

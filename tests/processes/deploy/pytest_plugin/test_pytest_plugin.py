@@ -119,6 +119,7 @@ def test_five_failovers_in_a_session(project: PytestProject, options: tuple[str,
         assert "5 passed" in project.run(FAILOVERS), "in the second session"
 
 
+@pytest.mark.release
 def test_options_and_markers_choose_the_servers(project: PytestProject) -> None:
     options = ["--trivet-primaries", "2", "-o", "trivet_settings=databases 3", "--strict-markers"]
     assert "4 passed" in project.run(SHAPES, *options)
@@ -164,6 +165,7 @@ def test_the_plugin_imports_nothing_before_it_is_used() -> None:
     }
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("place", ["arguments", "PYTEST_ADDOPTS"])
 def test_the_path_of_a_server_does_not_hide_the_configuration(project: PytestProject, place: str) -> None:
     """pytest takes the path for that of a test, and looks for pytest.ini beside it."""

@@ -81,6 +81,7 @@ def test_a_failure_is_shrunk_told_and_replayed(project):
     assert "Seed 5 had no fault at command 9999" in project.run(FAILING, test, "--trivet-seed", "5:9999")
 
 
+@pytest.mark.release
 def test_the_debugger_stops_once_at_the_shrunk_failure(project):
     (project.folder / "debugger.py").write_text(
         "import pdb\nclass Debugger(pdb.Pdb):\n"
@@ -91,6 +92,7 @@ def test_the_debugger_stops_once_at_the_shrunk_failure(project):
     assert "1 failed in" in output
 
 
+@pytest.mark.release
 def test_seeds_run_in_the_workers_of_xdist(project):
     output = project.run(FAILING, "-n", "1")
     assert "Replay: python -m pytest " in output
@@ -142,6 +144,7 @@ def test_after(request):
     assert notes(project) == ["last count 1", "shared", *seeds, "case 0", "case 1", "shared ends"]
 
 
+@pytest.mark.release
 def test_skips_expected_failures_errors_and_wrong_markers_are_reported_once(project):
     tests = """
 pytestmark = pytest.mark.trivet_seeds(4)
@@ -175,6 +178,7 @@ def test_wrong(trivet_server): pass
     assert "the marker trivet_seeds takes a number from 1" in output
 
 
+@pytest.mark.release
 def test_a_run_that_does_not_repeat_says_why(project):
     tests = """
 import subprocess
@@ -196,6 +200,7 @@ def test_process(trivet_server):
     assert "cannot be repeated exactly. A subprocess was started" in output
 
 
+@pytest.mark.release
 def test_options_choose_the_seeds_and_the_servers(project):
     tests = f"""{IMPORTS}
 @pytest.mark.trivet_seeds(5)
@@ -218,6 +223,7 @@ def test_a_test_without_the_marker_gets_its_story_too(project):
     assert "Only the simulation repeats a run exactly." in output
 
 
+@pytest.mark.release
 def test_simulated_tests_without_the_marker_draw_ids_of_their_own(project):
     tests = f"""{IMPORTS}
 import uuid
@@ -231,6 +237,7 @@ def test_it(trivet_server, number): note(uuid.uuid4())
     assert again == [first, second]
 
 
+@pytest.mark.release
 def test_a_seed_that_fails_without_an_exception_fails_the_test(project):
     (project.folder / "conftest.py").write_text("""
 import pytest
@@ -262,7 +269,8 @@ def test_it(trivet_server, trivet_seed):
     assert notes(project) == ["0 True", "1 True", "2 True", "2 True"]
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("plugin", "marker", "backend"),
     [
@@ -296,7 +304,7 @@ async def test_it(trivet_server, client, trivet_seed):
     assert "cannot be repeated" not in output
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("name", "sign"),
     [

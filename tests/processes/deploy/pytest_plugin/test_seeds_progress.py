@@ -44,6 +44,7 @@ def project(tmp_path):
     return PytestProject(tmp_path)
 
 
+@pytest.mark.release
 def test_a_terminal_shows_the_seeds_and_the_shrinking_and_ends_with_the_usual_output(project):
     output = in_terminal(project, PASSING + FAILING)
     shown = UPDATE.findall(output)

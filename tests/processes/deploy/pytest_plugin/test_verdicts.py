@@ -116,6 +116,7 @@ def test_without_the_marker(trivet_server):
         assert int(other.servers[0].call("GET", "runs")) <= 6
 
 
+@pytest.mark.release
 def test_a_failure_that_needs_the_pool_of_an_earlier_seed_says_so(project):
     tests = f"""{IMPORTS}
 import celery
@@ -135,6 +136,7 @@ def test_it(trivet_server):
     assert "failed with seed 1" in replay(project, output)
 
 
+@pytest.mark.release
 def test_a_replay_has_the_options_of_the_project_and_is_left_out_if_it_passes(project):
     (project.folder / "conftest.py").write_text("def pytest_addoption(parser): parser.addoption('--shop')")
     tests = f"""{IMPORTS}
@@ -383,6 +385,7 @@ def test_it(trivet_server):
     assert int(re.search(r"Of its (\d+) faults, it needs", output)[1]) < 40
 
 
+@pytest.mark.release
 def test_the_fork_of_rq_is_named(project):
     tests = f"""{IMPORTS}
 import rq
@@ -405,7 +408,7 @@ def test_that_fails(trivet_server): assert run_job(trivet_server).is_finished
     assert re.search(f"cannot be repeated exactly. {sentence}", output)
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("options", [(), ("-x",), ("-n1",)])
 def test_a_seed_that_fails_in_a_subtest_is_shrunk_and_reported_once(project, options):
     tests = f"""{IMPORTS}
@@ -450,7 +453,7 @@ class TestShop:
     assert notes(project) == [f"8.0.0 {seed} False" for seed in range(3)]
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("core", ["ctrace", "pytrace"])
 def test_coverage_sees_each_line_of_the_application(project, core):
     (project.folder / "test_shop.py").write_text(f"""{IMPORTS.partition("def note")[0]}

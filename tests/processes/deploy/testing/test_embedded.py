@@ -93,6 +93,7 @@ def test_a_store_keeps_its_data_and_no_password_in_its_directory(tmp_path, monke
         assert (client.get("k"), client.ttl("k") > 3000, client.lpop("list")) == (b"1", True, b"a")
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("options", [(), ("--appendonly", "yes")])
 def test_a_store_and_a_node_take_turns_in_one_directory(tmp_path, options):
     for turn in (0, 2):
@@ -135,6 +136,7 @@ def test_a_snapshot_that_is_newer_than_the_append_only_file_is_kept(tmp_path):
         assert client.get("k") == b"new"
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.parametrize(
     ("end", "status"),
     [("pass", 0), ("os.kill(os.getpid(), 9)", -9), ("signal.default_int_handler(2, None)", -signal.SIGINT)],

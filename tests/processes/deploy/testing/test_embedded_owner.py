@@ -212,6 +212,7 @@ def test_servers_start_and_work_under_pyfakefs(tmp_path):
         assert call(store.port, "GET", "k") == b"2"
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(
     "patch", ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
 )

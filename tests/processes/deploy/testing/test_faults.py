@@ -81,6 +81,7 @@ def node_of(group, role: str) -> Node:
     return next(node for node in nodes if node.role == role)
 
 
+@pytest.mark.release(but_every=3)
 @everywhere
 def test_a_command_whose_reply_is_lost_has_run(group, client):
     with group.reply_lost("INCR", times=2):
@@ -181,6 +182,7 @@ def test_the_relay_passes_large_values_half_closed_connections_and_the_death_of_
     assert client.ping()
 
 
+@pytest.mark.release(but_every=3)
 @everywhere
 @pytest.mark.parametrize(
     ("error", "text", "reads"),
@@ -244,6 +246,7 @@ def test_a_lagging_replica_has_old_values(group, client, connect):
         assert time.monotonic() - start >= 0.049
 
 
+@pytest.mark.release(but_every=5)
 @on("server", "sentinels", "cluster", "watched")
 def test_data_age_and_links_do_not(group, client, connect):
     client.set("k", 1, ex=3600)
@@ -287,6 +290,7 @@ def test_other_servers_refuse_to_move_their_clock(group, tmp_path):
         assert int(call(node.port, "TIME")[0]) <= time.time()
 
 
+@pytest.mark.release(but_every=2)
 @on("cluster", "watched", "redis")
 def test_a_half_moved_slot(group, client, connect):
     source = group.primary_of("k")
@@ -302,6 +306,7 @@ def test_a_half_moved_slot(group, client, connect):
     assert group.primary_of("k") == source
 
 
+@pytest.mark.release(but_every=3)
 @everywhere
 def test_the_next_test_begins_clean(group, client):
     settings, users = client.config_get("*"), client.acl_list()
@@ -355,6 +360,7 @@ def test_a_changed_password_needs_new_servers(group, client):
     assert not group.clean()
 
 
+@pytest.mark.release(but_every=2)
 @on("cluster", "watched", "redis")
 def test_a_new_primary_takes_a_slot(group, client, connect):
     client.set("k", 1)

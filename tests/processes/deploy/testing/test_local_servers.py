@@ -88,6 +88,7 @@ def test_an_application_survives_a_killed_primary(cluster: LocalCluster, client:
     assert [node.state for node in cluster.nodes] == ["running"] * 6
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 def test_an_application_survives_a_paused_primary(cluster: LocalCluster) -> None:
     old = cluster.primary_of("cart:1")
@@ -154,6 +155,7 @@ def test_a_single_server_keeps_its_data_over_a_restart(form) -> None:
         assert client.config_get("databases") == {"databases": "3"}
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 def test_sentinels_replace_a_killed_primary(form) -> None:
     with LocalSentinels(server=form) as servers:
@@ -168,6 +170,7 @@ def test_sentinels_replace_a_killed_primary(form) -> None:
         assert servers.failover().port == old.port
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 def test_a_password_protects_the_nodes(form) -> None:
     password = 'two "words"/@'
@@ -180,6 +183,7 @@ def test_a_password_protects_the_nodes(form) -> None:
         assert redis.Redis.from_url(servers.url).set("greeting", "hello")
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 def test_sentinels_watch_a_cluster(form) -> None:
     with LocalCluster(server=form, primaries=2, sentinels=3) as cluster:
@@ -188,6 +192,7 @@ def test_sentinels_watch_a_cluster(form) -> None:
             wait_until(lambda: cluster.primary_of("cart:1").port != old.port, 20.0, "there is a new primary")
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("how", "server", "portable"),

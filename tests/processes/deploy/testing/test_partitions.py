@@ -75,6 +75,7 @@ def test_a_restarted_node_can_be_cut_off_again(cluster: LocalCluster) -> None:
         wait_until(lambda: cluster.primary_of("cart:1").port != node.port, 20.0, "there is a new primary")
 
 
+@pytest.mark.release(but_every=2)
 def test_sentinels_replace_a_separated_primary_of_a_cluster(form) -> None:
     with LocalCluster(server=form, sentinels=3) as watched:
         old = watched.primary_of("cart:1")
@@ -83,6 +84,7 @@ def test_sentinels_replace_a_separated_primary_of_a_cluster(form) -> None:
         assert [node.port for node in watched.replicas_of("cart:1")] == [old.port]
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("server", [*FORMS, pytest.param("redis-server", marks=pytest.mark.needs("redis-server"))])
 def test_writes_to_a_primary_that_sentinels_cannot_reach_are_lost(server: str) -> None:
     with LocalSentinels(server=server) as group:

@@ -34,6 +34,7 @@ def test_each_write_counts_once_through_all_faults(server):
         assert (servers.proxy_url, client.get("count")) == (url, None)
 
 
+@pytest.mark.release(but_every=2)
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_chaos_strikes_behind_the_proxy(seed):

@@ -90,6 +90,7 @@ def test_values_are_refused_only_if_they_need_more_than_maxmemory(line, parts):
     assert not isinstance(call(900_000), str)
 
 
+@pytest.mark.release(but_every=5)
 @pytest.mark.long
 @pytest.mark.parametrize(
     "line", ["SET k $ V", "MSET k $ V", "MERGE k $ V", "ARRAPPEND k $.l V", "ARRINDEX k $.l V", "NUMINCRBY k $.n V"]
@@ -130,6 +131,7 @@ def test_restore_has_the_same_limit_unless_it_moves_a_slot(encoding):
     assert node.call("RESTORE-ASKING", "moved", 0, large) == b"OK"
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 @pytest.mark.parametrize("encoding", [3, 4], ids=["text", "cbor"])
 def test_restore_refuses_a_huge_value_before_its_tree_is_built(encoding):

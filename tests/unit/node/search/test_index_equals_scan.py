@@ -17,12 +17,14 @@ from trivet_node.search.searching import parse_search
 ALL = [b"NOCONTENT", b"WITHSCORES", b"LIMIT", b"0", b"1000"]
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(4, 16))])
 def test_search_equals_scan(seed: int) -> None:
     check(seed, rounds=3)
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
 @pytest.mark.parametrize("seed", range(100, 200))
 def test_search_equals_scan_for_many_seeds(seed: int) -> None:

@@ -53,6 +53,7 @@ CHANGES = [
 ]
 
 
+@pytest.mark.release(but_every=3)
 @pytest.mark.long
 @pytest.mark.parametrize("batch", range(4))
 def test_a_continued_watch_ends_as_the_original_does(batch):
