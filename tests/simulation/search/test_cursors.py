@@ -116,13 +116,18 @@ def test_a_transaction_reads_a_cursor_from_the_time_of_a_single_shard(simulate, 
     assert years_in(first[1:], rest[1:]) == sorted(YEARS.values())
 
 
-def test_prefetched_rows_give_way_to_new_cursors(library):
+def test_prefetched_rows_stay_and_keep_no_later_cursor_from_opening(library):
     node = library.primaries[0]
     library.call(node, "CONFIG SET maxmemory 10000")
     firsts = [library.call(node, AGGREGATE.format("books")) for _ in range(5)]
-    assert node.server.search.cursors.used_bytes <= 2500
+    assert node.server.search.cursors.used_bytes <= 2 * 2500
     assert "exceed the limit" in library.error(node, AGGREGATE.format("books"))
-    assert [years_in(*read_all(library, node, first)) for first in firsts] == [sorted(YEARS.values())] * 5
+    library.call(node, "CONFIG SET maxmemory 0")
+    (batch, oldest), *later = firsts
+    rest, _ = in_transaction(library, node, f"FT.CURSOR READ books {oldest} COUNT 99")
+    assert years_in(batch[1:], rest[1:]) == sorted(YEARS.values())
+    assert "needs other shards" in str(in_transaction(library, node, f"FT.CURSOR READ books {later[-1][1]}"))
+    assert [years_in(*read_all(library, node, first)) for first in later] == [sorted(YEARS.values())] * 4
     assert node.server.search.cursors.used_bytes == 0
 
 

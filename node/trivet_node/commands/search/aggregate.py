@@ -21,7 +21,7 @@ from trivet_wire.errors import CommandError
 if TYPE_CHECKING:
     from trivet_node.search.aggregation.cursors import Batch, Cursors, Prefetch
 
-# Unread rows cause no evictions, so they come on top of maxmemory. They may take at most this part of it.
+# Unread rows cause no evictions, so they come on top of maxmemory. Their limit is this part of it.
 _PARTS_OF_MAXMEMORY: Final = 4
 
 

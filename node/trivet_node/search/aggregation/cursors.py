@@ -226,7 +226,7 @@ class Cursors:
         return self._limit_bytes - self.used_bytes
 
     def limit_memory(self, limit_bytes: int) -> None:
-        """Let new cursors fail if all together would take more. With 0, only the fixed limit holds."""
+        """Let new cursors fail if all would take more, without prefetched rows. With 0, the fixed limit holds."""
         self._limit_bytes = min(limit_bytes or MAX_MEMORY_BYTES, MAX_MEMORY_BYTES)
 
     def advance(self, now_ms: int) -> None:
@@ -247,7 +247,7 @@ class Cursors:
         unread.keep(first.after)
         if not unread.items:
             return 0
-        self._make_room(index, unread.size_bytes)
+        self._check_limits(index, unread.size_bytes)
         cursor_id = 0
         while cursor_id == 0 or cursor_id in self._cursors:
             cursor_id = self._random.getrandbits(_ID_BITS)
@@ -299,16 +299,15 @@ class Cursors:
             raise CommandError(b"Cursor does not exist")
         self._remove(cursor_id)
 
-    def _make_room(self, index: bytes, size_bytes: int) -> None:
+    def _check_limits(self, index: bytes, size_bytes: int) -> None:
         if self.count_of(index) >= MAX_CURSORS_OF_AN_INDEX:
             raise CommandError(b"INDEX_CURSOR_LIMIT of %d has been reached for an index" % MAX_CURSORS_OF_AN_INDEX)
-        others = [cursor.unread for cursor in self._cursors.values()]
-        if size_bytes > self.free_bytes() + sum(unread.prefetched_bytes for unread in others):
+        # Prefetched rows do not count here, or one large cursor would keep all others from opening. Nor are they
+        # dropped, because a transaction could then no longer read their cursor.
+        if size_bytes + sum(cursor.unread.size_bytes for cursor in self._cursors.values()) > self._limit_bytes:
             raise CommandError(
                 b"ERR The unread rows of all cursors would exceed the limit of %d bytes" % self._limit_bytes
             )
-        while size_bytes > self.free_bytes():
-            self.drop_prefetched(others.pop())
 
     def _remove(self, cursor_id: int) -> None:
         unread = self._cursors.pop(cursor_id).unread
