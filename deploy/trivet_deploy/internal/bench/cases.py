@@ -36,7 +36,7 @@ class Case:
     consumes     each request removes one element of the data, so it is created again before every run
     database     the index of the database; many keys are in one of their own
     subscribers  the number of clients that subscribe to CHANNEL and read all messages
-    setup        the name of the servers' settings (setups.py); empty for the usual ones
+    setup        the name of the servers' settings (servers.py); empty for the usual ones
     after        unless None, measure.py sends each request together with this one, or alone if this is empty
     """
 

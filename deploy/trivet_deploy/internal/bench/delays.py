@@ -35,7 +35,7 @@ Preparation = Callable[[Server, int, Sequence[str], Path], AbstractContextManage
 
 @attrs.frozen
 class Work:
-    """`setup` is a name in setups.py. Peers run only the works that they all have."""
+    """`setup` is a name in servers.py. Peers run only the works that they all have."""
 
     name: str
     prepare: Preparation
