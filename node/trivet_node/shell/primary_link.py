@@ -369,10 +369,20 @@ class _Receiver:
 
     async def receive(self) -> bytes:
         with self._host.fail_after(self._timeout_s):
-            data = await self.stream.receive_some(_RECEIVE_BYTES)
+            data = await self._receive_or_probe()
         if not data:
             raise LinkBroken("I/O error trying to sync with MASTER: connection lost")
         return data
+
+    async def _receive_or_probe(self) -> bytes:
+        """Send empty lines while the primary is silent. If its host has restarted, nothing else resets the link."""
+        while True:
+            with self._host.cancel_scope(_KEEPALIVE_S):
+                return await self.stream.receive_some(_RECEIVE_BYTES)
+            # If this process was paused, data may have arrived, which a reset would discard.
+            with contextlib.suppress(BlockingIOError):
+                return self.stream.sock.recv(_RECEIVE_BYTES)
+            await self.stream.send_all(b"\n")
 
     def take_rest(self) -> bytes:
         """Return the data that was received after the last line."""

@@ -300,3 +300,27 @@ def test_a_cluster_hides_a_replica_only_when_it_reports_that_it_loads(simulate, 
     pipeline(system, primary, ("MULTI",), ("CLIENT", "KILL", "TYPE", "replica"), *writes, ("EXEC",))
     system.expect(lambda: primary.state.nodes[replica.state.myself.id].is_loading, "the announcement")
     assert system.info(replica)["loading"] == "1"
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        "partial synchronization: the primary has accepted it",
+        "full synchronization: the primary has taken the snapshot",
+    ],
+)
+def test_a_replica_that_waits_for_an_answer_notices_that_the_host_of_its_primary_has_restarted(simulate, step):
+    system = simulate(Deployment(sentinels=0, mode="async", appendfsync="always", settings={"repl-timeout": 60}))
+    primary, replica = system.nodes
+    demand(system, primary, "SET", "key", 1)
+    system.world.step_watchers.append(lambda _, reached: reached == step and primary.lose_power())
+    if step.startswith("full"):
+        detach(system, replica)
+        follow(system, replica, primary)
+    else:
+        assert system.call(replica, "CLIENT", "KILL", "TYPE", "master") == 1
+    system.expect(lambda: not primary.is_running, "the power failure")
+    system.world.step_watchers.pop()
+    system.world.run(3000)
+    primary.start()
+    system.expect(lambda: not system.defect(), "a new link", 10_000)
