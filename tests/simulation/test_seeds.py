@@ -17,15 +17,18 @@ from tests.support.processes import wait_until
 from trivet_deploy.cli.simulate import simulate
 from trivet_deploy.internal.selftest.excuses import Reason
 from trivet_deploy.internal.selftest.load.receipts import NOT_RUN, RECOVERED
+from trivet_deploy.internal.selftest.seeds.actions import slot_move
 from trivet_deploy.internal.selftest.seeds.plan import (
     RECEIPTS,
     THEMES,
+    Fault,
+    Plan,
     plan_of,
     plan_with_short_timeouts,
     plan_without_sessions,
 )
 from trivet_deploy.internal.selftest.seeds.run import run_plan
-from trivet_deploy.internal.selftest.system import GROUP, Deployment, System
+from trivet_deploy.internal.selftest.system import GROUP, HEALED_LIMIT_MS, Deployment, System
 from trivet_deploy.model.settings import SHIPPED
 from trivet_wire.build import BUILD
 from trivet_wire.host.steps import declared_steps
@@ -113,6 +116,28 @@ def test_a_replaced_primary_does_not_win_with_the_epoch_of_its_last_import():
 @pytest.mark.long
 def test_a_replica_that_has_reached_the_returned_primary_vouches_for_no_stale_one():
     check(run_plan(plan_with_short_timeouts(537072787)))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("flaw", [None, "waits for longer", "holds requests"])
+def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_holding_requests(flaw):
+    def lose_target(strike):
+        (target, _), (source, _) = strike.system.shards
+        (export,) = source.server.slot_exports
+        if flaw == "waits for longer":
+            source.server.config.repl_timeout = 60
+        elif flaw == "holds requests":
+            export._pause_limit_ms = 60_000
+        target.lose_power()
+        strike.scene.unhealed.append(target)
+        return True
+
+    step = "holds the requests on the slots" if flaw == "holds requests" else "begins to send the keys"
+    faults = (Fault(slot_move, 0, time_ms=100), Fault(lose_target, 0, step=f"slot move: the source {step}"))
+    shape = Deployment(shards=2, mode="sync", settings={"repl-timeout": 35})
+    outcome = run_plan(Plan(0, shape, ["log"], faults, latency_us=100, split_chance=0, duration_ms=500))
+    assert outcome.failure == ("not healed: b1 still moves slots" if flaw else "")
+    assert outcome.timeline[-1].time_ms > HEALED_LIMIT_MS
 
 
 def test_the_quick_seeds_have_each_topology_in_each_mode():
