@@ -20,7 +20,8 @@ The header and the records are words `name=value`, separated by spaces. A reader
 different versions understand each other. Names that start with `x-` are metadata that nodes publish about themselves.
 `kinds` lists the kinds that the sender understands beyond the basic ones (versions.py).
 `search` is a digest of the sender's index definitions, if it has any.
-`idle` is the position of the last write of an idle primary: in its own header, and in reports of its failure.
+`written` is the position of the last write of an idle primary: in its own header, and in reports of its failure.
+Release 0.7 calls it `idle`.
 (Redis Cluster has the same messages in binary form: "Heartbeat packet content".)
 """
 
@@ -169,7 +170,7 @@ def encode_header(
     if doubt:
         words.append(f"doubt={doubt}")
     if myself.idle_at:
-        words.append(f"idle={myself.idle_at}")
+        words.append(f"written={myself.idle_at}")
     if search_digest:
         words.append(f"search={search_digest}")
     if table is not None:
@@ -220,7 +221,7 @@ def encode_gossip(node: ClusterNode) -> bytes:
     """Return the record of another node for a heartbeat."""
     words = _node_words(node, node.host)
     if node.idle_at and node.is_failing():
-        words.append(f"idle={node.idle_at}")
+        words.append(f"written={node.idle_at}")
     return " ".join(words).encode()
 
 
@@ -303,7 +304,7 @@ def decode_record(data: bytes) -> NodeRecord:
             record.kinds = value.split(",")
         elif name == "search":
             record.search_digest = value
-        elif name == "idle":
+        elif name in ("written", "idle"):
             record.idle_at = format_lineage(parse_lineage(value))
         elif name not in ("host", "hostname") and not name.startswith(_METADATA):
             _set_field(record, name, value)
