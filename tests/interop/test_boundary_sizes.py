@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from tests.releases.versions import install
+from tests.support.certificates import Certificates
 from tests.support.newer_data import plain_client
 from tests.support.processes import HOST, free_port, start_redis_server, start_server, start_trivet_node, wait_until
 from tests.support.servers import info
@@ -88,8 +89,8 @@ def digest(command, reply):
     return hashlib.sha256(repr(sorted(reply) if command == "SMEMBERS" else reply).encode()).digest()
 
 
-def synchronize(replica, primary):
-    replica.call("REPLICAOF", HOST, primary.port)
+def synchronize(replica, primary, port=None):
+    replica.call("REPLICAOF", HOST, port or primary.port)
     wait_until(lambda: info(replica, "replication")["master_link_status"] == "up", 60, "it has synchronized")
 
 
@@ -179,6 +180,18 @@ def test_replicas_of_both_kinds_get_a_snapshot_and_a_restored_stream(tmp_path):
         assert run(node, [("RESTORE", "t", 10**7, node.call("DUMP", "s")), ("WAIT", 3, 30_000)]) == [b"OK", 3]
         reads = [("XRANGE", "s", "-", "+"), ("XRANGE", "t", "-", "+"), ("XPENDING", "t", "g"), ("PEXPIRETIME", "t")]
         assert [run(replica, reads) for replica in replicas] == [run(node, reads)] * 3
+
+
+@pytest.mark.parametrize(("on_node", "on_replica"), [("no", "yes"), ("yes", "no")])
+def test_a_replica_is_asked_by_tls_only_if_it_came_by_tls(on_node, on_replica, tmp_path):
+    files, tls_port = Certificates(tmp_path / "tls"), free_port()
+    with (
+        start("trivet", tmp_path / "node", *files.options(tls_port), "--tls-replication", on_node) as node,
+        start("redis-8", tmp_path / "other", *files.options(free_port()), "--tls-replication", on_replica) as replica,
+    ):
+        node.call("XADD", "s", 1, "f", DISPUTED)
+        synchronize(replica, node, tls_port if on_replica == "yes" else node.port)
+        assert replica.call("XRANGE", "s", "-", "+") == [[b"1-0", [b"f", DISPUTED]]]
 
 
 def test_a_replica_that_cannot_be_asked_is_served_with_a_warning(tmp_path):

@@ -71,8 +71,9 @@ class ReplicaSnapshots:
         host, source, replies = self._host, self._server.config.bind_source_addr, b""
         # Not the host that it announces: a client must not make this node connect to other machines.
         address = replica.client.host(), replica.listening_port
+        context = self._tls.for_replica(replica.client)
         with suppress(OSError, TooSlowError), host.fail_after(_QUESTIONS_TIMEOUT_S):
-            async with Stream(host, await host.connect(*address, self._tls.for_replication(), source)) as stream:
+            async with Stream(host, await host.connect(*address, context, source)) as stream:
                 await stream.send_all(b"".join(QUESTIONS))
                 while replies.count(b"\n") < len(QUESTIONS) and len(replies) < _REPLIES_MAX_BYTES:
                     if not (data := await stream.receive_some(_REPLIES_MAX_BYTES)):

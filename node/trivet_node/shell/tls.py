@@ -3,7 +3,9 @@
 import socket
 import ssl
 
+from trivet_node.clients.client import Client
 from trivet_node.config.settings import Config
+from trivet_wire.addresses import came_through_port
 from trivet_wire.host.tls import TlsSettings, accept_with, bus_context, client_context, server_context
 from trivet_wire.host.tls_contexts import MakeContext, TlsContexts
 
@@ -26,6 +28,11 @@ class NodeTls:
     def for_replication(self) -> ssl.SSLContext | None:
         """Return the context for the link to the primary, or None if it does not use TLS."""
         return self.contexts.get(client_context) if self._config.tls_replication else None
+
+    def for_replica(self, link: Client) -> ssl.SSLContext | None:
+        """Return the context for the port that a replica announces. That port has TLS if the replica's link has."""
+        uses_tls = came_through_port(link.local_address, self._config.tls_port)
+        return self.contexts.get(client_context) if uses_tls else None
 
     def for_cluster(self) -> ssl.SSLContext | None:
         """Return the context for links to other nodes of the cluster, or None if they do not use TLS."""
