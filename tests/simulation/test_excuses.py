@@ -64,6 +64,27 @@ def test_a_lagging_replica_is_excused_and_counted(simulate):
     assert sum(each.end_ms - each.start_ms for each in used) < 700
 
 
+@pytest.mark.parametrize("is_witnessed", [False, True])
+def test_a_restarted_replica_may_lack_only_the_writes_that_no_sentinel_could_see(simulate, is_witnessed):
+    system = simulate(Deployment(mode="async"))
+    load, (primary, replica) = loaded(system), system.nodes
+    system.world.cut([primary], system.sentinels[1:] if is_witnessed else system.sentinels)
+    system.world.run(100)
+    replica.kill()
+    system.world.run(600)
+    primary.kill()
+    replica.start()
+    system.world.run(100)
+    assert system.call(replica, "REPLICAOF", "NO", "ONE") == b"OK"
+    load.stop()
+    if is_witnessed:
+        with needless_loss():
+            load.losses.check([replica])
+    else:
+        load.losses.check([replica])
+        assert Reason.REPLACED in system.excuses.counts()
+
+
 def test_what_sentinels_have_seen_a_paused_replica_miss_is_no_lag(simulate, monkeypatch):
     monkeypatch.setattr(sightings, "lacks_writes", lambda *_: False)
     system = simulate(Deployment(mode="async"))

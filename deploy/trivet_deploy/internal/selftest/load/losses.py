@@ -7,6 +7,7 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     the primary, which has not paused for it    missed, unless a settled node has them
                                                 those of a replica that the leader does not know      UNKNOWN_REPLICA
                                                 the later ones of that primary, until it settles      REPLACED
+                                                those while it reached no sentinel, no cluster        REPLACED
     an operator forces a promotion              all of these                                          FORCED
     a promoted node is replaced after a fault,  its own                                               UNHEARD
     and the others have never heard of it
@@ -18,7 +19,7 @@ Each lost write to the plain log needs an excuse (excuses.py). Only these events
     one of the first two events, or such a      those to that slot until the move has ended           KEY_MOVE
     restart of a primary, in a move by keys
 
-So nothing excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
+Nothing else excuses what a promoted node lacks because it was down, is empty or has the data of another shard, and
 nothing excuses what a handover loses. A paused replica is down once the sentinels must have noticed that.
 conditions.py says what a fault is, and when a node is settled. seeds/idle_shard.py checks the converse.
 
@@ -100,6 +101,8 @@ class Losses:
         self._ended_ms: dict[Server, float] = {}
         self._watched: set[SimulatedNode] = set()
         self._replaced: dict[SimulatedNode, _Replacement] = {}
+        # The values that were sent to a node outside a cluster while it was cut off from all sentinels.
+        self._unwitnessed: set[str] = set()
         # When each node was promoted, until the others have heard of it.
         self._unheard_ms: dict[SimulatedNode, float] = {}
         # The values that a primary has lost in a restart, until it serves again.
@@ -117,6 +120,11 @@ class Losses:
 
     def note_receiver(self, write: Operation, node: SimulatedNode) -> None:
         """A write is sent to this node now."""
+        sentinels = () if self._system.shape.shards else self._system.sentinels
+        if sentinels and not any(self._world.is_open(node, each) for each in sentinels):
+            self._unwitnessed.add(str(write.argument))
+        else:
+            self._unwitnessed.discard(str(write.argument))
         replaced = self._replaced.get(node)
         if replaced is None or write.argument is None or write.key not in self._keys:
             return
@@ -343,6 +351,8 @@ class Losses:
         settled = [each for each in rivals if each.is_primary or each.server.config.replica_priority <= priority]
         passed_over = self._values(*settled) & self._acknowledged_before(self._world.now_ms)
         self._grant(Reason.LAG, node, lacking - passed_over)
+        # Sentinels cannot tell a primary that is cut off from a dead one. Valkey's promote a restarted replica too.
+        self._grant(Reason.REPLACED, node, (self._lacking(node) & self._unwitnessed) - lacking - passed_over)
         unknown = self._unknown_to_leader(node, settled)
         known = self._values(*(each for each in settled if each not in unknown))
         self._grant(Reason.UNKNOWN_REPLICA, node, (lacking & passed_over) - known)
