@@ -7,7 +7,6 @@ from tests.simulation.operating import pipeline
 from tests.simulation.search.library import BY_YEAR, YEARS, Library
 from trivet_deploy.servers.simulated_host.servers import NODE_PORT
 from trivet_node.search.aggregation import cursors
-from trivet_node.server.search.cluster import answers
 
 AGGREGATE = "FT.AGGREGATE {} * LOAD 1 @year WITHCURSOR COUNT 5"
 
@@ -141,15 +140,17 @@ def test_a_prefetch_that_fails_leaves_its_error_to_the_read(library):
     assert years_in(*read_all(library, node, first)) == sorted(YEARS.values())
 
 
-def test_a_slow_prefetch_ends_before_clients_give_up(library, monkeypatch):
-    node, answer = library.replicas[0], answers.answer
-    monkeypatch.setattr(cursors, "_PREFETCH_MS", 0)
-    monkeypatch.setattr(
-        answers, "answer", lambda server, *rest: server.drivers.process.sleep(0.2) or answer(server, *rest)
-    )
-    first = library.call(node, "FT.AGGREGATE books * LOAD 1 year WITHCURSOR COUNT 1 TIMEOUT 50")
-    assert "needs other shards" in str(in_transaction(library, node, f"FT.CURSOR READ books {first[1]}"))
-    assert years_in(*read_all(library, node, first)) == sorted(YEARS.values())
+def test_a_transaction_reads_a_cursor_whose_prefetch_has_outlasted_the_time_limit(library, monkeypatch):
+    node, add = library.replicas[0], cursors.Prefetch.add
+
+    def add_late(self, *arguments):
+        self._cursors.now_ms += 20_000
+        add(self, *arguments)
+
+    monkeypatch.setattr(cursors.Prefetch, "add", add_late)
+    first = library.call(node, "FT.AGGREGATE books * LOAD 1 year WITHCURSOR COUNT 1")
+    rest = in_transaction(library, node, f"FT.CURSOR READ books {first[1]} COUNT 99")
+    assert years_in(first[0][1:], rest[0][1:]) == sorted(YEARS.values())
 
 
 def test_a_read_that_needs_shards_is_refused_in_a_transaction_and_loses_no_rows(library):

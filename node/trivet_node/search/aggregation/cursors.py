@@ -12,7 +12,6 @@ been idle for too long, or its index is dropped. IDs are random, so that after a
 nothing. To another owner, a cursor looks as if it did not exist.
 """
 
-import math
 import pickle
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
@@ -47,8 +46,6 @@ _PREFETCHED_BYTES: Final = 90
 # A round of a prefetch asks for about this much. Rounds grow gradually, because a few rows say little about the others.
 _ROUND_BYTES: Final = 4 << 20
 _ROUND_GROWTH: Final = 8
-# Clients wait for the first batch meanwhile, so a prefetch ends after this time, unless its query has a higher limit.
-_PREFETCH_MS: Final = 10_000
 
 
 def pack(row: Row) -> bytes:
@@ -149,11 +146,10 @@ class Batch:
 class Prefetch:
     """Fetches the rows of a cursor whose ID no client knows yet, in the same steps as a Batch. Call end() at last."""
 
-    def __init__(self, cursors: "Cursors", cursor: "_Cursor", first: Batch, timeout_ms: int) -> None:
+    def __init__(self, cursors: "Cursors", cursor: "_Cursor", first: Batch) -> None:
         self._cursors = cursors
         self._cursor = cursor
         self.unread = first.unread
-        self._end_ms = cursors.now_ms + max(timeout_ms, _PREFETCH_MS) if timeout_ms else math.inf
         self._left = len(self.unread.items)
         self._round_size = _next_round_size(first.count, len(first.encoded))
         cursor.is_being_read = True
@@ -169,7 +165,7 @@ class Prefetch:
     def add(self, tried: list[bytes], made: list[Row]) -> None:
         unread, packed = self.unread, {row[0]: pack(row) for row in made}
         size_bytes = _prefetched_bytes(packed.values())
-        if unread.prefetched is None or size_bytes > self._cursors.free_bytes() or self._cursors.now_ms > self._end_ms:
+        if unread.prefetched is None or size_bytes > self._cursors.free_bytes():
             self._cursors.drop_prefetched(unread)
             return
         unread.prefetched.update(packed)
@@ -258,8 +254,8 @@ class Cursors:
         self.used_bytes += unread.size_bytes
         return cursor_id
 
-    def begin_prefetch(self, cursor_id: int, first: Batch, timeout_ms: int) -> Prefetch:
-        return Prefetch(self, self._cursors[cursor_id], first, timeout_ms)
+    def begin_prefetch(self, cursor_id: int, first: Batch) -> Prefetch:
+        return Prefetch(self, self._cursors[cursor_id], first)
 
     def drop_prefetched(self, unread: Unread) -> None:
         self.used_bytes -= unread.prefetched_bytes
