@@ -32,7 +32,7 @@ def aggregate(server: Server, client: Client, arguments: list[bytes]) -> None:
     def open_cursor(request: Any, batch: "Batch") -> None:
         cursor_id = _cursors(server).open(request.definition.name, owner, batch, request.cursor)
         if cursor_id and request.defers_rows and server.cluster is not None:
-            _prefetch_and_reply(server, client, batch, cursor_id)
+            _prefetch_and_reply(server, client, request, batch, cursor_id)
         else:
             batch.write(client.reply, cursor_id)
 
@@ -67,7 +67,7 @@ def cursor_del(server: Server, client: Client, arguments: list[bytes]) -> None:
     client.reply.ok()
 
 
-def _prefetch_and_reply(server: Server, client: Client, first: "Batch", cursor_id: int) -> None:
+def _prefetch_and_reply(server: Server, client: Client, request: Any, first: "Batch", cursor_id: int) -> None:
     """An error only ends the prefetch. If it lasts, the read that needs those rows reports it."""
     prefetch = _cursors(server).begin_prefetch(cursor_id, first)
 
