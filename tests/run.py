@@ -224,6 +224,8 @@ def run_stage(run: Run, stage: str, options: argparse.Namespace) -> None:
         run.missing(f"{stage} with a compiled build: there is none")
         if stage.endswith("-compiled"):
             tests(run, stage, options, BIN / "python")
+        elif stage in options.parts:
+            run.results.append(Result(stage, False, 0, 0))
         return
     match stage:
         case "lint":

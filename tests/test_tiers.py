@@ -124,6 +124,14 @@ def test_neither_an_earlier_run_nor_an_area_nor_a_failed_build_counts_as_passed(
     assert set(start("long", "--resume")[1]) == everything
 
 
+def test_without_a_compiler_a_tier_does_what_it_can_but_a_soak_test_fails(start, monkeypatch):
+    monkeypatch.setattr(run, "install_compiled", lambda _: None)
+    monkeypatch.setattr(run, "IN_CI", False)
+    status, commands = start("long")
+    assert status == 0 and commands["long-compiled"].startswith(str(run.BIN))
+    assert start("soak") == (1, {})
+
+
 @pytest.mark.parametrize("arguments", [["quik"], ["area"], ["area", "--area=teapot"]])
 def test_an_unknown_stage_or_area_is_refused(start, arguments):
     with pytest.raises(SystemExit, match="2"):
