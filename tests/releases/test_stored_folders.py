@@ -85,10 +85,12 @@ def test_an_append_only_file_and_users(name, tmp_path):
         assert replies(node.port, reads) == before
 
 
-def test_the_last_release_starts_with_a_history(tmp_path):
+@pytest.mark.parametrize(("name", "generations"), [("0.6", "1"), (RELEASES[-1], "2")])
+def test_a_release_starts_with_a_history(tmp_path, name, generations):
+    """Release 0.6 lacks the setting, and leaves the history alone. Later ones continue it."""
     node = server_of(CHECKOUT, "node", tmp_path, "appendonly yes")
     new = node.command = [*node.command, "--aof-history-seconds", "3600"]
-    old = [*install(RELEASES[-1]).trivet, *new[-4:-2]]
+    old = [*install(name).trivet, *(new[-4:-2] if name == "0.6" else new[-4:])]
     reads = []
     with running(node):
         for tag, command in (("new", old), ("old", new)):
@@ -101,7 +103,7 @@ def test_the_last_release_starts_with_a_history(tmp_path):
             node.command = command
             node.start()
             assert replies(node.port, reads) == before
-        assert info(node, "persistence")["aof_history_generations"] == "1"
+        assert info(node, "persistence")["aof_history_generations"] == generations
 
 
 def test_the_folder_of_trivet_up(release, tmp_path):
