@@ -65,6 +65,8 @@ _RECEIVE_BYTES: Final = 256 * 1024
 _EARLY_STREAM_BYTES: Final = 1024 * 1024
 _LINE_MAX: Final = 64 * 1024
 _KEEPALIVE_S: Final = 1.0
+# A living primary sends a line each second, and must get no probe: Redis would begin repl-diskless-sync-delay again.
+_PROBE_AFTER_S: Final = 3
 # If a link breaks within this time, the next one waits before it connects.
 _EARLY_FAILURE_S: Final = 1.0
 # The primary probably repeats a command that failed here, and each time that costs it a snapshot. So the wait before a
@@ -377,7 +379,7 @@ class _Receiver:
     async def _receive_or_probe(self) -> bytes:
         """Send empty lines while the primary is silent. If its host has restarted, nothing else resets the link."""
         while True:
-            with self._host.cancel_scope(_KEEPALIVE_S):
+            with self._host.cancel_scope(_PROBE_AFTER_S):
                 return await self.stream.receive_some(_RECEIVE_BYTES)
             # If this process was paused, data may have arrived, which a reset would discard.
             with contextlib.suppress(BlockingIOError):
