@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.search.seeded import SHAPES, run_seed
+from tests.simulation.search.seeded import run_seed
 from trivet_node.server.search.cluster import answers, plans
 
 pytestmark = pytest.mark.long
@@ -19,7 +19,7 @@ def test_a_search_equals_a_plain_scan(seed):
 def test_a_target_that_hides_no_keys_is_found(monkeypatch):
     monkeypatch.setattr(answers, "_keys_of_source", lambda *_: [])
     with pytest.raises(AssertionError, match="counts a document twice"):
-        run_seed(len(SHAPES), faults=["none"], moves=["by_keys"])
+        run_seed(0, faults=["none"], moves=["by_keys"])
 
 
 @pytest.mark.release
