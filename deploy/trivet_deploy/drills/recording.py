@@ -151,6 +151,7 @@ class TrafficRecord:
     expected  the lasting activities that the faults have reached; `spared` are the others
     before    the traffic until the first fault; `final` is that until all servers were back
     wait      the last wait for the application, or None if no fault has struck
+    may_end   the patterns of --may-end
     """
 
     shard: int = 0
@@ -161,6 +162,7 @@ class TrafficRecord:
     final: Summary = attrs.Factory(Summary)
     gaps: list[Gap] = attrs.Factory(list)
     samples: list[Sample] = attrs.Factory(list)
+    may_end: list[str] = attrs.Factory(list)
 
 
 @attrs.define

@@ -102,6 +102,14 @@ class Result(StrEnum):
 
 
 @attrs.frozen
+class Missing:
+    """Work that has not returned after the fault. `stopped_s` is a time of the drill."""
+
+    name: str
+    stopped_s: float
+
+
+@attrs.frozen
 class Judgement:
     """The verdict on an application. The figures are None if the drill has not seen its traffic.
 
@@ -127,6 +135,7 @@ class Judgement:
     unanswered_requests: int | None = None
     reconnections: int | None = None
     resent_writes: dict[str, int] | None = None
+    missing: list[Missing] = attrs.Factory(list)
 
 
 def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
