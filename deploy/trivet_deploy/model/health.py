@@ -79,6 +79,11 @@ def server_down(sample: FleetSample) -> Iterator[str]:
             yield f"{kind} {server.address}: {server.problem}"
 
 
+def loading(sample: FleetSample) -> Iterator[str]:
+    # not_in_sync() reports replicas. But in a cluster, a restarted one can call itself a primary until it has loaded.
+    yield from (f"{node.address} is loading its data" for node in sample.owners if node.info.get("loading") == "1")
+
+
 def waits_for_data(sample: FleetSample) -> Iterator[str]:
     yield from map(str, distinct(wait for server in (*sample.sentinels, *sample.nodes) for wait in server.waits))
 
@@ -507,13 +512,7 @@ RULES: Final = (
         waits_for_data,
         "Start the missing node with its files, and no write is lost. Accept the loss only if they are gone for good.",
     ),
-    Rule(
-        "no-primary",
-        CRITICAL,
-        no_primary,
-        _advise_on_missing_primary,
-        needs_all_nodes=True,
-    ),
+    Rule("no-primary", CRITICAL, no_primary, _advise_on_missing_primary, needs_all_nodes=True),
     Rule(
         "cluster-down",
         CRITICAL,
@@ -539,27 +538,18 @@ RULES: Final = (
         "Start the missing voters, let them write their files, or restore the network between them.",
         needs_all_nodes=True,
     ),
-    Rule(
-        "disk",
-        CRITICAL,
-        disk,
-        "Read the node's log. Free or repair its disk, then send BGSAVE or BGREWRITEAOF.",
-    ),
+    Rule("disk", CRITICAL, disk, "Read the node's log. Free or repair its disk, then send BGSAVE or BGREWRITEAOF."),
     Rule("sentinel-disk", CRITICAL, sentinel_disk, "Read the sentinel's log. Free or repair its disk."),
     Rule("copies-differ", CRITICAL, differ, differ_advice),
     Rule("certificate-urgent", CRITICAL, certificate_urgent, _RENEW),
-    Rule(
-        "replaced-data",
-        WARNING,
-        replaced_data,
-        SET_ASIDE_ADVICE,
-    ),
+    Rule("replaced-data", WARNING, replaced_data, SET_ASIDE_ADVICE),
     Rule(
         "server-down",
         WARNING,
         server_down,
         "Read its log, and start it. `trivet cluster remove-node` removes a lost node.",
     ),
+    Rule("loading", WARNING, loading, "Wait, because a restart would begin anew. Until then, clients get LOADING."),
     Rule(
         "no-replica",
         WARNING,
@@ -573,12 +563,7 @@ RULES: Final = (
         not_begun,
         "Run three sentinels of Trivet that reach the node, or set replication-mode async.",
     ),
-    Rule(
-        "one-copy",
-        WARNING,
-        one_copy,
-        "Start or add a replica. Until then, a failure of this node stops its shard.",
-    ),
+    Rule("one-copy", WARNING, one_copy, "Start or add a replica. Until then, a failure of this node stops its shard."),
     Rule(
         "no-member",
         WARNING,
@@ -604,18 +589,8 @@ RULES: Final = (
         no_link,
         "If it lasts, check the network and the passwords between these servers. A failover may need this link.",
     ),
-    Rule(
-        "not-in-sync",
-        WARNING,
-        not_in_sync,
-        "If it lasts, read the replica's log. Check the network and masterauth.",
-    ),
-    Rule(
-        "lag",
-        WARNING,
-        lag,
-        "Check the replica's CPU time, disk and network. A failover would lose what it lacks.",
-    ),
+    Rule("not-in-sync", WARNING, not_in_sync, "If it lasts, read the replica's log. Check the network and masterauth."),
+    Rule("lag", WARNING, lag, "Check the replica's CPU time, disk and network. A failover would lose what it lacks."),
     Rule(
         "clocks",
         WARNING,
@@ -629,18 +604,8 @@ RULES: Final = (
         open_slots,
         "If no tool is moving them, `trivet cluster rebalance` completes the move.",
     ),
-    Rule(
-        "memory",
-        WARNING,
-        memory,
-        "Give it more memory, delete keys, or add a shard with `trivet cluster add-node`.",
-    ),
-    Rule(
-        "settings",
-        WARNING,
-        settings,
-        "Choose one value, and set it with CONFIG SET and in the configuration files.",
-    ),
+    Rule("memory", WARNING, memory, "Give it more memory, delete keys, or add a shard with `trivet cluster add-node`."),
+    Rule("settings", WARNING, settings, "Choose one value, and set it with CONFIG SET and in the configuration files."),
     Rule("no-persistence", WARNING, no_persistence, "Set appendonly yes, unless a restart may lose all keys."),
     Rule(
         "open-bus",
@@ -648,20 +613,8 @@ RULES: Final = (
         open_bus,
         "Require a cluster-secret (docs/security.md has the steps), or set tls-cluster yes.",
     ),
-    Rule(
-        "one-host",
-        WARNING,
-        one_host,
-        one_host_advice,
-        needs_all_nodes=True,
-    ),
-    Rule(
-        "one-zone",
-        WARNING,
-        one_zone,
-        one_zone_advice,
-        needs_all_nodes=True,
-    ),
+    Rule("one-host", WARNING, one_host, one_host_advice, needs_all_nodes=True),
+    Rule("one-zone", WARNING, one_zone, one_zone_advice, needs_all_nodes=True),
     Rule(
         "voters-on-one-host",
         WARNING,

@@ -18,12 +18,7 @@ from trivet_deploy.admin.queries.connection import (
     parsing_replies,
 )
 from trivet_deploy.model.cluster_nodes import NodeView, parse_nodes
-from trivet_deploy.model.info import (
-    key_counts,
-    pairs,
-    proven_difference,
-    stream_offset,
-)
+from trivet_deploy.model.info import key_counts, pairs, proven_difference, stream_offset
 from trivet_deploy.model.sample import (
     NO_ANSWER,
     SETTINGS,
@@ -158,11 +153,10 @@ def _require(records: Iterable[Mapping[str, str]], texts: tuple[str, ...], count
 
 async def _ask_node_fully(server: ServerConnection) -> NodeSample:
     info, cluster, nodes, latency, settings, access = await server.call_all(_NODE_REQUESTS)
-    if isinstance(info, ErrorReply):
-        raise info
-    fields = info_fields(info)
+    fields = info_fields(checked(info))
     needed = {"CONFIG GET": settings}
-    if fields.get("cluster_enabled") == "1":
+    # A node that loads can refuse these whatever the user's permissions are.
+    if fields.get("cluster_enabled") == "1" and fields.get("loading") != "1":
         needed |= {"CLUSTER INFO": cluster, "CLUSTER NODES": nodes}
     node = _checked_node(read_node(server.address, fields, cluster, nodes))
     known = node.known

@@ -6,14 +6,8 @@ import attrs
 from rich.table import Table
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.queries.connection import (
-    UNREACHABLE,
-    ConnectionPool,
-    server_connections,
-)
-from trivet_deploy.admin.queries.sampling import (
-    take_sample,
-)
+from trivet_deploy.admin.queries.connection import UNREACHABLE, ConnectionPool, server_connections
+from trivet_deploy.admin.queries.sampling import take_sample
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import (
     CANNOT_WRITE,

@@ -106,6 +106,7 @@ FAULTS = [
     ("no-quorum", fleet(node(0, info=ACTIVE), node(3, info=ACTIVE)), "synchronous replication needs sentinels"),
     ("disk", fleet(node(3, info={"aof_last_write_status": "err"})), "append-only file failed on b:3"),
     ("server-down", fleet(sentinels="abc", problem="no answer"), "sentinel a:10"),
+    ("loading", fleet(node(0, info={"loading": "1"})), "a:0 is loading"),
     ("no-replica", fleet(dead(3)), "a:0"),
     ("no-replica", fleet(node(3, info={"master_link_status": "down"})), "a:0"),
     ("no-failover", fleet(node(3, flag="nofailover")), "only sentinels"),
