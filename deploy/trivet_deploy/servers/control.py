@@ -6,7 +6,7 @@
     a container                 `Container`, below
     simulated or embedded       in the back ends of testing/in_process/
 
-The tools reach Docker only through the program `docker`, which follows the user's choice of an engine.
+`Container` uses the program `docker`, because `trivet drill --on` works without the extra that has the Docker SDK.
 """
 
 import json

@@ -1,21 +1,23 @@
 """The compose project of this repository, under a name and with ports of its own: six nodes and three sentinels.
 
-Compose creates and removes the containers. They have the configuration of the image.
+Compose creates and removes the containers. They have the configuration of the image. The Docker SDK starts them again,
+reads their logs and cuts their network.
 """
 
 import json
 import os
 import shutil
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.servers.backends.backend import Backend, ServerSpec
-from trivet_deploy.servers.control import Container, Instance, ask_docker, list_containers, run_tool
+from trivet_deploy.servers.control import Container, Instance, list_containers
 from trivet_deploy.servers.supervisor.owner import supervisor
 from trivet_deploy.servers.supervisor.processes import log_tail
 from trivet_deploy.servers.supervisor.programs import COMMAND, Program
@@ -35,6 +37,20 @@ def compose_command() -> list[str]:
     if shutil.which("docker-compose") is None:
         raise LocalServerError("docker-compose is not installed")
     return ["docker-compose"]
+
+
+@contextmanager
+def _engine() -> Iterator[Any]:
+    """Provide the SDK's client of the engine's API. Raises LocalServerError, also for a failed call."""
+    try:
+        import docker  # noqa: PLC0415 (the Docker SDK is optional)
+    except ImportError as error:
+        raise LocalServerError("the Docker SDK is missing: pip install 'trivet[docker]'") from error
+    try:
+        with docker.from_env().api as engine:
+            yield engine
+    except (docker.errors.DockerException, OSError) as error:
+        raise LocalServerError(f"Docker: {error}") from error
 
 
 class DockerBackend(Backend):
@@ -59,18 +75,24 @@ class DockerBackend(Backend):
     def start(self, servers: Sequence[ServerSpec]) -> Sequence[Instance]:
         if not self._containers:
             self._create(servers)
-        elif servers:
-            run_tool(["docker", "start", *(self._containers[server.port].id for server in servers)])
+        else:
+            with _engine() as engine:
+                for server in servers:
+                    engine.start(self._containers[server.port].id)
         return [self._containers[server.port] for server in servers]
 
     def log(self, server: ServerSpec, offset: int = 0) -> bytes:
-        return run_tool(["sh", "-c", 'docker logs "$0" 2>&1', self._containers[server.port].id]).encode()[offset:]
+        with _engine() as engine:
+            return bytes(engine.logs(self._containers[server.port].id)[offset:])
 
     def isolate(self, ports: set[int]) -> None:
         for port in ports ^ self._isolated:
-            container = self._containers[port]
-            change = ["disconnect"] if port in ports else ["connect", "--alias", container.name]
-            ask_docker("network", *change, f"{self._project}_default", container.id)
+            container, network = self._containers[port], f"{self._project}_default"
+            with _engine() as engine:
+                if port in ports:
+                    engine.disconnect_container_from_network(container.id, network)
+                else:
+                    engine.connect_container_to_network(container.id, network, aliases=[container.name])
             self._isolated ^= {port}
 
     def close(self) -> None:
@@ -85,7 +107,8 @@ class DockerBackend(Backend):
             raise LocalServerError(f"there is no {_COMPOSE_FILE} here; run this command in a clone of Trivet")
         compose = compose_command()
         # Without an engine, the clean-up would fail as well, and hide the reason.
-        ask_docker("version")
+        with _engine() as engine:
+            engine.ping()
         self._folder = supervisor().folder / self._project
         files = ["--file", str(_COMPOSE_FILE.resolve()), "--file", str(self._write_override(servers))]
         self._command = [*compose, *files, "--project-name", self._project]
