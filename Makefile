@@ -62,8 +62,9 @@ RUN = $(VENV)/bin/python tests/run.py $(if $(AREA),--area '$(AREA)') $(if $(filt
 test: $(VENV)/$(if $(AREA),test,quick)-installed
 	$(RUN) $(if $(AREA),area,quick)
 
-test-all: test $(VENV)/test-installed
-	$(RUN) long
+# With an area, `make test` runs the long tests too, so it would repeat them.
+test-all: $(if $(AREA),,test) $(VENV)/test-installed
+	$(RUN) $(if $(AREA),quick) long
 
 test-release: test-all
 	$(RUN) release

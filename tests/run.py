@@ -216,7 +216,10 @@ def run_stages(run: Run, stages: list[str], options: argparse.Namespace) -> None
             if stage not in later:
                 run_and_mark(stage)
     for stage in later:
-        run_and_mark(stage)
+        # The first build of the image uses one processor for minutes. Afterwards Docker has it in its cache.
+        prepares = stage.replace("-compiled", "-alone") in set(later) - {stage} and run.has_passed(INSTALLATION)
+        with run.in_background(build_image) if prepares else nullcontext():
+            run_and_mark(stage)
 
 
 def run_stage(run: Run, stage: str, options: argparse.Namespace) -> None:
