@@ -134,7 +134,7 @@ def test_a_drill(name, tmp_path):
     """test_drills.py does this with Redis 7.0."""
     (tmp_path / "redis-server").symlink_to(newer_server(name))
     environment = os.environ | {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
-    check = 'redis-cli -u "$REDIS_URL" info server | grep _version'
+    check = 'redis-cli -u "$REDIS_URL" info server | grep -o "[a-z]*_version:[0-9.]*" | xargs'
     command = [*TRIVET, "drill", "kill-primary", "--target", "redis-cluster", "--check", check]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=300)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -19,6 +19,12 @@ def _command(_ctx: click.Context, _parameter: click.Parameter, value: str | None
     return value or ""
 
 
+def _line(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> str:
+    if value is not None and (not value.strip() or not value.isprintable()):
+        raise click.BadParameter("expected some text, without line breaks or control characters")
+    return (value or "").strip()
+
+
 def _url(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> str:
     if value is not None and not value.startswith("/"):
         try:
@@ -39,6 +45,29 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
     options = (
         click.option(
             "--run", metavar="COMMAND", callback=_command, help="Shell command of your application. It gets $REDIS_URL."
+        ),
+        click.option(
+            "--setup",
+            metavar="COMMAND",
+            callback=_command,
+            help="Shell command that must succeed before the application starts. Its traffic is not judged.",
+        ),
+        click.option(
+            "--ready", metavar="TEXT", callback=_line, help="Wait until the application prints a line with this text."
+        ),
+        click.option(
+            "--learn",
+            "learn_s",
+            metavar="SECONDS",
+            type=float,
+            callback=_seconds,
+            help="Watch the application at least this long before the fault, to see its rare work.",
+        ),
+        click.option(
+            "--may-end",
+            metavar="PATTERN",
+            multiple=True,
+            help="Work that ends on purpose: a command, a key or both, such as 'SET cache:*'. Can be repeated.",
         ),
         click.option(
             "--probe",
@@ -74,7 +103,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             default=_DEFAULT.timeout_s,
             show_default=True,
             callback=_seconds,
-            help="Limit for each of: the application's start, its recovery, --until-exit, --check.",
+            help="Limit for each of: --setup, the application's start, its recovery, --until-exit, --check.",
         ),
         click.option(
             "--recovery-timeout",
@@ -96,6 +125,10 @@ def make_application(options: Mapping[str, Any], is_running: bool = False) -> Ap
     needs_start = application.probe.startswith("/") if is_running else application.probe
     if (needs_start or application.until_exit) and not application.run:
         raise click.UsageError("--probe and --until-exit need --run, which starts the application with $REDIS_URL")
+    if (application.ready or application.learn_s or application.may_end) and not application.run:
+        raise click.UsageError("--ready, --learn and --may-end need --run")
+    if (application.learn_s or application.may_end) and is_running:
+        raise click.UsageError("--learn and --may-end are about traffic, which the drill does not see with --on")
     if application.allowed_errors and not application.probe:
         raise click.UsageError("--allow-errors needs --probe")
     return application

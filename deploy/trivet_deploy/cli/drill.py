@@ -180,9 +180,8 @@ def drill(
     for each in drills:
         started_s = time.monotonic()
         console.rule(f"{each.scenario.name} on {kind.name}, seed {each.seed}")
-        console.print(each.scenario.explanation)
-        console.print(f"The servers: {kind.explanation}")
-        result = _try(each.scenario, kind, each.seed, each.options, console)
+        console.print(f"The servers: {kind.explanation}", no_wrap=True, overflow="ellipsis", highlight=False)
+        result = _try(each.scenario, kind, each.seed, each.options, console, is_brief=True)
         if cases is not None:
             with _write_errors_shown(junit):
                 _add_case(cases, each.name, result, time.monotonic() - started_s)
@@ -190,11 +189,11 @@ def drill(
             break
         if isinstance(result, Findings):
             all_findings.append(result)
-            print_findings(console, result)
+            print_findings(console, result, files.page if files else None)
             if files is not None:
                 with _write_errors_shown(report):
                     files.add(result)
-    _conclude(console, all_findings, len(drills), files)
+    _conclude(console, all_findings, len(drills))
 
 
 @click.command("demo")
@@ -268,16 +267,21 @@ def _add_case(cases: JUnitFile, name: str, result: Findings | Exception, duratio
         cases.add_error(name, str(result), duration_s)
 
 
-def _conclude(console: Console, all_findings: list[Findings], planned: int, files: Report | None) -> None:
+def _conclude(console: Console, all_findings: list[Findings], planned: int) -> None:
     """Show the summary of all drills, and exit."""
     failures = planned - len(all_findings)
     if len(all_findings) > 1:
         print_summary(console, all_findings)
     if failures:
         console.print(f"no result from {failures} of {planned} drills", style="red")
-    if files is not None and all_findings:
-        console.print(f"The report is {files.page}", soft_wrap=True)
-    raise SystemExit(0 if not failures and all(findings.passed for findings in all_findings) else 1)
+    passed = sum(findings.passed for findings in all_findings)
+    if planned > 1:
+        console.print(
+            f"{passed} of {planned} drills passed",
+            style="bold green" if passed == planned else "bold red",
+            highlight=False,
+        )
+    raise SystemExit(0 if passed == planned else 1)
 
 
 def _chosen(scenarios: Sequence[Scenario], kind: _Kind, console: Console, cases: JUnitFile | None) -> list[Scenario]:
@@ -299,19 +303,23 @@ def _chosen(scenarios: Sequence[Scenario], kind: _Kind, console: Console, cases:
     return chosen
 
 
-def _try(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, console: Console) -> Findings | Exception:
+def _try(
+    scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, console: Console, *, is_brief: bool = False
+) -> Findings | Exception:
     """Run a scenario. Return the error if the drill itself fails, so that the next ones still run."""
     try:
-        return evaluate(_run(scenario, kind, seed, options, console))
+        return evaluate(_run(scenario, kind, seed, options, console, is_brief=is_brief))
     except LocalServerError as error:
-        console.print(f"This drill failed: {error}", style="red")
+        console.print(f"This drill failed: {error}", style="red", soft_wrap=True)
         return error
     except Exception as error:
         console.print_exception()
         return error
 
 
-def _run(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, console: Console) -> Recording:
+def _run(
+    scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, console: Console, *, is_brief: bool
+) -> Recording:
     """Run a scenario on a new target, and return its recording. End the command if the user interrupts it.
 
     Raises LocalServerError.
@@ -329,11 +337,14 @@ def _run(scenario: Scenario, kind: _Kind, seed: int, options: DrillOptions, cons
             started_s = time.monotonic()
             with console.status("waiting for the servers"):
                 target.start()
-            console.print(f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s")
+            if not is_brief:
+                console.print(f"{len(target.processes)} processes ready in {time.monotonic() - started_s:.1f} s")
             # From here on, a signal only cancels the scenario. Otherwise a second one could skip target.close().
             until_closed.enter_context(interrupt_delayed())
             with unwrap_group(LocalServerError):
-                run_until_signal(partial(run_drill, scenario, target, recording, Progress(console).show, options))
+                run_until_signal(
+                    partial(run_drill, scenario, target, recording, Progress(console, is_brief).show, options)
+                )
         except Interrupted:
             raise SystemExit(130) from None
         finally:

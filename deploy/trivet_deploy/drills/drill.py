@@ -26,7 +26,7 @@ from trivet_deploy.errors import LocalServerError
 from trivet_wire.slots import key_slot
 
 _STEADY_S = 1.0
-_SCENARIO_TIMEOUT_S = 90.0
+_SCENARIO_TIMEOUT_S = 210.0
 _READ_TIMEOUT_S = 20.0
 _NAMED: OptionArguments = {"client_name": OWN_NAME}
 # The application can keep the servers so busy that a login takes longer than a client allows by default.

@@ -1,4 +1,4 @@
-"""Shows a drill while it runs: events as lines, and on a terminal the present state of each shard below them."""
+"""Shows a drill while it runs: events as lines, and on a terminal the current state of each shard below them."""
 
 import math
 from collections import Counter
@@ -14,7 +14,7 @@ from rich.text import Text
 
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import FAULT, Recording, Role, shard_of
-from trivet_deploy.drills.report.timeline import recorded_entries, slots_text
+from trivet_deploy.drills.report.timeline import Entry, recorded_entries, slots_text
 from trivet_deploy.histories.operations import Operation
 from trivet_deploy.tables import printable, styled
 
@@ -26,15 +26,23 @@ _CONTEXT_S: Final = 30.0
 _RATE_WINDOW_S: Final = 1.0
 # No operation takes longer.
 _OPERATION_MAX_S: Final = 3.0
+_BRIEF_EVENTS_MAX: Final = 4
 _COLORS: Final = {Role.PRIMARY: "bold green", Role.DOWN: "bold red", Role.PAUSED: "bold yellow"}
 _ENTRY_COLORS: Final = {FAULT: "bold red", "+switch-master": "bold green"}
 
 
 class Progress:
-    """Prints each event once. Call show() once for each drill."""
+    """Prints each event once. Call show() once for each drill.
 
-    def __init__(self, console: Console) -> None:
+    If it `is_brief`, it prints only the first few faults, repairs and new primaries. A terminal shows each later one
+    until the next one replaces it.
+    """
+
+    def __init__(self, console: Console, is_brief: bool = False) -> None:
         self._console = console
+        self._is_brief = is_brief
+        self._printed = 0
+        self._latest: list[Text] = []
         self._shown_until_s = -math.inf
 
     async def show(self, recorder: Recorder) -> None:
@@ -45,7 +53,7 @@ class Progress:
                 while True:
                     self._print_events(recording, recorder.now_s() - _DELAY_S)
                     if self._console.is_terminal:
-                        live.update(present_state(recording, recorder.now_s()), refresh=True)
+                        live.update(Group(*self._latest, present_state(recording, recorder.now_s())), refresh=True)
                     await trio.sleep(_INTERVAL_S)
             finally:
                 self._print_events(recording, math.inf)
@@ -54,16 +62,30 @@ class Progress:
         recent = [event for event in recording.events if event.time_s > self._shown_until_s - _CONTEXT_S]
         for entry in recorded_entries(attrs.evolve(recording, events=recent)):
             if self._shown_until_s < entry.time_s <= until_s:
-                name = styled(f" ({entry.event})" if entry.event else "", "dim")
-                text = styled(entry.text, _ENTRY_COLORS.get(entry.event or entry.source, ""))
-                self._console.print(Text.assemble(f"{entry.time_s:7.2f} s  ", text, name), soft_wrap=True)
+                self._print(entry)
         self._shown_until_s = until_s
+
+    def _print(self, entry: Entry) -> None:
+        name = styled(f" ({entry.event})" if entry.event else "", "dim")
+        text = styled(entry.text, _ENTRY_COLORS.get(entry.event or entry.source, ""))
+        line = Text.assemble(f"{entry.time_s:7.2f} s  ", text, name)
+        if not self._is_brief:
+            self._console.print(line, soft_wrap=True)
+        elif not entry.is_routine and entry.source not in ("sentinels", "application"):
+            if self._printed < _BRIEF_EVENTS_MAX:
+                self._console.print(line, no_wrap=True, overflow="ellipsis")
+                self._printed += 1
+            else:
+                self._latest = [line]
 
 
 def present_state(recording: Recording, now_s: float) -> RenderableType:
     """Return a table with the nodes and the rates of each shard."""
     if recording.ended_s:
         return "bringing all processes back, and checking every acknowledged write and every slot"
+    if recording.application is not None:
+        # The user would take the workers' rates for those of the application.
+        return Group(*(_nodes_text(recording, shard) for shard in range(len(recording.shards))))
     recent = takewhile(lambda each: each.started_s > now_s - _OPERATION_MAX_S, reversed(recording.operations))
     ended = [each for each in recent if each.ended_s is not None and each.ended_s > now_s - _RATE_WINDOW_S]
     successes = _count_by_shard(recording, [each for each in ended if each.succeeded])

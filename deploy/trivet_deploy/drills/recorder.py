@@ -1,13 +1,19 @@
 """Adds to a recording while a drill runs, with the time since the start of the drill."""
 
+import re
+from collections import Counter
+
 import trio
 
+from trivet_deploy.drills.output import is_about_error
 from trivet_deploy.drills.recording import CommandRecord, Event, Line, Recording, Role, RoleChange
 from trivet_deploy.histories.operations import Kind, Operation
 from trivet_wire.slots import key_slot
 
-# Of a longer output, the beginning and the end are kept.
+# Of a longer output, the beginning and the end are kept, and between them up to as many lines about errors.
 _LINES_MAX = 2000
+# A loop that prints one error again and again must leave room for the trace of a thread that dies.
+_REPEATS_MAX = 5
 
 
 class Recorder:
@@ -17,6 +23,7 @@ class Recorder:
         self.recording = recording
         self._start_s = trio.current_time()
         self._roles: dict[str, tuple[Role, int | None]] = {}
+        self._error_lines: Counter[str] = Counter()
 
     def now_s(self) -> float:
         """Return the seconds since the start of the drill."""
@@ -34,9 +41,16 @@ class Recorder:
     def add_line(self, command: CommandRecord, text: str) -> None:
         """Record a line of output that arrives now."""
         command.output.append(Line(self.now_s(), text))
-        if len(command.output) > _LINES_MAX:
-            del command.output[_LINES_MAX // 2]
-            command.omitted_lines += 1
+        if len(command.output) <= _LINES_MAX:
+            return
+        leaving = -_LINES_MAX // 2 - 1
+        if len(command.output) <= 2 * _LINES_MAX and is_about_error(command.output[leaving].text):
+            shape = re.sub(r"[\da-f]+", "", command.output[leaving].text)
+            self._error_lines[shape] += 1
+            if self._error_lines[shape] <= _REPEATS_MAX:
+                return
+        del command.output[leaving]
+        command.omitted_lines += 1
 
     def start_operation(self, worker: str, kind: Kind, key: str, argument: str | int | None = None) -> Operation:
         """Record an operation that starts now. The caller adds its end."""

@@ -1,6 +1,6 @@
 """Runs the user's application during a drill. The drill calls, in this order:
 
-started()   starts the command, and waits until it is ready
+started()   runs the setup, starts the command, and waits until it is ready
 probing()   polls its endpoint while the scenario runs, and while the servers come back
 recovered() waits until it works again, while the drill keeps a fault
 settle()    looks at it once more, when all servers are back
@@ -8,7 +8,7 @@ finish()    stops the command and runs the check
 """
 
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from typing import Final
@@ -21,6 +21,8 @@ from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.drills.application.probe import request
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import OWN_NAME, Watcher
+from trivet_deploy.drills.checkers.application import ending, has_failed
+from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord, Probe
 from trivet_deploy.drills.targets.target import Target
@@ -36,7 +38,7 @@ _RECOVERY_INTERVAL_S: Final = 0.2
 _AFTER_RETURN_S: Final = 1.0
 _NOTE_AFTER_S: Final = 3.0
 _NODE_TIMEOUT_S: Final = 10.0
-_LINES_IN_ERROR: Final = 20
+_LINES_IN_ERROR: Final = 10
 
 
 @attrs.frozen
@@ -51,6 +53,10 @@ class Application:
     probe_timeout_s: float = 10.0
     timeout_s: float = 60.0
     recovery_timeout_s: float | None = None
+    setup: str = ""
+    ready: str = ""
+    may_end: Sequence[str] = ()
+    learn_s: float | None = None
 
     @property
     def recovery_limit_s(self) -> float:
@@ -71,11 +77,15 @@ class ApplicationRunner:
         self._variables: dict[str, str] = {}
         self._command: ShellCommand | None = None
         self._exited = trio.Event()
+        self._awaits_ready_text = bool(application.ready)
         self._passwords = {password for each in target.processes if (password := target.options_of(each).password)}
         self.watcher: Watcher | None = None
         if target.has_relay and (application.run or needs_watcher):
             layout = _layout(target, OWN_NAME if application.run else "")
             self.watcher = Watcher(relay_of(target.group), layout, recorder, application.timeout_s, self._exited.is_set)
+            self.watcher.record.may_end = list(application.may_end)
+            if application.learn_s is not None:
+                self.watcher.learn_s = application.learn_s
             self._record.traffic = self.watcher.record if application.run else None
         self._record.is_unobserved = not target.has_relay
         self.can_recover = self.watcher is not None or bool(application.probe)
@@ -85,6 +95,9 @@ class ApplicationRunner:
     @asynccontextmanager
     async def started(self) -> AsyncIterator[None]:
         """Run the command until the block ends. Raises LocalServerError if it does not get ready."""
+        # The watch begins afterwards, so that the setup's traffic does not count as the application's.
+        if self._application.setup and has_failed(setup := await self._run_to_end(self._application.setup)):
+            raise _start_error(f"the setup {ending(setup)}", setup)
         if self.watcher is not None:
             await self.watcher.start()
         if not self._application.run:
@@ -103,14 +116,16 @@ class ApplicationRunner:
             has_connected = await self._connection_test(stack)
             async with (
                 trio.open_nursery() as nursery,
-                run_in_shell(self._application.run, variables, partial(self._add_line, run)) as self._command,
+                run_in_shell(
+                    self._application.run, variables, partial(self._add_application_line, run)
+                ) as self._command,
             ):
                 nursery.start_soon(self._record_exit, self._command, run)
                 problem = await self._wait_until_ready(has_connected)
                 if not problem:
                     yield
         if problem:
-            raise LocalServerError("\n".join([problem, *(line.text for line in run.output[-_LINES_IN_ERROR:])]))
+            raise _start_error(problem, run)
 
     @asynccontextmanager
     async def probing(self) -> AsyncIterator[None]:
@@ -160,11 +175,16 @@ class ApplicationRunner:
         if not self._record.url:
             await self._stop()
         if self._application.check:
-            await self._check()
+            self._record.check = await self._run_to_end(self._application.check)
         await self._stop()
 
     def _add_line(self, command: CommandRecord, text: str) -> None:
         self._recorder.add_line(command, without_passwords(text, self._passwords))
+
+    def _add_application_line(self, run: CommandRecord, text: str) -> None:
+        if self._application.ready in text:
+            self._awaits_ready_text = False
+        self._add_line(run, text)
 
     async def _connection_test(self, stack: AsyncExitStack) -> Callable[[], Awaitable[bool]]:
         """Return a function that tells whether a client has connected since now."""
@@ -193,10 +213,12 @@ class ApplicationRunner:
         self._exited.set()
 
     async def _wait_until_ready(self, has_connected: Callable[[], Awaitable[bool]] | None) -> str:
-        """Wait for a response, or without an endpoint for a new connection to a node. Return why there was none."""
+        """Wait for the text of --ready, and then for a response or a new connection. Return why there was none."""
         url = self._record.url
         reason = f"{url} does not respond" if url else "it has not connected to $REDIS_URL"
         with trio.move_on_after(self._application.timeout_s):
+            while self._awaits_ready_text and not self._exited.is_set():  # noqa: ASYNC110
+                await trio.sleep(_INTERVAL_S)
             while not self._exited.is_set():
                 if url:
                     error = await request(url, self._application.probe_timeout_s)
@@ -208,6 +230,8 @@ class ApplicationRunner:
                 await trio.sleep(_INTERVAL_S)
             assert self._record.run is not None
             return f"the application ended with status {self._record.run.status} before the first fault"
+        if self._awaits_ready_text:
+            reason = "it has not printed a line with the text of --ready, or has not flushed its output"
         return f"the application is not ready after {self._application.timeout_s:g} s (--timeout): {reason}"
 
     async def _poll(self, has_ended: trio.Event) -> None:
@@ -231,15 +255,23 @@ class ApplicationRunner:
             await self._command.stop()
             await self._exited.wait()
 
-    async def _check(self) -> None:
-        check = self._record.check = CommandRecord(without_passwords(self._application.check, self._passwords))
-        add_line = partial(self._add_line, check)
-        async with run_in_shell(self._application.check, await self._environment(), add_line) as command:
+    async def _run_to_end(self, text: str) -> CommandRecord:
+        record = CommandRecord(without_passwords(text, self._passwords))
+        async with run_in_shell(text, await self._environment(), partial(self._add_line, record)) as command:
             with trio.move_on_after(self._application.timeout_s) as waiting:
                 await command.wait()
-        check.timed_out = check.was_stopped = waiting.cancelled_caught
-        check.status = await command.wait()
-        check.ended_s = self._recorder.now_s()
+        record.timed_out = record.was_stopped = waiting.cancelled_caught
+        record.status = await command.wait()
+        record.ended_s = self._recorder.now_s()
+        return record
+
+
+def _start_error(problem: str, command: CommandRecord) -> LocalServerError:
+    lines = command.output[-_LINES_IN_ERROR:]
+    # In most languages, the last lines of a crash are only its frames.
+    if (error := likely_error(find_errors(command.output))) and error not in lines:
+        lines[0] = error
+    return LocalServerError("\n".join([problem, *(line.text for line in lines)]))
 
 
 def without_passwords(text: str, passwords: Iterable[str]) -> str:

@@ -15,6 +15,7 @@ from trivet_deploy.drills.report.tables import (
     SummaryRow,
     Table,
     make_tables,
+    printed_errors,
     summary_row,
     summary_table,
     verdict,
@@ -64,7 +65,7 @@ class Report:
                 title,
                 verdict(findings),
                 verdict_color(findings),
-                [printable(failure) for failure in findings.application_failures],
+                [*map(printable, findings.application_failures), *printed_errors(findings)],
                 make_chart(findings),
                 # The chart has its own list of the events.
                 [table for table in tables if table.title not in (APPLICATION, TIMELINE)],

@@ -5,7 +5,7 @@ from typing import Final
 from xml.etree import ElementTree
 
 from trivet_deploy.drills.checkers.findings import Findings
-from trivet_deploy.drills.report.tables import make_tables, verdict
+from trivet_deploy.drills.report.tables import make_tables, printed_errors, verdict
 from trivet_deploy.tables import printable_lines
 
 _LOST_WRITES_MAX: Final = 100
@@ -27,9 +27,8 @@ class JUnitFile:
     def add(self, name: str, findings: Findings, duration_s: float) -> None:
         case = self._add_case(name, duration_s)
         if not findings.passed:
-            _add_problem(
-                case, "failure", "\n".join([verdict(findings), *findings.application_failures, *findings.advice])
-            )
+            reasons = [*findings.application_failures, *printed_errors(findings), *findings.advice]
+            _add_problem(case, "failure", "\n".join([verdict(findings), *reasons]))
         lines = [f"{verdict(findings)}, seed {findings.recording.seed}"]
         for table in make_tables(findings, _LOST_WRITES_MAX):
             lines += ["", table.title, "  ".join(table.headings), *("  ".join(row.cells) for row in table.rows)]

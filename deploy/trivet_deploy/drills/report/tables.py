@@ -1,4 +1,4 @@
-"""The results of drills as tables of text, for the terminal and the page."""
+"""The results of drills as tables of text, for the page and JUnit, and the parts that the terminal shows."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -9,7 +9,8 @@ import attrs
 from trivet_deploy.drills.checkers.application import Judgement, Result, activities_text, ending, has_failed
 from trivet_deploy.drills.checkers.availability import percentile
 from trivet_deploy.drills.checkers.findings import Findings
-from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, TrafficRecord
+from trivet_deploy.drills.output import find_errors, likely_error
+from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Line, TrafficRecord
 from trivet_deploy.drills.report.timeline import SLOW_PROBE_MS, make_timeline, slots_text
 from trivet_deploy.tables import printable
 from trivet_wire.units import MS_PER_S
@@ -17,6 +18,7 @@ from trivet_wire.units import MS_PER_S
 APPLICATION: Final = "Your application"
 TIMELINE: Final = "Timeline"
 _ERRORS_SHOWN: Final = 10
+_NAMES_SHOWN: Final = 2
 
 
 @attrs.frozen
@@ -47,15 +49,12 @@ class Table:
     note: str = ""
 
 
-def make_tables(findings: Findings, lost_writes_max: int, lines_max: int | None = None) -> list[Table]:
-    """Return all tables of one drill that have rows.
-
-    They name up to `lost_writes_max` lost writes, and have the last `lines_max` lines of each output, or all.
-    """
+def make_tables(findings: Findings, lost_writes_max: int) -> list[Table]:
+    """Return all tables of one drill that have rows. They name up to `lost_writes_max` lost writes."""
     application = findings.recording.application or ApplicationRecord()
     tables = (
         Table(APPLICATION, ("", ""), list(_application_rows(application, findings)), is_numeric=False),
-        Table("Data of the drill's workers", ("", ""), list(_data_rows(findings)), note=_data_note(findings)),
+        Table("Data of the drill's workers", ("", ""), list(data_rows(findings)), note=data_note(findings)),
         Table(
             "After each fault, for the drill's workers",
             ("fault", "writes stop", "detected", "elected", "promoted", "writes work"),
@@ -71,7 +70,7 @@ def make_tables(findings: Findings, lost_writes_max: int, lines_max: int | None 
         Table("Errors of the drill's workers", ("times", "error"), _error_rows(findings), is_numeric=False),
         Table("Lost writes", ("key", "acknowledged"), _lost_rows(findings, lost_writes_max)),
         Table(TIMELINE, ("seconds", "", ""), _timeline_rows(findings), is_numeric=False),
-        *(_output_table(name, command, lines_max) for name, command in application.commands.items()),
+        *(_output_table(name, command) for name, command in application.commands.items()),
     )
     return [table for table in tables if table.rows]
 
@@ -116,12 +115,38 @@ def verdict_color(findings: Findings) -> str:
     return "yellow" if _problems(findings) else "green"
 
 
+def printed_errors(findings: Findings) -> list[str]:
+    """Return a line for each error that explains a failure of the application, with the work that stopped then."""
+    recording, judgement = findings.recording, findings.application
+    run = recording.application.run if recording.application else None
+    if run is None or judgement is None or judgement.result is not Result.FAILED:
+        return []
+    errors, stopped = find_errors(run.output), dict[Line, list[str]]()
+    for each in judgement.missing:
+        if error := likely_error(errors, each.stopped_s, each.name):
+            stopped.setdefault(error, []).append(each.name)
+    lines = []
+    for error, names in stopped.items():
+        more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+        lines.append(f"{', '.join(names[:_NAMES_SHOWN])}{more} stopped; printed at {error.time_s:.2f} s: {error.text}")
+    if not judgement.missing:
+        error = likely_error(errors, min(recording.fault_s or 0, run.ended_s or 0))
+        lines += [f"the application printed at {error.time_s:.2f} s: {error.text}"] if error else []
+    return [printable(line) for line in lines]
+
+
 def _problems(findings: Findings) -> list[str]:
     application = findings.application or Judgement(Result.PASSED, [])
     found = {
         f"application {application.result}": application.failures,
         "writes sent again": application.resent_writes,
         "only partly tested": application.remarks and not application.failures,
+    }
+    return [*(problem for problem, evidence in found.items() if evidence), *server_problems(findings)]
+
+
+def server_problems(findings: Findings) -> list[str]:
+    found = {
         "not healed": findings.unserved_slots or findings.unreadable_writes,
         "lost writes": findings.lost_writes,
         "not linearizable": any(each.unexplained for each in findings.registers),
@@ -139,7 +164,7 @@ def _counts_text(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{times} x {printable(name)}" for name, times in Counter(counts).most_common(_ERRORS_SHOWN))
 
 
-def _traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
+def traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
     shard = f"its shard was out for {seconds_text(judgement.shard_outage_s)}"
     yield Row(("outage", f"{_outage_text(judgement)}; {shard}"), not judgement.has_recovered)
     errors = Counter(judgement.errors) + Counter({"no reply": judgement.unanswered_requests or 0})
@@ -153,7 +178,7 @@ def _traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]
 
 def _application_rows(application: ApplicationRecord, findings: Findings) -> Iterator[Row]:
     if application.traffic and findings.application and findings.application.outage_s is not None:
-        yield from _traffic_rows(application.traffic, findings.application)
+        yield from traffic_rows(application.traffic, findings.application)
     for name, command in application.commands.items():
         yield Row((name, command.command))
         yield Row(("", ending(command)), has_failed(command))
@@ -173,15 +198,15 @@ def _application_rows(application: ApplicationRecord, findings: Findings) -> Ite
             yield Row(("", f"The slowest took {longer} longer than the workers' longest outage. {advice}"))
 
 
-def _output_table(name: str, command: CommandRecord, lines_max: int | None) -> Table:
-    lines = command.output if lines_max is None else command.output[-lines_max:]
+def _output_table(name: str, command: CommandRecord) -> Table:
+    lines = command.output
     total = len(command.output) + command.omitted_lines
     title = f"Output of the {name}" + (f", {len(lines)} of {total} lines" if len(lines) < total else "")
     rows = [Row((f"{line.time_s:.2f}", printable(line.text))) for line in lines]
     return Table(title, ("seconds", ""), rows, is_numeric=False, is_output=True)
 
 
-def _data_rows(findings: Findings) -> Iterator[Row]:
+def data_rows(findings: Findings) -> Iterator[Row]:
     registers, counters, appends, fencing = findings.registers, findings.counters, findings.appends, findings.fencing
     yield _row("acknowledged writes lost", len(findings.lost_writes), findings.acknowledged_writes)
     yield _row("acknowledged writes that cannot be read", findings.unreadable_writes, findings.acknowledged_writes)
@@ -201,7 +226,7 @@ def _data_rows(findings: Findings) -> Iterator[Row]:
     yield Row(("longest time with two primaries taking writes", seconds_text(double_s)), double_s > 0)
 
 
-def _data_note(findings: Findings) -> str:
+def data_note(findings: Findings) -> str:
     recording = findings.recording
     if not findings.lost_writes or findings.double_primaries or recording.uses_sync or recording.uses_wait:
         return ""

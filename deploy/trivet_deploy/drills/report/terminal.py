@@ -1,52 +1,123 @@
-"""The results of drills in the terminal."""
+"""The results of drills in the terminal. The reports have the rest.
 
+A scenario takes at most 20 rows of a terminal with 80 columns or more: two for its heading, four for its progress, one
+for the clean-up of --on, and 13 for its result, which ends with the verdict.
+"""
+
+import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Final
 
-from rich import box
-from rich.console import Console, JustifyMethod
-from rich.table import Table as RichTable
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
 
+from trivet_deploy.drills.checkers.application import ending, has_failed
 from trivet_deploy.drills.checkers.findings import Findings
+from trivet_deploy.drills.output import find_errors, likely_error
+from trivet_deploy.drills.recording import ApplicationRecord
 from trivet_deploy.drills.report.tables import (
-    Table,
-    make_tables,
+    data_note,
+    data_rows,
+    printed_errors,
     seconds_text,
+    server_problems,
     summary_row,
-    summary_table,
+    traffic_rows,
     verdict,
     verdict_color,
 )
 from trivet_deploy.tables import print_table, styled
 from trivet_wire.slots import SLOT_COUNT
 
-_LOST_WRITES_MAX: Final = 5
-_LINES_MAX: Final = 15
-# One column of each table has lines of at least this length.
-_WRAPPED_MIN: Final = 30
+_RESULT_ROWS_MAX: Final = 13
+_LINE_ROWS_MAX: Final = 3
+_COLUMNS_MIN: Final = 80
 
 
-def print_findings(console: Console, findings: Findings) -> None:
-    """Print the results of one drill."""
-    _print_verdict(console, findings)
-    for table in make_tables(findings, _LOST_WRITES_MAX, _LINES_MAX):
-        _print(console, table)
-    if findings.application_failures:
-        # The tables have pushed it off the screen.
-        _print_verdict(console, findings)
+def print_findings(console: Console, findings: Findings, page: Path | None = None) -> None:
+    """Print the result of one drill: that of the application if there is one. `page` is the report."""
+    recording, judgement, width = findings.recording, findings.application, max(console.width, _COLUMNS_MIN)
 
+    def lines(texts: Sequence[str], style: str = "") -> list[Text]:
+        return [_shortened(text, style, _LINE_ROWS_MAX * width) for text in texts]
 
-def _print_verdict(console: Console, findings: Findings) -> None:
-    recording = findings.recording
-    color = verdict_color(findings)
-    console.print(
-        styled(verdict(findings), f"bold {color}"), f": {recording.scenario} on {recording.target_text}", sep=""
+    figures, servers = lines([*_application_lines(findings)]), lines([*_server_lines(findings)])
+    remarks = lines(judgement.remarks if judgement else [], "yellow")
+    failures, advice = lines(findings.application_failures, "red"), lines(findings.advice, "bold")
+    errors = lines([*printed_errors(findings), *_check_lines(recording.application)])
+    last = Text.assemble(
+        styled(verdict(findings), f"bold {verdict_color(findings)}"),
+        f": {recording.scenario} on {recording.target_text}",
     )
-    for failure in findings.application_failures:
-        console.print(styled(failure, "red"))
-    for line in findings.advice:
-        console.print(styled(line, "bold"))
+    details = styled(f"The report is {page}" if page else "--report DIRECTORY keeps all details.", "dim")
+    first = [*failures[:1], *errors[:1], *advice, *failures[1:4], *errors[1:], *servers[:1], *remarks[:1]]
+    rest = [*failures[4:], *figures, *servers[1:], *remarks[1:]]
+    omission = styled(f"Not shown: {len(first + rest)} more. ", "dim")
+    room = _RESULT_ROWS_MAX - _rows(last, width) - _rows(omission + details, width)
+    shown = {id(line) for line in _fitting(first + rest, room, width)}
+    if omitted := len(first + rest) - len(shown):
+        details = styled(f"Not shown: {omitted} more. ", "dim") + details
+    for line in (*servers, *figures, *remarks, *failures, *errors, *advice):
+        if id(line) in shown:
+            console.print(line, soft_wrap=True)
+    console.print(details, last, sep="\n", soft_wrap=True)
+
+
+def _shortened(text: str, style: str, width: int) -> Text:
+    """Cut the middle out of a long line. An error often begins with a long path, and ends with its message."""
+    line = styled(text, style)
+    if line.cell_len > width:
+        line = line[: width // 2 - 1] + "\N{HORIZONTAL ELLIPSIS}" + line[-(width // 2) :]
+        line.truncate(width, overflow="ellipsis")
+    return line
+
+
+def _rows(line: Text, width: int) -> int:
+    return math.ceil(line.cell_len / width)
+
+
+def _fitting(by_importance: Sequence[Text], room: int, width: int) -> Iterator[Text]:
+    for line in by_importance:
+        if _rows(line, width) <= room:
+            room -= _rows(line, width)
+            yield line
+
+
+def _application_lines(findings: Findings) -> Iterator[str]:
+    application, judgement = findings.recording.application, findings.application
+    if application is None or judgement is None:
+        return
+    if application.traffic and judgement.outage_s is not None:
+        rows = (row.cells for row in traffic_rows(application.traffic, judgement))
+        yield from (f"{label}: {text}" for label, text in rows if label and text != "none")
+    if probes := application.probes:
+        errors = Counter(probe.error for probe in probes if probe.error)
+        usual = "".join(f" ({times} x {error})" for error, times in errors.most_common(1))
+        slowest = seconds_text(max(probe.ended_s - probe.started_s for probe in probes))
+        yield f"probes: {errors.total()} of {len(probes)} failed{usual}; the slowest took {slowest}"
+    if application.check is not None and not has_failed(application.check):
+        yield f"the check {ending(application.check)}"
+
+
+def _check_lines(application: ApplicationRecord | None) -> Iterator[str]:
+    if application and (check := application.check) and (output := [each for each in check.output if each.text]):
+        error = likely_error(find_errors(output)) if has_failed(check) else None
+        yield f"the check printed: {(error or output[-1]).text}"
+
+
+def _server_lines(findings: Findings) -> Iterator[str]:
+    """Beside an application, the workers' findings appear only where they explain the verdict."""
+    lost, *others = data_rows(findings)
+    if findings.application is None:
+        yield f"writes stopped for {summary_row(findings).cells['writes stopped']}"
+        yield from (": ".join(row.cells) for row in (lost, *others) if row is lost or row.is_bad)
+        yield from filter(None, [data_note(findings)])
+    elif server_problems(findings):
+        worst = next(row for row in (lost, *others) if row.is_bad)
+        yield f"the servers, in the drill's own test: {': '.join(worst.cells)}"
 
 
 def print_outcome(console: Console, findings: Findings) -> None:
@@ -85,25 +156,13 @@ def _healing(findings: Findings) -> str:
 
 def print_summary(console: Console, all_findings: Sequence[Findings]) -> None:
     """Print a table with a row for each drill."""
-    _print(console, summary_table([summary_row(findings) for findings in all_findings]))
-
-
-def _print(console: Console, table: Table) -> None:
-    shown = RichTable(title=table.title, title_justify="left", title_style="bold", box=box.SIMPLE_HEAD, show_edge=False)
-    shown.show_header = any(table.headings)
-    wrapped = 0 if table.is_numeric else len(table.headings) - 1
-    for number, heading in enumerate(table.headings):
-        justify: JustifyMethod = "right" if number and table.is_numeric else "left"
-        longest = max(len(heading), *(len(row.cells[number]) for row in table.rows))
-        shown.add_column(
-            heading,
-            justify=justify,
-            min_width=min(longest, _WRAPPED_MIN) if number == wrapped else longest,
-            overflow="fold",
-        )
-    for row in table.rows:
-        shown.add_row(*row.cells, style="red" if row.is_bad else "")
-    print_table(console, shown)
-    if table.note:
-        console.print(styled(table.note, "dim"))
+    rows = [summary_row(findings) for findings in all_findings]
+    figures = ("application out", "failed probes") if all_findings[0].application else ("writes stopped", "lost writes")
+    table = Table(box=None, pad_edge=False)
+    headings = [each for each in ("scenario", "seed", *figures, "result") if any(row.cells[each] for row in rows)]
+    for heading in headings:
+        table.add_column(heading, min_width=max(len(heading), *(len(row.cells[heading]) for row in rows)))
+    for row in rows:
+        table.add_row(*(row.cells[heading] for heading in headings), style="red" if row.is_bad else "")
     console.print()
+    print_table(console, table)

@@ -43,6 +43,16 @@ async def test_each_event_is_printed_once(autojump_clock: trio.testing.MockClock
     ]
 
 
+async def test_a_brief_progress_takes_four_rows(autojump_clock: trio.testing.MockClock) -> None:
+    console, recorder = Terminal(file=io.StringIO(), width=80), new_recorder()
+    with trio.move_on_after(1):
+        for _ in range(50):
+            recorder.add_event("sentinel-1", "+switch-master", SWITCH)
+            recorder.add_event("node-1", FAULT, "killed " * 30)
+        await Progress(console, is_brief=True).show(recorder)
+    assert [line.split()[2] for line in text_of(console).splitlines()] == ["node-1:"] * 4
+
+
 async def test_the_present_state_has_the_rates_of_the_last_second(autojump_clock: trio.testing.MockClock) -> None:
     recorder = new_recorder()
     recorder.set_role("node-1", Role.PRIMARY, 0)

@@ -10,6 +10,7 @@ from pathlib import Path
 import attrs
 import pytest
 
+from trivet_deploy.drills.checkers.application import CAUSES, Judgement, Missing, Result
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.recording import (
     FAULT,
@@ -26,6 +27,7 @@ from trivet_deploy.drills.recording import (
 )
 from trivet_deploy.drills.report.chart import make_chart
 from trivet_deploy.drills.report.files import Report
+from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.marks import make_marks
 from trivet_deploy.drills.report.series import make_bins
 from trivet_deploy.drills.report.tables import make_tables, verdict
@@ -108,9 +110,8 @@ def test_the_terminal_shows_the_lost_write(findings: Findings) -> None:
     assert isinstance(console.file, io.StringIO)
     text = console.file.getvalue()
     assert "lost writes: kill-primary on processes" in text
-    assert re.search(r"acknowledged writes lost +1 of 80", text)
-    assert re.search(r"key 19 +1.91 s", text)
-    assert re.search(r"kill-primary +processes +lost writes +2.10 s +1 of 80 +0 +1 +7", text)
+    assert "acknowledged writes lost: 1 of 80" in text
+    assert re.search(r"kill-primary +7 +2.10 s +1 of 80 +lost writes", text)
 
 
 def test_the_outcome_says_whether_the_servers_have_healed(findings: Findings) -> None:
@@ -142,7 +143,7 @@ def test_a_narrow_terminal_cuts_no_name(findings: Findings) -> None:
     console = Terminal(file=io.StringIO(), width=40)
     print_summary(console, [findings])
     assert isinstance(console.file, io.StringIO)
-    assert re.search(r"kill-primary +processes +lost writes .* 7", console.file.getvalue())
+    assert re.search(r"kill-primary +7 .* lost writes", console.file.getvalue())
 
 
 class _Page(HTMLParser):
@@ -259,14 +260,38 @@ def test_the_figures_of_the_workers_and_of_the_application_are_told_apart(findin
     print_outcome(console, findings)
     assert isinstance(console.file, io.StringIO)
     text = " ".join(console.file.getvalue().split())
-    assert "The slowest took 1.40 s longer than the workers' longest outage" in text
-    assert "errors in the application" not in text
-    assert "worker errors failed probes" in text
-    assert "0 of 2 7" in text
+    assert "worker" not in text
+    assert "the servers, in the drill's own test: acknowledged writes lost: 1 of 80" in text
+    assert "probes: 0 of 2 failed; the slowest took 3.50 s" in text
+    assert "The slowest took 1.40 s longer than the workers' longest outage" in str(make_tables(findings, 1))
     chart = make_chart(findings)
     assert [plot.name for plot in chart.plots] == ["worker ops/s", "worker errors/s", "worker latency", "probe"]
     # The probes continue when the workers have ended.
     assert chart.ticks[-1] == (100, "12 s")
+
+
+@pytest.mark.parametrize(("count", "padding"), [(1, ""), (300, ""), (30, "x" * 2000)], ids=["one", "many", "long"])
+def test_a_failure_keeps_its_error_remedy_and_verdict_in_13_rows(
+    findings: Findings, count: int, padding: str, tmp_path: Path
+) -> None:
+    output = [Line(2 + 2 * number, f"{padding}OSError: [red]<b>\x1b[2J{number}") for number in range(min(count, 20))]
+    missing = [Missing(f"GET key{number}", 2 + 2 * number) for number in range(count)]
+    failures = [f"{each.name} is missing{padding}" for each in missing]
+    cause, remedy = CAUSES["dead-node"]
+    judgement = Judgement(Result.FAILED, failures, "dead-node", cause, remedy, ["untested"] * count, missing=missing)
+    findings.recording.application = ApplicationRecord(attrs.evolve(STOPPED, output=output), probes=PROBES)
+    findings = attrs.evolve(findings, application=judgement, application_failures=failures)
+    print_findings(Terminal(file=(file := io.StringIO()), width=80), findings)
+    text = file.getvalue()
+    assert len(re.findall(".{1,80}", text)) <= 13
+    assert text.endswith("\napplication failed, lost writes: kill-primary on processes\n")
+    assert ("Not shown" in text) == (count > 1)
+    assert r"OSError: [red]<b>\x1b[2J0" in text
+    Report(tmp_path).add(findings)
+    JUnitFile(tmp_path / "drills.xml", "processes").add("kill-primary", findings, 1)
+    for each in (text, (tmp_path / "index.html").read_text(), (tmp_path / "drills.xml").read_text()):
+        assert each.index("GET key0 is missing") < each.index("GET key0 stopped; printed at 2.00") < each.index(remedy)
+        assert "\x1b" not in each
 
 
 def notes(findings: Findings) -> str:
