@@ -220,7 +220,8 @@ def test_a_second_signal_at_the_end_of_the_scenario_waits_for_the_repair(proxy):
 
 def test_a_signal_before_the_first_fault_prevents_the_next_drill_too(proxy):
     output = drill(proxy, "kill-primary", "pause-primary", "--yes", before=SIGTERM_INSIDE_THE_FIRST_CHECK, status=130)
-    assert "processes ready" not in output
+    assert ": killed" not in output
+    assert ": paused" not in output
 
 
 def test_an_unexpected_error_of_a_repair_is_told_and_the_keys_are_removed(proxy, monkeypatch):
