@@ -39,11 +39,10 @@ def on_options(command: Callable[..., None]) -> Callable[..., None]:
         click.option("--yes", is_flag=True, help="With --on: do not ask for confirmation."),
         click.option("--dry-run", is_flag=True, help="With --on: only show the plan."),
         click.option("--user", help="With --on: the user for --password, $REDISCLI_AUTH or $TRIVET_PASSWORD."),
-        click.option("--tls", is_flag=True, help="With --on: connect to all servers by TLS."),
-        click.option("--cacert", type=_FILE, help="With --tls: trust this authority, not those of the system."),
-        click.option("--cert", type=_FILE, help="With --tls: the certificate of this client."),
+        click.option("--cacert", type=_FILE, help="With --on: trust this authority, not those of the system."),
+        click.option("--cert", type=_FILE, help="With --on: the certificate of this client."),
         # The other tools call it --key, which chooses a shard here.
-        click.option("--cert-key", type=_FILE, help="With --tls: the private key of the certificate."),
+        click.option("--cert-key", type=_FILE, help="With --on: the private key of the certificate."),
     )
     for option in reversed(options):
         command = option(command)
@@ -58,7 +57,6 @@ class OnChoice:
     yes: bool
     dry_run: bool
     user: str | None
-    tls: bool
     cacert: Path | None
     cert: Path | None
     cert_key: Path | None
@@ -76,7 +74,7 @@ class OnChoice:
         self._check(servers, application)
         password = servers.password or next(filter(None, map(os.environ.get, PASSWORD_VARIABLES)), None)
         options = client_options(
-            user=self.user, password=password, tls=self.tls, cacert=self.cacert, cert=self.cert, key=self.cert_key
+            user=self.user, password=password, tls=servers.tls, cacert=self.cacert, cert=self.cert, key=self.cert_key
         )
         target = target_at(address_of(self.on or ""), options)
         try:
@@ -106,7 +104,7 @@ class OnChoice:
 
     def _check(self, servers: ServerChoice, application: Application) -> None:
         context = click.get_current_context()
-        wrong = [flag for flag in servers.flags if flag not in ("--password", "--sync")]
+        wrong = [flag for flag in servers.flags if flag not in ("--password", "--sync", "--tls")]
         if context.get_parameter_source("target") is not ParameterSource.DEFAULT:
             wrong.append("--target")
         if wrong:
@@ -115,7 +113,7 @@ class OnChoice:
             raise click.UsageError(
                 "with --on, the drill does not see the application's traffic: add --probe or --check"
             )
-        if self.cert_key and not (self.cert and self.tls):
+        if self.cert_key and not (self.cert and servers.tls):
             raise click.UsageError("--cert-key needs --tls and --cert")
         if self.cert and not self.cert_key and os.path.isfile(context.params["key"] or ""):
             raise click.UsageError("--key chooses the shard to break; give the private key with --cert-key")

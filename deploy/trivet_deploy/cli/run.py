@@ -7,6 +7,7 @@ import click
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.fault import FaultOptions, fault_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
+from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.foreground import run_in_foreground
 from trivet_deploy.testing.layout import DOWN_AFTER_MS, Layout
 from trivet_deploy.testing.lending import Lender, inherited_variables
@@ -27,14 +28,17 @@ _NOT_FOUND: Final = 127
 def run(context: click.Context, /, *, command: tuple[str, ...], faults: FaultOptions, **options: Any) -> None:
     """Start servers, run COMMAND with their address in REDIS_URL, and remove the servers with their data.
 
-    By default there is one node. Without --cluster or --primaries, any of --replicas, --sentinels, --proxy and --sync
-    gives a primary with replicas and sentinels, and also sets REDIS_SENTINELS and REDIS_SENTINEL_SERVICE.
-    REDIS_URL contains the password, and names the proxy if there is one.
+    By default there is one node. Without --cluster or --primaries, any of --replicas, --sentinels, --proxy, --endpoint
+    and --sync gives a primary with replicas and sentinels, and also sets REDIS_SENTINELS and REDIS_SENTINEL_SERVICE.
+    REDIS_URL contains the password, and names the proxy or the endpoint if there is one.
+    With --tls, REDIS_CA_FILE names the authority that clients must trust.
     Inside COMMAND, `trivet status`, `trivet kill` and the other commands mean these servers.
     COMMAND gets the signals of this process, which ends with the exit status of COMMAND.
     """
     with errors_shown():
         group = ServerChoice.take(options).applied_to(Layout()).group()
+        if group.uses_tls and faults.address is not None and faults.address.host != LOOPBACK:
+            raise click.UsageError("--tls cannot go with --faults-bind: its certificate is only for this machine")
         faults.prepare(group)
         with group, Lender(group, "trivet run") as lender, faults.served(group) as variables:
             status = _run_command(command, lender.variables() | variables)

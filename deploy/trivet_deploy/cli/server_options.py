@@ -64,9 +64,26 @@ def server_options(**defaults: object) -> Callable[[F], F]:
 
 
 def program_option(command: F) -> F:
-    """Add --server, for the commands whose servers are temporary."""
+    """Add --server, --endpoint and --tls, for the commands whose servers are temporary."""
     text = "The program of the servers: trivet, redis, valkey, or the path of redis-server or valkey-server."
-    return click.option("--server", metavar="PROGRAM", callback=_program, help=f"{text}  [default: trivet]")(command)
+    options = (
+        click.option("--server", metavar="PROGRAM", callback=_program, help=f"{text}  [default: trivet]"),
+        click.option(
+            "--endpoint",
+            is_flag=True,
+            help="Without a cluster: one address that follows the primary, and resets its connections at a failover.",
+        ),
+        click.option(
+            "--endpoint-port",
+            type=click.IntRange(0, 65535),
+            metavar="PORT",
+            help="The same as --endpoint, on this port.",
+        ),
+        click.option("--tls", is_flag=True, help="Connect by TLS. Temporary servers get new certificates."),
+    )
+    for option in reversed(options):
+        command = option(command)
+    return command
 
 
 def _program(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> str | None:
@@ -90,6 +107,9 @@ class ServerChoice:
     settings: tuple[str, ...] = ()
     down_after_ms: int | None = None
     server: str | None = None
+    endpoint: bool = False
+    endpoint_port: int | None = None
+    tls: bool = False
 
     @classmethod
     def take(cls, options: dict[str, Any]) -> "ServerChoice":
@@ -103,6 +123,10 @@ class ServerChoice:
         given = [field.name for field in attrs.fields(ServerChoice) if getattr(self, field.name) != field.default]
         return [flags.get(name, f"--{name.replace('_', '-')}") for name in given]
 
+    @property
+    def _has_endpoint(self) -> bool:
+        return self.endpoint or self.endpoint_port is not None
+
     def applied_to(self, usual: "Layout") -> "Layout":
         """Return the usual servers of a command, changed by the options. Raises UsageError or PlanError."""
         layout = attrs.evolve(usual, server=self.server or usual.server)
@@ -112,6 +136,9 @@ class ServerChoice:
             layout,
             shape=self._shape(layout),
             proxy=self.proxy,
+            endpoint=self._has_endpoint,
+            endpoint_port=self.endpoint_port or None,
+            tls=self.tls,
             sync=bool(self.sync),
             password=self.password,
             port=self.port or None,
@@ -120,10 +147,11 @@ class ServerChoice:
 
     def _shape(self, usual: "Layout") -> Shape:
         is_cluster = self.cluster
+        front = "--proxy" if self.proxy else "--endpoint" if self._has_endpoint else None
         if is_cluster is None:
-            is_cluster = self.primaries is not None or (usual.shape.is_cluster and not self.proxy)
-        if is_cluster and self.proxy:
-            raise click.UsageError("--proxy stands before one primary, and cannot serve a cluster")
+            is_cluster = self.primaries is not None or (usual.shape.is_cluster and not front)
+        if is_cluster and front:
+            raise click.UsageError(f"{front} stands before one primary, and cannot serve a cluster")
         if self.down_after_ms is not None and self.down_after_ms < 1:
             raise click.UsageError("--down-after-ms must be at least 1")
         if is_cluster:
@@ -137,7 +165,7 @@ class ServerChoice:
         return attrs.evolve(shape, down_after_ms=self.down_after_ms or usual.shape.down_after_ms, **given)
 
     def _is_one_node(self, usual: "Layout") -> bool:
-        if self.replicas or self.sentinels or self.proxy or self.sync:
+        if self.replicas or self.sentinels or self.proxy or self._has_endpoint or self.sync:
             return False
         # Replicas without sentinels would never take over, and sentinels without replicas could do nothing.
         return 0 in (self.replicas, self.sentinels) or (self.cluster is None and not usual.shape.replicas)

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import math
 import socket
+import ssl
 import struct
 from collections import deque
 from collections.abc import Callable
@@ -16,6 +17,8 @@ from typing import Any, cast
 
 _WAITING_MAX_BYTES = 16 * 2**20
 _SMALL_READ_BYTES = 8 * 2**10
+_TLS_HANDSHAKE = b"\x16"
+_TLS_RECORD_BYTES = 16 * 2**10
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 
 
@@ -98,7 +101,7 @@ class End(asyncio.Protocol):
                 break
             _, data = self._waiting.popleft()
             self._waiting_bytes -= len(data or b"")
-            _write(self.other.transport, data)
+            self.other.write(data)
         if self.transport is None or self.has_ended:
             return
         if self.other.is_full or self._waiting_bytes > _WAITING_MAX_BYTES:
@@ -106,21 +109,72 @@ class End(asyncio.Protocol):
         else:
             self.transport.resume_reading()
 
+    def write(self, data: bytes | None) -> None:
+        """Send data to the peer. b"" ends the stream, and None the connection."""
+        if (transport := self.transport) is None or transport.is_closing():
+            return
+        if data:
+            transport.write(data)
+        elif data is None:
+            transport.close()
+        else:
+            try:
+                transport.write_eof()
+            except OSError:
+                transport.close()
+
     def _send(self, data: bytes | None) -> None:
         self._waiting.append((self._loop.time(), data))
         self._waiting_bytes += len(data or b"")
         self.deliver()
 
 
-def _write(transport: asyncio.Transport, data: bytes | None) -> None:
-    if transport.is_closing():
-        return
-    if data:
-        transport.write(data)
-    elif data is None:
-        transport.close()
-    else:
+class TlsEnd(End):
+    """The socket of a client that may begin with TLS, or must if `is_required`. `convert` gets the plain text.
+
+    asyncio's own TLS can neither share a port with plain connections, nor end only one direction of a stream.
+    """
+
+    def __init__(
+        self, opened: Callable[[], None], closed: Callable[[], None], context: ssl.SSLContext, is_required: bool
+    ) -> None:
+        super().__init__(opened, closed)
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        # None until the first byte tells.
+        self._is_encrypted = True if is_required else None
+
+    def data_received(self, data: bytes) -> None:
+        if self._is_encrypted is None and data:
+            self._is_encrypted = data.startswith(_TLS_HANDSHAKE)
+        if not (self._is_encrypted and data):
+            super().data_received(data)
+            return
+        self._incoming.write(data)
         try:
-            transport.write_eof()
-        except OSError:
-            transport.close()
+            while plain := self._tls.read(_TLS_RECORD_BYTES):
+                super().data_received(plain)
+            # The client has sent close_notify, and may wait for ours. It gets none otherwise, as after a crash.
+            self._tls.unwrap()
+            is_open = False
+        except ssl.SSLError as error:
+            is_open = isinstance(error, ssl.SSLWantReadError)
+        self._flush()
+        if not is_open:
+            self.eof_received()
+            self.write(None)
+
+    def write(self, data: bytes | None) -> None:
+        if self._is_encrypted is False or (data and self._is_encrypted is None):
+            super().write(data)
+        elif not data:
+            # A read can make TLS write, so the socket cannot stay half open.
+            super().write(None)
+        else:
+            with contextlib.suppress(ssl.SSLError):
+                self._tls.write(data)
+            self._flush()
+
+    def _flush(self) -> None:
+        if self._outgoing.pending:
+            super().write(self._outgoing.read())

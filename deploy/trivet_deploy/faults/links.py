@@ -8,10 +8,12 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 import attrs
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.endpoint import Endpoint
 from trivet_deploy.faults.exchanges import Exchange, Observer, Verdict
 from trivet_deploy.faults.remote_observer import OwnerSide
 from trivet_deploy.faults.rules import SHARED_HOST, Delays, LinkFaults, Rule, Upstream
@@ -46,6 +48,8 @@ class Links(LinkFaults):
         self._delays: Delays = {}
         self._rules: list[Rule] = []
         self._observing: OwnerSide | None = None
+        self._endpoint: Endpoint | None = None
+        self._tls_files: list[str] = []
         program = Program("links", f"{__package__}.relay:main", (str(self._address_path),), self._log_path)
         (self._process,) = supervisor().start([program])
 
@@ -68,6 +72,20 @@ class Links(LinkFaults):
         with self._lock:
             self._servers |= {port: attrs.evolve(self._servers[port], pid=pid) for port, pid in pids.items()}
             self._send()
+
+    def accept_tls(self, certificate: Path, key: Path) -> None:
+        with self._lock:
+            self._tls_files = [str(certificate), str(key)]
+            self._send()
+
+    def open_endpoint(self, endpoint: Endpoint) -> None:
+        with self._lock:
+            self._endpoint = endpoint
+            self._send()
+
+    def endpoint_target(self) -> int:
+        """Return the port of the node to which the endpoint leads now."""
+        return int(self._ask("primary"))
 
     def set_delays(self, delays: Delays) -> None:
         with self._lock:
@@ -126,17 +144,21 @@ class Links(LinkFaults):
         self._process.kill()
 
     def _order(self, *order: object) -> Summary:
-        with self._reported(), self._request(order) as control, control.makefile("rb") as reply:
-            return Summary.from_fields(json.load(reply))
+        return Summary.from_fields(self._ask(order))
 
     def _send(self) -> dict[str, int]:
         message = {
             "servers": [attrs.asdict(server) for server in self._servers.values()],
             "delays": [[*ends, delay_ms] for ends, delay_ms in self._delays.items()],
             "rules": [attrs.asdict(rule) for rule in self._rules],
+            "endpoint": self._endpoint and attrs.asdict(self._endpoint),
+            "tls_files": self._tls_files,
         }
+        return dict(self._ask(message))
+
+    def _ask(self, message: object) -> Any:
         with self._reported(), self._request(message) as control, control.makefile("rb") as reply:
-            return dict(json.load(reply))
+            return json.load(reply)
 
     def _request(self, message: object) -> socket.socket:
         """Send a message, and return the connection on which the relay answers."""

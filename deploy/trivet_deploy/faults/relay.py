@@ -4,9 +4,15 @@ It listens at 127.0.0.1, on the ports of the servers and of their buses. A serve
 loopback address, and connects from that address. So the relay knows both ends of each connection, without root. If all
 servers share one address, the relay asks the system which process has opened a connection.
 
+The relay can also listen at an endpoint (endpoint.py). A connection there is one to the current primary, with all
+faults of that node, and is reset when another node takes over. With TLS, the relay decrypts what clients send, so
+faults and drills work as without it. The servers' ports also accept plain connections, which the servers and the tools
+use. The endpoint does not.
+
 Its owner (links.py) sends the servers, delays and rules as one line of JSON. The reply has the number of lost replies
 of each rule. After the message "observe", the connection stays open for an observer (remote_observer.py). A list
 is a drill's order about the traffic of its application, and the reply is the summary of that traffic (traffic.py).
+The reply to "primary" is the port to which the endpoint leads.
 """
 
 import asyncio
@@ -15,8 +21,9 @@ import json
 import math
 import resource
 import secrets
+import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -25,7 +32,8 @@ import attrs
 import psutil
 
 from trivet_deploy.faults.conversation import Conversation
-from trivet_deploy.faults.ends import End
+from trivet_deploy.faults.endpoint import Endpoint, follow_primary
+from trivet_deploy.faults.ends import End, TlsEnd
 from trivet_deploy.faults.remote_observer import RelaySide
 from trivet_deploy.faults.rules import (
     CLIENTS,
@@ -56,6 +64,9 @@ class _Relay:
         self.connections: set[_Connection] = set()
         self.observer: RelaySide | None = None
         self.traffic: Traffic | None = None
+        self.tls: ssl.SSLContext | None = None
+        self.primary = 0
+        self._following: asyncio.Task[None] | None = None
         self._token = secrets.token_hex(16)
         self._lost: dict[str, int] = {}
         self._listeners: dict[int, list[asyncio.Server]] = {}
@@ -99,6 +110,9 @@ class _Relay:
                 await observer.serve(reader)
                 self.observer = None if self.observer is observer else self.observer
                 return
+            if message == "primary":
+                writer.write(json.dumps(self.primary).encode())
+                return
             if isinstance(message, list):
                 writer.write(json.dumps(attrs.asdict(self._order(message).summary())).encode())
                 return
@@ -111,7 +125,26 @@ class _Relay:
                 connection.apply_rules()
             for server in self.servers.values():
                 await self._follow(server)
+            await self._open_entrances(message["tls_files"], message["endpoint"])
             writer.write(json.dumps(lost).encode())
+
+    async def _open_entrances(self, tls_files: list[str], fields: dict[str, Any] | None) -> None:
+        if tls_files and self.tls is None:
+            self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            self.tls.load_cert_chain(*tls_files)
+        if fields is not None and self._following is None:
+            endpoint = Endpoint(**fields)
+            self.primary = endpoint.primary
+            self._following = asyncio.create_task(follow_primary(endpoint, self._lead_to))
+            self._listeners[endpoint.port] = [
+                await _listen(lambda: self._accept(self.primary, self.primary, by_endpoint=True), endpoint.port)
+            ]
+
+    def _lead_to(self, primary: int) -> None:
+        if primary != self.primary and primary in self.servers:
+            self.primary = primary
+            for connection in list(self.connections):
+                connection.apply_rules()
 
     def _order(self, order: list[Any]) -> Traffic:
         if order[0] == "watch":
@@ -135,25 +168,26 @@ class _Relay:
         if _is_dead(server):
             self.stop_listening(server.port)
         elif server.port not in self._listeners:
-            listen = partial(asyncio.get_running_loop().create_server, host=LOOPBACK, backlog=_BACKLOG)
             ports = [server.port, server.port + BUS_PORT_OFFSET] if server.has_bus else [server.port]
             self._listeners[server.port] = [
-                await listen(partial(self._accept, server.port, port), port=port) for port in ports
+                await _listen(partial(self._accept, server.port, port), port) for port in ports
             ]
 
-    def _accept(self, port: int, target_port: int) -> End:
+    def _accept(self, port: int, target_port: int, by_endpoint: bool = False) -> End:
         self._owners = None
-        return _Connection(self, port, target_port).near
+        return _Connection(self, port, target_port, by_endpoint).near
 
 
 class _Connection:
     """A connection to the server with `port`. `target_port` is that port, or the one of its bus."""
 
-    def __init__(self, relay: _Relay, port: int, target_port: int) -> None:
+    def __init__(self, relay: _Relay, port: int, target_port: int, by_endpoint: bool) -> None:
         self._relay = relay
         self._port = port
         self._target_port = target_port
-        self.near = End(self._accepted, self._closed)
+        self._by_endpoint = by_endpoint
+        events = self._accepted, self._closed
+        self.near = End(*events) if relay.tls is None else TlsEnd(*events, relay.tls, is_required=by_endpoint)
         self._far = End(self.apply_rules, self._closed)
         self.near.other, self._far.other = self._far, self.near
         self._conversation = Conversation(relay.loses)
@@ -169,6 +203,9 @@ class _Connection:
 
     def apply_rules(self) -> None:
         relay = self._relay
+        if self._by_endpoint and self._port != relay.primary:
+            self._break()
+            return
         # Without faults the sender does not matter, and it can be slow to find.
         sender = self._sender if relay.rules or relay.delays else CLIENTS
         rules = relay.rules if self._port == self._target_port else []
@@ -264,6 +301,12 @@ class _Connection:
         if self._watch is not None and (self.near.has_ended or self._far.delay_s != math.inf):
             self._watch.ended(by_client=by_client)
 
+    def _break(self) -> None:
+        """Reset the connection, so that the tap and the watch do not take its end for the client's doing."""
+        self._far.delay_s = 0.0
+        self._ended(by_client=False)
+        self._reset()
+
     def _reset(self) -> None:
         self._relay.connections.discard(self)
         if self._connecting is not None:
@@ -275,6 +318,10 @@ class _Connection:
         self._ended(by_client=self.near.is_closed and not self._far.is_closed)
         if self.near.is_closed and (self._far.is_closed or self._connecting is None):
             self._relay.connections.discard(self)
+
+
+async def _listen(accept: Callable[[], End], port: int) -> asyncio.Server:
+    return await asyncio.get_running_loop().create_server(accept, LOOPBACK, port, backlog=_BACKLOG)
 
 
 def _is_dead(server: Upstream) -> bool:

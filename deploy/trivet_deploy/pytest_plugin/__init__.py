@@ -61,6 +61,9 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     text = "start a proxy in front of trivet_sentinels, at its `proxy_url`"
     group.addoption("--trivet-proxy", action="store_true", help=text)
     parser.addini("trivet_proxy", text, type="bool")
+    text = "let the `url` of trivet_sentinels follow the primary, and reset its connections at a failover"
+    group.addoption("--trivet-endpoint", action="store_true", help=text)
+    parser.addini("trivet_endpoint", text, type="bool")
     parser.addini("trivet_settings", "settings for all nodes, as lines of redis.conf", type="linelist")
     group.addoption("--trivet-seed", metavar="SEED", help="run only this seed: a number, or the value in a report")
     group.addoption("--trivet-seeds", type=int, metavar="N", help="number of seeds for the tests with trivet_seeds")

@@ -26,6 +26,7 @@ from trivet_deploy.testing.addresses.native import redirect_glide
 from trivet_deploy.testing.addresses.redirection import for_native_code, key_of, redirect
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.contents import Contents, contents_of, empty, fill, scripts_of
+from trivet_deploy.testing.standalone import endpoint_port_of
 from trivet_wire.reply_reader import ErrorReply
 
 # Nothing can listen there.
@@ -129,6 +130,8 @@ def _listed(places: Sequence[Place]) -> str:
 
 
 def _ports_of(group: BreakableGroup, role: str) -> list[int]:
+    if role == "primary" and (endpoint := endpoint_port_of(group)):
+        return [endpoint]
     if role in ("primary", "replica"):
         return [node.port for node in group.nodes if node.role == role]
     return [each.address.port for each in group.servers if each.is_sentinel == (role == "sentinels")]

@@ -35,7 +35,8 @@ def replay_command(item: pytest.Item, seed_options: Sequence[str]) -> list[str]:
         if (value := config.getoption(f"--trivet-{name}")) is not None:
             words.append(f"--trivet-{name}={value}")
     words += [f"--trivet-at={address}" for address in config.getoption("trivet_at", None) or ()]
-    words += [flag for flag in ("--trivet-sync", "--trivet-proxy", "--trivet-real-clock") if config.getoption(flag)]
+    flags = ("--trivet-sync", "--trivet-proxy", "--trivet-endpoint", "--trivet-real-clock")
+    words += [flag for flag in flags if config.getoption(flag)]
     return [*words, *seed_options]
 
 

@@ -371,8 +371,9 @@ class Servers:
                 arguments[option] = int(value)
         if name != "trivet_server" and (self._option("trivet_sync") or self.config.getini("trivet_sync")):
             arguments["sync"] = True
-        if name == "trivet_sentinels" and (self._option("trivet_proxy") or self.config.getini("trivet_proxy")):
-            arguments["proxy"] = True
+        for front in ("proxy", "endpoint") if name == "trivet_sentinels" else ():
+            if self._option(f"trivet_{front}") or self.config.getini(f"trivet_{front}"):
+                arguments[front] = True
         if lines := self.config.getini("trivet_settings"):
             # If a value is missing, the log of the node names the line.
             arguments["settings"] = {name: value for name, _, value in (line.partition(" ") for line in lines)}

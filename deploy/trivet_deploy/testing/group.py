@@ -14,6 +14,7 @@ from urllib.parse import quote
 import attrs
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.links import Links
 from trivet_deploy.faults.rules import CLIENTS, Delays, LinkFaults
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import MODE_SETTING, SYNC
@@ -23,7 +24,11 @@ from trivet_deploy.servers.backends.backend import Backend, ServerSpec
 from trivet_deploy.servers.backends.redis import RedisBackend
 from trivet_deploy.servers.backends.trivet import TrivetBackend
 from trivet_deploy.servers.control import Instance
+from trivet_deploy.servers.launcher.certificates import NoCertificates, make_certificates
 from trivet_deploy.servers.launcher.plan import (
+    CERTIFICATE,
+    CERTIFICATE_FOLDER,
+    KEY,
     PLANNED_SETTINGS,
     ClusterPlan,
     NodePlan,
@@ -73,6 +78,8 @@ class ServerGroup(ABC):
     uses_clocks = False
     # Whether clients reach the proxy through the relay, too, so that a drill sees their side. Set it before start().
     relays_proxy = False
+    # Whether the relay offers TLS to clients, with new certificates, as for `--tls`. Set it before start().
+    uses_tls = False
 
     def __init__(
         self,
@@ -398,14 +405,33 @@ class ServerGroup(ABC):
         else:
             ports = self._take_free_ports()
         plan = make_plan(shape, ports[: shape.node_count], ports[shape.node_count :][: shape.sentinels])
-        if self.uses_links and not self.backend.has_own_network:
+        if (self.uses_links or self.uses_tls) and not self.backend.has_own_network:
             self._links = self.environment.open_links()
+        if self.uses_tls:
+            self._offer_tls()
         for name, files in self._node_files(plan).items():
             for file, text in files.items():
                 self.environment.write(self.environment.folder() / name / file, text)
         self._add_servers(plan, plan.servers)
         if self._has_proxy:
             self._add_front(plan, proxy_on(ports[-1]))
+
+    def _offer_tls(self) -> None:
+        relay, folder = self._relay_process("TLS"), self.environment.folder()
+        try:
+            make_certificates(folder, [LOOPBACK, "localhost"])
+        except (NoCertificates, OSError) as error:
+            raise LocalServerError(str(error)) from error
+        relay.accept_tls(folder / CERTIFICATE_FOLDER / CERTIFICATE, folder / CERTIFICATE_FOLDER / KEY)
+        self.relays_proxy = True
+
+    def _relay_process(self, purpose: str) -> Links:
+        if not isinstance(self._links, Links):
+            raise LocalServerError(
+                f"{purpose} needs servers that are processes on this machine, and Linux or the address ::1. "
+                f"These are {self.backend.name!r}"
+            )
+        return self._links
 
     def _add_front(self, plan: ClusterPlan, proxy: ServerPlan) -> None:
         """Start `trivet proxy`. It reaches the servers as any client does, and so meets the faults of clients."""
@@ -504,8 +530,11 @@ class ServerGroup(ABC):
             self.environment.sleep(max(self.backend.poll_interval_s, min(waited_s * _POLL_SHARE, _POLL_MAX_S)))
 
     def _url(self, server: Server) -> str:
+        return self._url_at(server.address.port)
+
+    def _url_at(self, port: int) -> str:
         login = f":{quote(self._password, safe='')}@" if self._password else ""
-        return f"redis://{login}{server.address}"
+        return f"{'rediss' if self.uses_tls else 'redis'}://{login}{LOOPBACK}:{port}"
 
     def _processes(self) -> list[Server]:
         """Return all servers, and `trivet proxy` if there is one."""

@@ -31,6 +31,9 @@ class Layout:
     password: str = attrs.field(default="", repr=False)
     port: int | None = None
     settings: Mapping[str, str] = attrs.field(factory=dict)
+    endpoint: bool = False
+    endpoint_port: int | None = None
+    tls: bool = False
 
     def __str__(self) -> str:
         shape = self.shape
@@ -39,10 +42,11 @@ class Layout:
             (shape.primaries * shape.replicas, "replica", "replicas"),
             (shape.sentinels, "sentinel", "sentinels"),
             (int(self.proxy), "proxy", "proxies"),
+            (int(self.endpoint), "endpoint", "endpoints"),
         ]
         parts = ", ".join(f"{count} {one if count == 1 else several}" for count, one, several in counts if count)
         program = "Trivet" if self.is_trivet else self.server
-        return f"{program}{' as a cluster' if shape.is_cluster else ''} with {parts}"
+        return f"{program}{' as a cluster' if shape.is_cluster else ''} with {parts}{', by TLS' if self.tls else ''}"
 
     @property
     def is_trivet(self) -> bool:
@@ -50,6 +54,11 @@ class Layout:
 
     def group(self, backend: Backend | None = None) -> BreakableGroup:
         """Return servers that have not started. `backend` runs them in place of `server`. Raises LocalServerError."""
+        group = self._plain_group(backend)
+        group.uses_tls = self.tls
+        return group
+
+    def _plain_group(self, backend: Backend | None) -> BreakableGroup:
         shape = self.shape
         if self.proxy and (obstacle := proxy_obstacle(shape)):
             raise LocalServerError(obstacle)
@@ -64,6 +73,7 @@ class Layout:
         }
         if shape.is_cluster:
             return LocalCluster(shape.primaries, shape.replicas, shape.sentinels, sync=self.sync, **common)
-        if shape.replicas or shape.sentinels or self.sync:
+        if shape.replicas or shape.sentinels or self.sync or self.endpoint:
+            common |= {"endpoint": self.endpoint, "endpoint_port": self.endpoint_port}
             return LocalSentinels(shape.replicas, shape.sentinels, sync=self.sync, proxy=self.proxy, **common)
         return LocalServer(**common)

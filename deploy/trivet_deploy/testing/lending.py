@@ -18,13 +18,18 @@ import attrs
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.launcher import temporary
+from trivet_deploy.servers.launcher.certificates import trusting_variables
 from trivet_deploy.servers.launcher.state import ClusterState
 from trivet_deploy.servers.supervisor.processes import ProcessId
 from trivet_deploy.signals import start_without_signals
 from trivet_deploy.testing.group import ServerGroup, plan_of, processes_of
+from trivet_deploy.testing.servers import failing_as
 from trivet_deploy.testing.standalone import LocalSentinels
 
-_VARIABLES: Final = ("REDIS_URL", "REDIS_SENTINELS", "REDIS_SENTINEL_SERVICE", "TRIVET_FAULTS_URL", temporary.VARIABLE)
+_VARIABLES: Final = (
+    *("REDIS_URL", "REDIS_SENTINELS", "REDIS_SENTINEL_SERVICE", "REDIS_CA_FILE"),
+    *("TRIVET_FAULTS_URL", temporary.VARIABLE),
+)
 _LINE_BYTES_MAX: Final = 200
 _TIMEOUT_S: Final = 30.0
 
@@ -62,6 +67,9 @@ class Lender:
     def variables(self) -> dict[str, str]:
         """Return the variables by which a command finds the servers now. Raises LocalServerError."""
         group, own = self._group, {temporary.VARIABLE: f"{self._token}@{self._port}"}
+        if group.uses_tls:
+            with failing_as("cannot write the certificates"):
+                own |= trusting_variables(group.environment.folder())
         if not isinstance(group, LocalSentinels):
             return own | {"REDIS_URL": group.url}
         return own | {

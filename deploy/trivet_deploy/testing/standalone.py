@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.endpoint import Endpoint
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import pairs
 from trivet_deploy.model.sample import read_role
@@ -57,6 +58,8 @@ class LocalSentinels(BreakableGroup):
 
     The arguments are as for `LocalCluster`. `settings` apply to the primary and its replicas.
     With `proxy`, a `trivet proxy` stands before them, at `proxy_url`. All faults happen behind it.
+    With `endpoint`, `url` is one address that follows the primary, and resets its connections at a failover, like a
+    managed service or HAProxy. `endpoint_port` does the same on a fixed port. Both need servers that are processes.
     `password` is that of the nodes, and `sentinel_password` that of the sentinels.
     """
 
@@ -78,6 +81,8 @@ class LocalSentinels(BreakableGroup):
         proxy: bool = False,
         service_name: str = PRIMARY_NAME,
         sentinel_password: str = "",
+        endpoint: bool = False,
+        endpoint_port: int | None = None,
     ) -> None:
         if not isinstance(service_name, str) or not re.fullmatch(r"[^\s,\"']+", service_name):
             raise LocalServerError(f"service_name is a word without commas and quotes, not {service_name!r}")
@@ -90,13 +95,26 @@ class LocalSentinels(BreakableGroup):
         self._sentinel_password = sentinel_password
         self._has_proxy = bool(proxy)
         self._use_ports_from(port)
+        self._has_endpoint = bool(endpoint) or endpoint_port is not None
+        self._endpoint_port = self._chosen_endpoint_port = endpoint_port
+        if self._has_endpoint and proxy:
+            raise LocalServerError("choose either the proxy, which hides a failover, or the endpoint, which does not")
+        if endpoint_port is not None and (type(endpoint_port) is not int or not 1 <= endpoint_port < 2**16):
+            raise LocalServerError(f"endpoint_port is a number from 1 to 65535, not {endpoint_port!r}")
+        if endpoint_port in self._chosen_ports:
+            raise LocalServerError(f"the endpoint cannot have port {endpoint_port}, which is that of a server")
         if sync:
             self._use_sync(settings)
 
     @property
     def url(self) -> str:
-        """`redis://host:port` of the current primary."""
-        return self._url(self._server(self.primary))
+        """`redis://host:port` of the endpoint if there is one, and otherwise of the current primary."""
+        return self._url_at(self.endpoint_port or self.primary.port)
+
+    @property
+    def endpoint_port(self) -> int | None:
+        """The port of the endpoint, on 127.0.0.1. None without an endpoint, and before start()."""
+        return self._endpoint_port if self._servers else None
 
     @property
     def proxy_url(self) -> str:
@@ -161,6 +179,23 @@ class LocalSentinels(BreakableGroup):
         finally:
             self._set_periods(10_000)
 
+    def _launch(self) -> None:
+        if not self._has_endpoint:
+            super()._launch()
+            return
+        if (port := self._chosen_endpoint_port) is None:
+            (port,) = self.environment.reserve_ports(1)
+        else:
+            try:
+                self.environment.claim_ports([port], has_bus=False)
+            except LocalServerError:
+                raise LocalServerError(f"port {port} of the endpoint is in use or not permitted") from None
+        self.uses_links, self._endpoint_port = True, port
+        super()._launch()
+        sentinels = [(each.direct_host, each.address.port) for each in self._sentinels()]
+        endpoint = Endpoint(port, self._nodes()[0].address.port, sentinels, self.service_name, self._sentinel_password)
+        self._relay_process("an endpoint").open_endpoint(endpoint)
+
     def _set_periods(self, info_ms: int) -> str:
         """Return which sentinel does not answer, or an empty text."""
         # Redis reconnects once in each ping period. If that is not below down-after, it replaces working primaries.
@@ -182,6 +217,8 @@ class LocalSentinels(BreakableGroup):
         return problem or self._sentinel_problem(self._shape.replicas) or self._front_problem(primary)
 
     def _front_problem(self, primary: int) -> str:
+        if self._has_endpoint and self._relay_process("an endpoint").endpoint_target() != primary:
+            return "the endpoint does not lead to the primary"
         proxies = [self._front] if self._front else []
         return first_problem(proxies, lambda proxy: readiness.proxy_problem(proxy.sample("PROXY", "INFO"), primary))
 
@@ -206,6 +243,10 @@ class LocalSentinels(BreakableGroup):
         if not named:
             raise LocalServerError("no sentinel answers; restore() starts them again")
         return named.most_common(1)[0][0]
+
+
+def endpoint_port_of(group: BreakableGroup) -> int | None:
+    return group.endpoint_port if isinstance(group, LocalSentinels) else None
 
 
 def _pursue_failover(sentinel: Server, service_name: str, old: Node) -> str:

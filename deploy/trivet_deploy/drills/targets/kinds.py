@@ -32,7 +32,7 @@ class TargetKind:
             name = "processes" if layout.shape.is_cluster else "no-cluster"
         else:
             name = Path(layout.server).name.removesuffix("-server") + "-cluster" * layout.shape.is_cluster
-        return name + "-with-proxy" * layout.proxy
+        return name + "-with-proxy" * layout.proxy + "-with-endpoint" * layout.endpoint
 
     @property
     def explanation(self) -> str:

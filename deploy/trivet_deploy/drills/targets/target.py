@@ -13,10 +13,12 @@ from trivet_deploy.drills.recording import shard_of
 from trivet_deploy.faults import links
 from trivet_deploy.faults.rules import CLIENTS
 from trivet_deploy.network import LOOPBACK
+from trivet_deploy.servers.launcher.certificates import client_context
 from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import plan_of
 from trivet_deploy.testing.lending import Lender
+from trivet_deploy.testing.standalone import endpoint_port_of
 from trivet_wire.addresses import Address
 from trivet_wire.units import MS_PER_S
 
@@ -85,7 +87,7 @@ class Target(ABC):
     has_relay           whether clients reach the servers through the relay
     primary_name        the name by which sentinels know the primary, without a cluster
     key_prefix          the beginning of all keys that the drill writes
-    workers_use_proxy   whether client() goes through the proxy, if there is one
+    workers_use_proxy   whether client() goes through the proxy or the endpoint, if there is one
     """
 
     group: BreakableGroup
@@ -207,6 +209,9 @@ class GroupTarget(Target):
         plan, options = plan_of(self.group), {**options, "password": self._password}
         if plan.proxies and self.workers_use_proxy:
             return Client(LOOPBACK, plan.proxies[0].port, **options)
+        if (endpoint := endpoint_port_of(self.group)) and self.workers_use_proxy:
+            options["tls"] = client_context(self.group.environment.folder()) if self.group.uses_tls else None
+            return Client(LOOPBACK, endpoint, **options)
         nodes = [self.address_for_clients(each) for each in self.processes if not each.is_sentinel]
         if self.is_cluster:
             return ClusterClient(nodes, **options)

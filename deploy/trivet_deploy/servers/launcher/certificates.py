@@ -1,5 +1,6 @@
-"""The certificates of `trivet up --tls`, for trying TLS out. Clients must trust `ca.crt`."""
+"""The certificates of `--tls`, for trying TLS out. Clients must trust `ca.crt`."""
 
+import os
 import ssl
 from pathlib import Path
 
@@ -16,6 +17,21 @@ def client_context(folder: Path) -> ssl.SSLContext:
     # That authority has issued one certificate, and the cluster may announce another host since.
     context.check_hostname = False
     return context
+
+
+def trusting_variables(folder: Path) -> dict[str, str]:
+    """Return the variables by which OpenSSL, Go and Node.js trust the authority in `folder`. Raises OSError.
+
+    Each names a new file that also has the authorities trusted so far, so that an application's HTTPS keeps working.
+    """
+    authority = folder / CERTIFICATE_FOLDER / AUTHORITY
+    variables = {"REDIS_CA_FILE": str(authority)}
+    for name, usual in (("SSL_CERT_FILE", ssl.get_default_verify_paths().cafile), ("NODE_EXTRA_CA_CERTS", None)):
+        earlier, bundle = Path(os.environ.get(name) or usual or ""), authority.with_name(f"{name.lower()}.crt")
+        if not bundle.exists():
+            bundle.write_bytes(authority.read_bytes() + (earlier.read_bytes() if earlier.is_file() else b""))
+        variables[name] = str(bundle)
+    return variables
 
 
 def make_certificates(folder: Path, hosts: list[str]) -> None:

@@ -24,7 +24,7 @@ from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_deploy.testing.reset import end_waits
 from trivet_deploy.testing.servers import Node
-from trivet_deploy.testing.standalone import LocalSentinels
+from trivet_deploy.testing.standalone import LocalSentinels, endpoint_port_of
 from trivet_wire.addresses import Address
 
 # What a fault tells its caller.
@@ -418,8 +418,8 @@ class Control:
 
     def _ports(self) -> dict[int, bool]:
         ports = {each.address.port: each.is_sentinel for each in self._group.servers}
-        proxy_port = urlsplit(proxy_url(self._group) or "").port
-        return ports if proxy_port is None else ports | {proxy_port: False}
+        front = urlsplit(proxy_url(self._group) or "").port or endpoint_port_of(self._group)
+        return ports if front is None else ports | {front: False}
 
     def _with_ports(self, fault: Fault, arguments: Json) -> Json:
         """Return the arguments with each server as its port, and with the choice of nodes as `nodes`."""

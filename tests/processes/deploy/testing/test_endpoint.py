@@ -1,0 +1,118 @@
+"""One address that follows the primary, and TLS in front of temporary servers."""
+
+import asyncio
+import socket
+import ssl
+
+import pytest
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from tests.support.processes import require_redis_server, wait_until
+from tests.support.tools import newer_server
+from trivet_deploy import LocalSentinels, LocalServerError
+from trivet_deploy.faults.endpoint import latest_primary
+from trivet_deploy.network import free_port, release_ports
+from trivet_deploy.servers.launcher.certificates import client_context, make_certificates, trusting_variables
+
+TIMEOUT_S = 30
+
+
+def connect(url, **options):
+    return redis.Redis.from_url(url, retry=Retry(NoBackoff(), 0), socket_timeout=TIMEOUT_S, **options)
+
+
+@pytest.mark.parametrize(
+    ("server", "fault"),
+    [
+        pytest.param("redis-server", "paused", marks=pytest.mark.release),
+        pytest.param("trivet", "partitioned", marks=pytest.mark.long),
+        pytest.param("valkey", "killed", marks=pytest.mark.nightly),
+    ],
+)
+def test_the_endpoint_moves_and_ends_its_connections(server, fault):
+    if server == "redis-server":
+        require_redis_server()
+    release_ports([port := free_port()])
+    program = newer_server(server) if server == "valkey" else server
+    with LocalSentinels(server=program, endpoint_port=port, password="p", sentinel_password="s") as group:
+        assert group.url == f"redis://:p@127.0.0.1:{port}"
+        old = group.primary
+        with connect(group.url) as client, client.pubsub() as listener:
+            assert client.info()["tcp_port"] == old.port
+            listener.subscribe("news")
+            assert listener.get_message(timeout=TIMEOUT_S)
+            with getattr(group, fault)(old):
+                with pytest.raises(redis.ConnectionError):
+                    listener.get_message(timeout=TIMEOUT_S)
+                wait_until(lambda: group.primary.port != old.port, TIMEOUT_S, "a replica takes over")
+        with connect(group.url) as client:
+            assert client.info()["tcp_port"] == group.primary.port != old.port
+            # Only a failover ends connections.
+            number = client.client_id()
+            group.restart(old)
+            group.restart(group.sentinels[0][1])
+            assert client.client_id() == number
+
+
+@pytest.mark.long
+def test_faults_strike_inside_tls():
+    group = LocalSentinels(replicas=0, sentinels=1, endpoint=True)
+    group.uses_tls = True
+
+    async def ping_and_close(port):
+        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=client_context(folder))
+        writer.write(b"PING\r\n")
+        assert await reader.readline() == b"+PONG\r\n"
+        writer.close()
+        await writer.wait_closed()
+
+    with group:
+        folder = group.environment.folder()
+        with connect(group.url, ssl_ca_certs=trusting_variables(folder)["REDIS_CA_FILE"]) as client:
+            large = bytes(range(256)) * 8000
+            assert client.echo(large) == large
+            with group.reply_lost("INCR"), pytest.raises(redis.ConnectionError):
+                client.incr("n")
+            assert client.get("n") == b"1"
+        for port in (group.endpoint_port, group.primary.port, group.sentinels[0][1]):
+            asyncio.run(ping_and_close(port))
+        for url in (group.url, group.url.replace("rediss", "redis")):
+            with connect(url) as untrusting_or_plain, pytest.raises(redis.ConnectionError):
+                untrusting_or_plain.ping()
+        assert (folder / "links.log").read_text().strip() == ""
+
+
+@pytest.mark.long
+def test_earlier_authorities_stay_trusted(tmp_path, monkeypatch):
+    for name in ("earlier", "new"):
+        (tmp_path / name).mkdir()
+        make_certificates(tmp_path / name, ["localhost"])
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "earlier/tls/ca.crt"))
+    bundle = trusting_variables(tmp_path / "new")["SSL_CERT_FILE"]
+    assert len(ssl.create_default_context(cafile=bundle).get_ca_certs()) == 2
+
+
+def test_sentinels_that_have_missed_the_failover_do_not_lead_back():
+    assert latest_primary([(0, 7000), (0, 7000), (1, 7001)]) == 7001
+    assert latest_primary([(1, 7002), (1, 7001), (1, 7001)]) == 7001
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"endpoint": True, "proxy": True}, "either the proxy"),
+        ({"endpoint_port": "6379"}, "from 1 to 65535"),
+        ({"endpoint_port": 7001, "port": 7000}, "that of a server"),
+        pytest.param({"endpoint": True, "server": "simulated"}, "servers that are processes", marks=pytest.mark.long),
+    ],
+)
+def test_an_impossible_endpoint_is_refused(arguments, message):
+    with pytest.raises(LocalServerError, match=message):
+        LocalSentinels(**arguments).start()
+
+
+def test_a_port_in_use_is_refused():
+    with socket.create_server(("127.0.0.1", 0)) as other, pytest.raises(LocalServerError, match="endpoint is in use"):
+        LocalSentinels(endpoint_port=other.getsockname()[1]).start()
