@@ -227,6 +227,8 @@ def run_stage(run: Run, stage: str, options: argparse.Namespace) -> None:
         run.missing(f"{stage} with a compiled build: there is none")
         if stage.endswith("-compiled"):
             tests(run, stage, options, BIN / "python")
+            # A run that resumes with a build must not take these tests for passed.
+            timing.PassedTests.path_of(stage).unlink(missing_ok=True)
         elif stage in options.parts:
             run.results.append(Result(stage, False, 0, 0))
         return

@@ -127,8 +127,10 @@ def test_neither_an_earlier_run_nor_an_area_nor_a_failed_build_counts_as_passed(
 def test_without_a_compiler_a_tier_does_what_it_can_but_a_soak_test_fails(start, monkeypatch):
     monkeypatch.setattr(run, "install_compiled", lambda _: None)
     monkeypatch.setattr(run, "IN_CI", False)
-    status, commands = start("long")
+    timing.PassedTests.path_of("long-compiled").write_text("passed interpreted\n")
+    status, commands = start("long", "--resume")
     assert status == 0 and commands["long-compiled"].startswith(str(run.BIN))
+    assert not timing.PassedTests.of("long-compiled")
     assert start("soak") == (1, {})
 
 
@@ -136,6 +138,15 @@ def test_without_a_compiler_a_tier_does_what_it_can_but_a_soak_test_fails(start,
 def test_an_unknown_stage_or_area_is_refused(start, arguments):
     with pytest.raises(SystemExit, match="2"):
         start(*arguments)
+
+
+def test_a_skipped_test_has_not_passed(monkeypatch, tmp_path):
+    monkeypatch.setattr("tests.timing.DIRECTORY", tmp_path)
+    record = timing.PassedTests("quick", resumes=False)
+    for name in ("passed", "skipped"):
+        for when, outcome in (("setup", name), ("teardown", "passed")):
+            record.pytest_runtest_logreport(pytest.TestReport(name, ("", 0, ""), {}, outcome, None, when))
+    assert timing.PassedTests.of("quick") == {"passed"}
 
 
 def test_an_area_is_a_word_in_the_path_or_the_name():

@@ -85,14 +85,14 @@ class PassedTests:
 
     @staticmethod
     def of(stage: str) -> set[str]:
-        """Return the tests of a stage whose latest run has passed, or was skipped."""
+        """Return the tests of a stage whose latest run has passed. A skipped test may have its program by now."""
         path = PassedTests.path_of(stage)
         lines = path.read_text().splitlines() if path.exists() else []
         outcomes = {name: outcome for outcome, _, name in (line.partition(" ") for line in lines)}
         return {name for name, outcome in outcomes.items() if outcome == "passed"}
 
     def pytest_runtest_logreport(self, report) -> None:
-        if report.failed:
+        if report.failed or (report.skipped and not hasattr(report, "wasxfail")):
             self._failed.add(report.nodeid)
         if report.failed or report.when == "teardown":
             with self._path.open("a") as file:
