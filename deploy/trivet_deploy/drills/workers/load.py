@@ -24,6 +24,9 @@ _REGISTERS = 2
 _REGISTER_USERS = 3
 # The number of workers of each other kind.
 _USERS = 2
+# Beside the user's application, the workers only time the outage, unless a lost write fails the drill. Longer pauses
+# leave the cores to the application. A shard still gets about ten writes in the time of the shortest outage.
+_SLOWDOWN_BESIDE_APPLICATION = 5
 
 
 async def run_workers(
@@ -40,9 +43,13 @@ async def run_workers(
     Several groups of workers can run at once, such as one on each side of a partition. They share all keys but those of
     unique writes. `group` begins the names of the workers. After `stop`, each ends when its operation has ended.
     """
+    recording = recorder.recording
+    runs_application = recording.application is not None and recording.application.run is not None
     async with trio.open_nursery() as nursery:
-        for shard in range(len(recorder.recording.shards)) if shards is None else shards:
+        for shard in range(len(recording.shards)) if shards is None else shards:
             for worker in _workers_of_shard(shard, store, rng, recorder, group):
+                if runs_application and not (recording.uses_wait or recording.uses_sync):
+                    worker.interval_s *= _SLOWDOWN_BESIDE_APPLICATION
                 nursery.start_soon(worker.run, stop)
 
 
