@@ -164,4 +164,12 @@ def _plan(kind: RunningKind, scenarios: Sequence[Scenario]) -> str:
     ]
     if not _is_synchronous(kind.system):
         lines.append("Replication is asynchronous, so a failover can lose the last writes of your applications.")
+    if kind.system.has_other_sentinels and any(each.name == "planned-failover" for each in scenarios):
+        # A sentinel demotes a node at the first INFO, of one every 10 s, after it has seen the wrong role for 8 s.
+        lines.append(
+            f"planned-failover can lose 10 to 20 s of acknowledged writes, because {obstacle}. "
+            "The old primary stays writable until the sentinels demote it."
+            if (obstacle := kind.system.handover_obstacle)
+            else "planned-failover pauses all writes for about a second, so that it loses none."
+        )
     return "\n".join(lines)

@@ -9,7 +9,7 @@ from itertools import takewhile
 import attrs
 import trio
 
-from trivet_client import BaseClient, ClusterUnavailable, ConnectionLost, OptionArguments
+from trivet_client import BaseClient, ClusterUnavailable, ConnectionLost, ConnectionRejected, OptionArguments
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.drills.application.runner import ApplicationRunner
 from trivet_deploy.drills.application.watcher import Watcher
@@ -20,6 +20,7 @@ from trivet_deploy.drills.targets.target import End, Process, Target, port_of
 from trivet_deploy.drills.workers.load import run_workers
 from trivet_deploy.drills.workers.store import Store
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.handover import hand_over
 from trivet_deploy.histories.operations import Kind
 from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.failures import unwrap_group
@@ -32,6 +33,7 @@ DURATION_S = 600.0
 RECOVERY_TIMEOUT_S = 30.0
 _CONNECT_TIMEOUT_S = 30.0
 _REPLY_TIMEOUT_S = 10.0
+_REPLY_IN_PAUSE_S = 3.0
 _POLL_INTERVAL_S = 0.05
 # A cluster gives up a planned failover after five seconds.
 _ORDER_AGAIN_S = 6.0
@@ -321,10 +323,27 @@ class Faults:
     async def _order_failover(self, old: Process) -> None:
         if self.target.is_cluster:
             await self.ask(next(node for node in self.shard_nodes if node != old), "CLUSTER", "FAILOVER")
+        elif self.sentinels and await trio.to_thread.run_sync(self.target.needs_handover, old):
+            await self._hand_over(old)
         elif self.sentinels:
             await self.ask(self.sentinels[0], "SENTINEL", "FAILOVER", self.target.primary_name)
         else:
             await self.ask(old, "FAILOVER", "TIMEOUT", 5000)
+
+    async def _hand_over(self, old: Process) -> None:
+        async def ask(process: Process, *arguments: Argument) -> Reply:
+            try:
+                with trio.fail_after(_REPLY_IN_PAUSE_S):
+                    return await self.ask(process, *arguments)
+            except (ConnectionRejected, *UNREACHABLE) as error:
+                raise OSError(f"{process.name}: {describe(error)}") from error
+
+        calls = {each: partial(trio.from_thread.run, ask, each) for each in self.target.processes}
+        replicas = {self.target.address_for_clients(each): calls[each] for each in self.shard_nodes if each != old}
+        sentinels = [calls[each] for each in self.sentinels]
+        # Nobody can take the order back. If Ctrl-C only ended the pause, the old primary would lose writes.
+        with trio.CancelScope(shield=True):
+            await self._in_thread(partial(hand_over, calls[old], replicas, sentinels, self.target.primary_name))
 
     async def _primary_of(self, shard: int, other_than: Process | None = None) -> Process:
         while True:

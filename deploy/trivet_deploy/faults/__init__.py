@@ -11,6 +11,7 @@ traffic         sums up what an application does on its connections, for drills
 numbering       keeps the markers of `conversation` and `tap` out of a session; `replies` finds the ends of replies
 insight         what only a simulation shows: the senders of commands, their order in a node, and processes of workers
 refusals        LOADING, BUSY, OOM, READONLY and CLUSTERDOWN
+handover        a planned failover without loss, for the sentinels of Redis and Valkey
 slots           a slot that moves in steps
 
 Each back end kills and pauses its servers itself (`servers.backends.backend.Instance`).

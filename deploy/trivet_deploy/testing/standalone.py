@@ -8,6 +8,7 @@ from functools import partial
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.endpoint import Endpoint
+from trivet_deploy.faults.handover import REHEARSAL, hand_over
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import pairs
 from trivet_deploy.model.sample import read_role
@@ -163,7 +164,7 @@ class LocalSentinels(BreakableGroup):
         sentinel = next((each for each in self._sentinels() if each.state == "running"), None)
         if sentinel is None:
             raise LocalServerError("no sentinel is running; restore() starts them again")
-        self._wait_until(lambda: _pursue_failover(sentinel, self.service_name, old), [sentinel])
+        self._wait_until(lambda: self._pursue_failover(sentinel, old), [sentinel])
         self._wait_until(lambda: f"{old} is still the primary" if self.primary.port == old.port else "", [sentinel])
         self.wait_healthy()
         return self.primary
@@ -178,6 +179,30 @@ class LocalSentinels(BreakableGroup):
             super().wait_healthy(timeout_s)
         finally:
             self._set_periods(10_000)
+
+    def _pursue_failover(self, sentinel: Server, old: Node) -> str:
+        """Ask a sentinel for a failover, unless one runs. Return why `old` is still its primary, or an empty text.
+
+        Soon after a replica has connected, the sentinel can refuse the failover, or give it up.
+        """
+        try:
+            group = pairs(sentinel.call("SENTINEL", "MASTER", self.service_name))
+            if int(group["port"]) != old.port:
+                return ""
+            if "failover_in_progress" not in group["flags"]:
+                self._order_failover(sentinel, self._server(old))
+        except (OSError, ErrorReply) as error:
+            return str(error)
+        return f"{old} is still the primary"
+
+    def _order_failover(self, sentinel: Server, old: Server) -> None:
+        if not needs_handover(old):
+            sentinel.call("SENTINEL", "FAILOVER", self.service_name)
+            return
+        others = [each for each in self.servers if each is not old and each.state == "running"]
+        replicas = {each.address: each.call for each in others if not each.is_sentinel}
+        with self.environment.uninterrupted():
+            hand_over(old.call, replicas, [each.call for each in others if each.is_sentinel], self.service_name)
 
     def _launch(self) -> None:
         if not self._has_endpoint:
@@ -249,17 +274,12 @@ def endpoint_port_of(group: BreakableGroup) -> int | None:
     return group.endpoint_port if isinstance(group, LocalSentinels) else None
 
 
-def _pursue_failover(sentinel: Server, service_name: str, old: Node) -> str:
-    """Ask a sentinel for a failover, unless one runs. Return why `old` is still its primary, or an empty text.
-
-    Soon after a replica has connected, the sentinel can refuse the failover, or give it up.
-    """
+def needs_handover(node: Server) -> bool:
+    """Return whether hand_over() must and can protect the writes of a node. Raises OSError."""
+    if node.backend.is_trivet or node.state != "running":
+        return False
     try:
-        group = pairs(sentinel.call("SENTINEL", "MASTER", service_name))
-        if int(group["port"]) != old.port:
-            return ""
-        if "failover_in_progress" not in group["flags"]:
-            sentinel.call("SENTINEL", "FAILOVER", service_name)
-    except (OSError, ErrorReply) as error:
-        return str(error)
-    return f"{old} is still the primary"
+        node.call_all(*REHEARSAL)
+    except ErrorReply:
+        return False
+    return True

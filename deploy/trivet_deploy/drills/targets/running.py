@@ -150,6 +150,9 @@ class RunningTarget(Target):
         self._breaking(process).restart()
         self._broken.discard(process)
 
+    def needs_handover(self, primary: Process) -> bool:
+        return self._system.has_other_sentinels and self._system.handover_obstacle is None
+
     def shard_of(self, slot: int) -> int:
         return self._shard_by_slot[slot]
 

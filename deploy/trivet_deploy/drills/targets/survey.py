@@ -25,6 +25,7 @@ from trivet_deploy.admin.queries.sampling import (
 from trivet_deploy.drills.targets.controls import Engine, Fingerprint, find_up_server
 from trivet_deploy.drills.targets.safety import health_problems, lack_of_room
 from trivet_deploy.errors import LocalServerError
+from trivet_deploy.faults.handover import REHEARSAL
 from trivet_deploy.model.info import pairs, primary_of
 from trivet_deploy.model.sample import FleetSample, NodeSample, Sample
 from trivet_deploy.servers.control import Member
@@ -45,12 +46,19 @@ class System:
     proxy       the address that the user has named, if it is that of a proxy
     sample      their state when they were last seen healthy
     controls    for the servers that are identified
+    handover_obstacle  why the drill cannot protect writes at a planned failover, if the sentinels do not
     """
 
     options: Options
     proxy: Address | None
     sample: FleetSample
     controls: dict[Address, Member] = attrs.Factory(dict)
+    handover_obstacle: str | None = None
+
+    @property
+    def has_other_sentinels(self) -> bool:
+        """Whether a sentinel of Redis or Valkey would lead a planned failover."""
+        return any("trivet_version" not in each.info for each in self.sample.sentinels[:1])
 
     def name_of(self, address: Address) -> str:
         return self.controls[address].name if address in self.controls else str(address)
@@ -93,7 +101,24 @@ async def survey(entry: Address, options: Options) -> System:
     for _, each in sample.servers:
         if control := await identify(each, options, engine):
             system.controls[each.address] = control
+    if system.has_other_sentinels:
+        system.handover_obstacle = await _handover_obstacle(sample.nodes, options)
     return system
+
+
+async def _handover_obstacle(nodes: Sequence[NodeSample], options: Options) -> str | None:
+    for node in nodes:
+        if [int(part) for part in node.info["redis_version"].split(".")[:2]] < [6, 2]:
+            return f"{node.address} is older than Redis 6.2"
+        try:
+            async with connected(node.address, options) as server:
+                replies = await server.call_all(REHEARSAL)
+        except SERVER_ERRORS as error:
+            raise LocalServerError(f"{node.address}: {describe(error)}") from error
+        for request, reply in zip(REHEARSAL, replies, strict=True):
+            if isinstance(reply, ErrorReply):
+                return f"{node.address} refuses {' '.join(request[:2]).strip()}"
+    return None
 
 
 async def ready_sample(take_sample: Callable[[], Awaitable[FleetSample]]) -> FleetSample:

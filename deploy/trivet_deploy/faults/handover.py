@@ -1,0 +1,110 @@
+"""A planned failover with the sentinels of Redis or Valkey that loses no acknowledged write.
+
+After SENTINEL FAILOVER, they leave the old primary writable for ten seconds or more, and then discard those writes.
+So hand_over() pauses the writes first, and itself demotes the old primary before the pause ends. Trivet's sentinels
+need no such help.
+
+The pause also blocks the sentinels' PUBLISH, and their PING behind it. If it lasted for down-after-milliseconds, they
+would begin a second failover. So each wait that can be given up ends after half of that time.
+"""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+from trivet_deploy.errors import LocalServerError
+from trivet_deploy.model.info import pairs
+from trivet_wire.addresses import Address
+from trivet_wire.connection import ErrorReply, Reply
+from trivet_wire.units import MS_PER_S
+
+# Sends one command to a server. Raises ErrorReply, or OSError if there is no reply within a few seconds.
+Call = Callable[..., Reply]
+
+# This changes nothing, and has an error among its replies if a node would refuse a command that hand_over() needs.
+REHEARSAL: Final = (("MULTI",), ("CLIENT", "PAUSE", "0"), ("CLIENT", "UNPAUSE"), ("REPLICAOF", "", ""), ("DISCARD",))
+# The pause ends by itself, in case this process is killed.
+_PAUSE_MS: Final = 30_000
+_SHORT_PAUSE_MAX_S: Final = 3.0
+_STEP_TIMEOUT_S: Final = 10.0
+_POLL_INTERVAL_S: Final = 0.02
+
+
+def hand_over(old: Call, replicas: Mapping[Address, Call], sentinels: Sequence[Call], name: str) -> None:
+    """Let one of `replicas`, by their announced addresses, replace `old`. Nothing may interrupt the call.
+
+    After ErrorReply or OSError the roles are unchanged, and the caller can try again. LocalServerError says that the
+    servers need attention.
+    """
+    before = pairs(sentinels[0]("SENTINEL", "MASTER", name))
+    patience_s = min(int(before["down-after-milliseconds"]) / MS_PER_S / 2, _SHORT_PAUSE_MAX_S)
+    old_address = [before["ip"].encode(), before["port"].encode()]
+
+    def is_announced() -> bool:
+        return all(each("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name) != old_address for each in sentinels)
+
+    paused_s = time.monotonic()
+    try:
+        old("CLIENT", "PAUSE", _PAUSE_MS, "WRITE")
+        role = old("ROLE")
+        if not _wait(lambda: all(_has_all_writes(each("ROLE"), role) for each in replicas.values()), patience_s):
+            raise TimeoutError("a replica does not have all writes of the primary")
+        new = _promote(sentinels[0], name, replicas)
+        # Clients that leave before the demotion get no READONLY, but they must be able to find the new primary.
+        if have_left := _wait(is_announced, paused_s + patience_s - time.monotonic()):
+            _disconnect_clients(old)
+        if not _wait(lambda: old("REPLICAOF", new.host, new.port)):
+            raise LocalServerError(f"the old primary does not follow {new}, and loses its writes until it does")
+    finally:
+        if not _wait(lambda: old("CLIENT", "UNPAUSE")):
+            raise LocalServerError(f"CLIENT UNPAUSE has failed, so writes can wait for {_PAUSE_MS // MS_PER_S} s")
+    # A sentinel does both when it demotes a node, but now finds nothing to demote.
+    with suppress(OSError, ErrorReply):
+        old("CONFIG", "REWRITE")
+    if not have_left:
+        _wait(is_announced)
+        _disconnect_clients(old)
+
+
+def _has_all_writes(replica_role: Reply, primary_role: Reply) -> bool:
+    return (replica_role[0], primary_role[0]) == (b"slave", b"master") and bool(replica_role[4] >= primary_role[1])
+
+
+def _promote(sentinel: Call, name: str, replicas: Mapping[Address, Call]) -> Address:
+    # Without a reply, the failover may have begun all the same.
+    with suppress(OSError):
+        sentinel("SENTINEL", "FAILOVER", name)
+    deadline_s = time.monotonic() + _STEP_TIMEOUT_S
+    while time.monotonic() < deadline_s:
+        has_ended = False
+        with suppress(OSError, ErrorReply):
+            has_ended = "failover_in_progress" not in pairs(sentinel("SENTINEL", "MASTER", name))["flags"]
+        for address, replica in replicas.items():
+            try:
+                if replica("ROLE")[0] == b"master":
+                    return address
+            except (OSError, ErrorReply):
+                # A promotion closes the connections of clients.
+                has_ended = False
+        if has_ended:
+            raise TimeoutError("the sentinel has given up the failover")
+        time.sleep(_POLL_INTERVAL_S)
+    raise LocalServerError("the sentinel has promoted no replica in time. If it still does, writes can be lost")
+
+
+def _disconnect_clients(node: Call) -> None:
+    for kind in ("normal", "pubsub"):
+        with suppress(OSError, ErrorReply):
+            node("CLIENT", "KILL", "TYPE", kind)
+
+
+def _wait(holds: Callable[[], object], timeout_s: float = _STEP_TIMEOUT_S) -> bool:
+    deadline_s = time.monotonic() + timeout_s
+    while True:
+        with suppress(OSError, ErrorReply):
+            if holds():
+                return True
+        if time.monotonic() > deadline_s:
+            return False
+        time.sleep(_POLL_INTERVAL_S)
