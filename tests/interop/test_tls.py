@@ -185,6 +185,30 @@ def test_a_cluster_uses_tls_between_its_nodes(kind: str, tmp_path: Path, certifi
         assert second.process.call("GET", "{06S}key") == b"x" * 100_000
 
 
+async def test_clients_keep_their_kind_of_port_if_the_bus_has_no_tls(
+    tmp_path: Path, certificates: Certificates
+) -> None:
+    with ExitStack() as stack:
+        nodes = []
+        for slots in ((0, 8000), (8001, 16383)):
+            options = ("--cluster-enabled", "yes", "--tls-auth-clients", "no")
+            nodes.append(TlsServer("trivet", tmp_path, certificates, *options))
+            stack.enter_context(nodes[-1].process).call("CLUSTER", "ADDSLOTSRANGE", *slots)
+        first, second = nodes
+        first.process.call("CLUSTER", "MEET", HOST, second.process.port)
+        wait_until(lambda: all(map(_is_ok, nodes)), 20, "the cluster is ok")
+        with first.client() as secured:
+            assert set(secured.execute_command("CLUSTER NODES")) == {f"{HOST}:{node.tls_port}" for node in nodes}
+            with pytest.raises(redis.ResponseError, match=f":{second.tls_port}"):
+                secured.get("a")
+        assert {slots[2][1] for slots in first.process.call("CLUSTER", "SLOTS")} == {n.process.port for n in nodes}
+        trusted = ssl.create_default_context(cafile=str(certificates.authority))
+        for port, tls in ((first.tls_port, trusted), (first.process.port, None)):
+            async with ClusterClient([(HOST, port)], tls=tls) as client:
+                assert await client.set("a", 1)
+                assert await client.set("b", 1)
+
+
 def _manage(certificates: Certificates, *arguments: str) -> None:
     """Run redis-cli --cluster."""
     files = ("--cacert", certificates.authority, "--cert", certificates.certificate, "--key", certificates.key)

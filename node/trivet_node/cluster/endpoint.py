@@ -23,6 +23,8 @@ UNKNOWN_HOSTNAME: Final = "?"
 EXTERNAL_ENDPOINT: Final = "external-endpoint"
 # The name of a node's port without TLS in its metadata, if the cluster uses TLS. It is 0 if there is none.
 PLAIN_PORT: Final = "plain-port"
+# The name of its port for TLS, if only clients use TLS.
+TLS_PORT: Final = "tls-port"
 
 
 @final
@@ -53,10 +55,11 @@ def known_host(node: ClusterNode, client: Client, options: ClusterOptions) -> st
 
 
 def known_port(node: ClusterNode, client: Client, options: ClusterOptions) -> int:
-    """Return the port of `node` as the other nodes know it, or the one without TLS if `client` does not use TLS."""
-    if options.tls_port == 0 or came_through_port(client.local_address, options.tls_port):
+    """Return the port of `node` of the kind that `client` uses, with or without TLS, or else its only port."""
+    if options.tls_port == 0:
         return node.port
-    return int(node.metadata.get(PLAIN_PORT, "0")) or node.port
+    name = TLS_PORT if came_through_port(client.local_address, options.tls_port) else PLAIN_PORT
+    return int(node.metadata.get(name, "0")) or node.port
 
 
 def is_external(client: Client, options: ClusterOptions) -> bool:

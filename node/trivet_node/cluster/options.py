@@ -41,7 +41,7 @@ class ClusterOptions:
         self.replica_no_failover: bool = False
         self.replica_validity_factor: int = DEFAULT_VALIDITY_FACTOR
         self.replica_ping_period_ms: int = 10000
-        # With tls-cluster, clients of this port are given the ports for TLS, and others those without; 0 without it.
+        # Clients of this port are given the ports for TLS, and others those without; 0 if there is none.
         self.tls_port: int = 0
         # Clients of this port are given external endpoints; 0 if there is none.
         self.external_port: int = 0

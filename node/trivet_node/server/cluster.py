@@ -41,7 +41,7 @@ from trivet_node.cluster.effects import (
     ServerEffect,
     Tick,
 )
-from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT
+from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT, TLS_PORT
 from trivet_node.cluster.machine import ClusterMachine
 from trivet_node.cluster.nodes import NEVER, NO_FAILOVER, new_id
 from trivet_node.cluster.options import IN_SYNC, NO_FILES, ClusterOptions
@@ -112,13 +112,16 @@ def options_of(config: Config) -> ClusterOptions:
         options.isolation_timeout_ms = max(config.cluster_isolation_timeout, _NODE_TIMEOUT_MIN_MS)
     options.announce_host = config.cluster_announce_ip
     options.announce_port = config.cluster_announce_port
+    options.tls_port = config.tls_port
     if config.tls_cluster:
-        options.tls_port = config.tls_port
         plain_port = config.port
         if config.cluster_announce_tls_port:
             options.announce_port = config.cluster_announce_tls_port
             plain_port = config.cluster_announce_port
         options.metadata[PLAIN_PORT] = str(plain_port)
+    elif config.tls_port and (config.cluster_announce_tls_port or not config.cluster_announce_port):
+        # A single announced port is meant for all clients.
+        options.metadata[TLS_PORT] = str(config.cluster_announce_tls_port or config.tls_port)
     options.announce_bus_port = config.cluster_announce_bus_port
     options.announce_hostname = config.cluster_announce_hostname
     options.preferred_endpoint = config.cluster_preferred_endpoint_type

@@ -7,7 +7,7 @@ from typing import Final
 
 from trivet_node.clients.client import Client
 from trivet_node.cluster import administration, description
-from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT, client_endpoint
+from trivet_node.cluster.endpoint import EXTERNAL_ENDPOINT, PLAIN_PORT, TLS_PORT, client_endpoint, is_external
 from trivet_node.cluster.failure import failure_report_count
 from trivet_node.cluster.nodes import FAIL, ClusterNode
 from trivet_node.cluster.options import ENDPOINT_HOSTNAME, ENDPOINT_IP
@@ -162,10 +162,13 @@ def _reply_shard_node(state: ClusterState, client: Client, node: ClusterNode) ->
     endpoint = client_endpoint(node, client, state.options)
     published = [name for name in (EXTERNAL_ENDPOINT, HOST_ID, ZONE) if node.metadata.get(name)]
     ports = [(b"port", endpoint.port)]
-    if state.options.tls_port:
+    tls_port = int(node.metadata.get(TLS_PORT, "0"))
+    if state.options.tls_port and PLAIN_PORT in state.options.metadata:
         plain_port = int(node.metadata.get(PLAIN_PORT, "0"))
         ports = [(b"port", plain_port)] if plain_port else []
         ports.append((b"tls-port", node.port))
+    elif tls_port and not is_external(client, state.options):
+        ports = [(b"port", node.port), (b"tls-port", tls_port)]
     reply.map(6 + len(ports) + (1 if node.hostname else 0) + len(published))
     reply.bulk(b"id")
     reply.bulk_text(node.id)
