@@ -167,7 +167,7 @@ def main() -> int:
     stages = [stage for part in options.parts for stage in TIERS.get(part, [part])]
     if unknown := set(stages) - set(known):
         parser.error(f"unknown part {min(unknown)}; choose from {', '.join(dict.fromkeys([*TIERS, *known]))}")
-    if ("area" in stages or options.area) and not (options.area and has_tests(options.area)):
+    if ("area" in stages or options.area) and not (options.area and count_files(options.area)):
         parser.error("--area needs a word that occurs in the path or name of a test, such as proxy")
     if sys.prefix == sys.base_prefix:
         continue_in_environment("quick" if stages == ["quick"] else "test")
@@ -189,9 +189,9 @@ def main() -> int:
     return run.conclude("+".join(options.parts))
 
 
-def has_tests(area: str) -> bool:
+def count_files(area: str) -> int:
     directory = ROOT / "tests"
-    return any(is_in_area(area, path.relative_to(directory).as_posix()) for path in directory.rglob("test_*.py"))
+    return sum(is_in_area(area, path.relative_to(directory).as_posix()) for path in directory.rglob("test_*.py"))
 
 
 def mark_of(stage: str) -> Path:
@@ -264,7 +264,10 @@ def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> No
         build_image(run)
     else:
         # Many long tests wait for servers, so two workers keep a processor busy. But each worker collects all tests.
-        arguments += [*BY_FILE, f"--numprocesses={PROCESSORS if stage == 'quick' else 2 * PROCESSORS}"]
+        workers = PROCESSORS if stage == "quick" else 2 * PROCESSORS
+        if options.area:
+            workers = min(workers, count_files(options.area))
+        arguments += [*BY_FILE, f"--numprocesses={workers}"]
     # See tests/support/amount.py.
     variables = {"TRIVET_PART": "1" if stage in TIERS["nightly"] else "4"}
     if python.is_relative_to(COMPILED):
