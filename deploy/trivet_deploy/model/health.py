@@ -76,7 +76,9 @@ def check(sample: FleetSample, ignored: Collection[str] = ()) -> list[Finding]:
 def server_down(sample: FleetSample) -> Iterator[str]:
     for kind, server in sample.servers:
         if server.problem and not server.is_out_of_reach:
-            yield f"{kind} {server.address}: {server.problem}"
+            # Starting the server would not help if this tool rejects its certificate.
+            detail = f" ({server.error})" if "CERTIFICATE_VERIFY_FAILED" in server.error else ""
+            yield f"{kind} {server.address}: {server.problem}{detail}"
 
 
 def loading(sample: FleetSample) -> Iterator[str]:
@@ -144,6 +146,19 @@ def no_quorum(sample: FleetSample) -> Iterator[str]:
     for sentinel in sample.sentinels:
         if sentinel.without_quorum:
             yield f"sentinel {sentinel.address} reaches too few others for {', '.join(sentinel.without_quorum)}"
+    # A sentinel without the group, or with another primary for it, answers PING. So CKQUORUM counts it, too.
+    unknown = sum(bool(sentinel.is_out_of_reach or sentinel.refused) for sentinel in sample.sentinels)
+    for primary in sample.owners:
+        groups = [group for sentinel in sample.sentinels for group in sentinel.groups if _is_group_of(primary, group)]
+        votes = [max(int(group["quorum"]), (int(group.get("num-other-sentinels", 0)) + 1) // 2 + 1) for group in groups]
+        if len(groups) + unknown < min(votes, default=0):
+            yield f"a failover of {primary.address} needs {min(votes)} sentinels that watch it, and has {len(groups)}"
+
+
+def _is_group_of(primary: NodeSample, group: Mapping[str, str]) -> bool:
+    # A node can have several addresses, and a sentinel learns the run ID of a restarted node late.
+    has_address = (group.get("ip"), group.get("port")) == (primary.address.host, str(primary.address.port))
+    return has_address or group.get("runid", "") == primary.info.get("run_id")
 
 
 def lost_voter(sample: FleetSample) -> Iterator[str]:
@@ -281,6 +296,13 @@ def no_replica(sample: FleetSample) -> Iterator[str]:
     for primary in sample.owners:
         if not sample.replicas_of(primary):
             yield f"primary {primary.address} has no replica that is in sync"
+
+
+def writes_refused(sample: FleetSample) -> Iterator[str]:
+    for primary in sample.owners:
+        needed = int(primary.settings.get("min-replicas-to-write", 0))
+        if (good := int(primary.info.get("min_slaves_good_slaves", needed))) < needed:
+            yield f"clients get NOREPLICAS from {primary.address}, which has {good} of {needed} replicas"
 
 
 def one_host(sample: FleetSample) -> Iterator[str]:
@@ -535,10 +557,12 @@ RULES: Final = (
         "no-quorum",
         CRITICAL,
         no_quorum,
-        "Start the missing voters, let them write their files, or restore the network between them.",
+        "Start the missing voters, let them write their files, or restore the network between them. "
+        "All sentinels must monitor the same primary.",
         needs_all_nodes=True,
     ),
     Rule("disk", CRITICAL, disk, "Read the node's log. Free or repair its disk, then send BGSAVE or BGREWRITEAOF."),
+    Rule("writes-refused", CRITICAL, writes_refused, "Start or add replicas, or lower min-replicas-to-write."),
     Rule("sentinel-disk", CRITICAL, sentinel_disk, "Read the sentinel's log. Free or repair its disk."),
     Rule("copies-differ", CRITICAL, differ, differ_advice),
     Rule("certificate-urgent", CRITICAL, certificate_urgent, _RENEW),

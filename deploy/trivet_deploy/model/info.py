@@ -167,6 +167,9 @@ def proven_difference(before: Mapping[str, str], replica: Mapping[str, str], aft
     """
     if not (follows(replica, before) and follows(replica, after)):
         return None
+    # During DEBUG RELOAD, a node keeps its links and its offset, but has only some of its keys.
+    if any(info.get("loading") == "1" for info in (before, replica, after)):
+        return None
     if not stream_offset(before) <= stream_offset(replica) <= stream_offset(after):
         return None
     margin = (stream_offset(after) - stream_offset(before)) // _KEY_MIN_BYTES

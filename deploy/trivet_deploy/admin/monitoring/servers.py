@@ -2,18 +2,14 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import pairwise
 from typing import Final
 
 import attrs
 import trio
 
 from trivet_client import Options, open_connection
-from trivet_deploy.admin.queries.connection import (
-    SERVER_ERRORS,
-    ServerConnection,
-    parsing_replies,
-    server_connections,
-)
+from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ConnectionPool, ServerConnection, parsing_replies
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
 from trivet_deploy.model.sample import NodeSample
 from trivet_wire import sentinel_endpoints
@@ -39,30 +35,40 @@ async def find_servers(entry: Address, options: Options, known_sentinels: Sequen
     A node does not know its sentinels. Without `known_sentinels`, this waits up to 5 s for a message from one.
     """
     with parsing_replies():
-        return await _find_servers(entry, options, known_sentinels)
+        async with ConnectionPool(options) as pool:
+            return await _find_servers(pool, entry, options, known_sentinels)
 
 
-async def _find_servers(entry: Address, options: Options, known_sentinels: Sequence[Address]) -> Servers:
-    async with server_connections([(str(entry), entry)], options) as [server]:
-        info = info_fields(await server.call("INFO", "server"))
-        # Valkey has the second name.
-        mode = info.get("redis_mode") or info.get("server_mode")
-        if mode == "sentinel":
-            groups, sentinels = await _ask_sentinel(server)
-            return _in_order(set().union(*groups), sentinels)
-        is_cluster = mode == "cluster"
-        nodes = await (_cluster_nodes(server) if is_cluster else _replication_nodes(server, options))
+async def _find_servers(
+    pool: ConnectionPool, entry: Address, options: Options, known_sentinels: Sequence[Address]
+) -> Servers:
+    server = pool.get(entry)
+    info = info_fields(await server.call("INFO", "server"))
+    # Valkey has the second name.
+    mode = info.get("redis_mode") or info.get("server_mode")
+    if mode == "sentinel":
+        groups, sentinels = await _ask_sentinel(server)
+        return _in_order(set().union(*groups), sentinels)
+    is_cluster = mode == "cluster"
+    chain = [] if is_cluster else await _chain_to_primary(pool, entry)
+    nodes = await _cluster_nodes(server) if is_cluster else _nodes_along(chain)
+    # Sentinels do not know a replica of a replica, or one that has never reached its primary.
+    for address in [node.address for node in chain if node.info] or [entry]:
         with suppress(*SERVER_ERRORS), parsing_replies():
             if not known_sentinels:
                 is_outside = is_cluster and await internal_address(server) != entry
-                known_sentinels = await _hear_sentinel(server, options, is_outside)
+                known_sentinels = await _hear_sentinel(pool.get(address), options, is_outside)
     for address in known_sentinels:
-        async with server_connections([(str(address), address)], options) as [sentinel]:
-            with suppress(*SERVER_ERRORS), parsing_replies():
-                groups, sentinels = await _ask_sentinel(sentinel)
-                # Sentinels also remember replicas that have failed. They can watch other primaries, too.
-                own = [] if is_cluster else [group for group in groups if group & nodes]
-                return _in_order(set().union(*own) or nodes, sentinels)
+        with suppress(*SERVER_ERRORS), parsing_replies():
+            groups, sentinels = await _ask_sentinel(pool.get(address))
+            # Sentinels also remember replicas that have failed. They can watch other primaries, too.
+            own = {node: run_id for group in groups if nodes & group.keys() for node, run_id in group.items()}
+            if own and not is_cluster:
+                is_direct = len(chain) == 1 or (len(chain) == 2 and chain[0].is_linked)
+                nodes = set(own) if is_direct or info.get("run_id") in own.values() else {*own, entry}
+            return _in_order(nodes, sentinels)
+    if not is_cluster:
+        await _add_chained_replicas(pool, nodes)
     return _in_order(nodes, set(known_sentinels))
 
 
@@ -70,9 +76,12 @@ def _in_order(nodes: set[Address], sentinels: set[Address]) -> Servers:
     return Servers(tuple(sorted(nodes)), tuple(sorted(sentinels)))
 
 
-async def _ask_sentinel(sentinel: ServerConnection) -> tuple[list[set[Address]], set[Address]]:
-    """Return each primary with its replicas, and all sentinels."""
-    groups = [set(map(_address, (primary, *replicas))) for primary, replicas in await ask_groups(sentinel, "REPLICAS")]
+async def _ask_sentinel(sentinel: ServerConnection) -> tuple[list[dict[Address, str]], set[Address]]:
+    """Return the run IDs of each primary and its replicas, and all sentinels."""
+    groups = [
+        {_address(each): each.get("runid", "") for each in (primary, *replicas)}
+        for primary, replicas in await ask_groups(sentinel, "REPLICAS")
+    ]
     others = {_address(each) for _, known in await ask_groups(sentinel, "SENTINELS") for each in known}
     return groups, {sentinel.address, *others}
 
@@ -86,16 +95,37 @@ async def _cluster_nodes(node: ServerConnection) -> set[Address]:
     return {each.address for each in known if each.is_member}
 
 
-async def _replication_nodes(node: ServerConnection, options: Options) -> set[Address]:
-    """Return a node outside a cluster with its primary and the replicas."""
-    itself = await ask_info(node, "replication")
-    if (address := itself.followed) is None:
-        return {node.address, *_replicas(itself)}
-    async with server_connections([(str(address), address)], options) as [primary]:
+async def _chain_to_primary(pool: ConnectionPool, entry: Address) -> list[NodeSample]:
+    """Return a node outside a cluster, the node that it follows, and so on. One that does not answer has no `info`."""
+    chain = [await ask_info(pool.get(entry), "replication")]
+    while (address := chain[-1].followed) and all(node.address != address for node in chain):
         try:
-            return {address, *_replicas(await ask_info(primary, "replication"))}
+            chain.append(await ask_info(pool.get(address), "replication"))
         except SERVER_ERRORS:
-            return {address, node.address}
+            chain.append(NodeSample(address))
+    return chain
+
+
+def _nodes_along(chain: Sequence[NodeSample]) -> set[Address]:
+    """Return the nodes of a chain and their replicas."""
+    nodes = {chain[-1].address, *(replica for node in chain for replica in _replicas(node))}
+    for node, followed in pairwise(chain):
+        # The followed node lists a connected replica, maybe under another address, which must not count as a copy.
+        if not (followed.info and (node.is_linked or node.info.get("master_sync_in_progress") == "1")):
+            nodes.add(node.address)
+    return nodes
+
+
+async def _add_chained_replicas(pool: ConnectionPool, nodes: set[Address]) -> None:
+    async def visit(address: Address) -> None:
+        with suppress(*SERVER_ERRORS), parsing_replies():
+            for replica in set(_replicas(await ask_info(pool.get(address), "replication"))) - nodes:
+                nodes.add(replica)
+                nursery.start_soon(visit, replica)
+
+    async with trio.open_nursery() as nursery:
+        for address in nodes:
+            nursery.start_soon(visit, address)
 
 
 def _replicas(primary: NodeSample) -> list[Address]:

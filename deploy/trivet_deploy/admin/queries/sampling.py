@@ -271,7 +271,7 @@ async def ask_difference(
     """Return proven_difference() of two nodes, which come with their INFO. Asks only while their numbers differ."""
 
     async def ask(server: ServerConnection) -> Mapping[str, str]:
-        return info_fields(await server.call("INFO", "replication", "keyspace"))
+        return info_fields(await server.call("INFO", "replication", "keyspace", "persistence"))
 
     before, found = primary[1], replica[1]
     with suppress(ErrorReply, ConnectionRejected, LookupError, ValueError, *UNREACHABLE):

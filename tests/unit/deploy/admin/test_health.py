@@ -61,7 +61,20 @@ def with_clock_ahead(seconds: int) -> FleetSample:
     return fleet(*(node(n, info={"server_time_usec": f"{1000 + ahead}000000"}) for n, ahead in ((0, 0), (3, seconds))))
 
 
+def watched_by(*groups: dict[str, str]) -> FleetSample:
+    """Each of `groups` has the fields in which one sentinel differs from the truth."""
+    truth = {"ip": "a", "port": "0", "runid": "now", "quorum": "1", "num-other-sentinels": "2"}
+    sample = fleet(node(0, info={"run_id": "now"}), sentinels="abc")
+    both = zip(sample.sentinels, groups, strict=True)
+    return evolve(sample, sentinels=[evolve(each, groups=[each.groups[0] | truth | group]) for each, group in both])
+
+
+ELSEWHERE = {"ip": "z", "runid": "other"}
+NEEDS_TWO = {"min-replicas-to-write": "2"}
 FAULTS = [
+    ("no-quorum", watched_by({}, ELSEWHERE, ELSEWHERE), "a:0 needs 2 sentinels that watch it, and has 1"),
+    ("writes-refused", fleet(node(0, info={"min_slaves_good_slaves": "1"}, settings=NEEDS_TWO)), "1 of 2 replicas"),
+    ("server-down", fleet(evolve(dead(3), error="CERTIFICATE_VERIFY_FAILED: mismatch")), "mismatch"),
     ("sentinel-disk", fleet(sentinels="abc", info=CANNOT_WRITE), "a:10 cannot write its file"),
     ("no-quorum", fleet(sentinels="abc", quorum=3, info=CANNOT_WRITE), "3 sentinels, and can get 2"),
     ("certificate-urgent", fleet(node(0, info={EXPIRY("server"): "20"})), "a:0: its certificate expires in 20 s"),
@@ -132,6 +145,9 @@ FAULTS = [
     ("unchecked", fleet(node(0, refused=["CONFIG GET"])), "CONFIG GET"),
 ]
 HARMLESS = {
+    "another name of the primary": watched_by({}, {"ip": "name"}, {"ip": "name"}),
+    "a restarted primary": watched_by({}, {"runid": "old"}, {"runid": "old"}),
+    "enough replicas": fleet(node(0, info={"min_slaves_good_slaves": "2"}, settings=NEEDS_TWO)),
     "as it is": fleet(),
     "equal data": compared(),
     "a late reply": with_clock_ahead(2),
@@ -181,6 +197,7 @@ def test_numbers_of_keys_prove_only_what_writes_cannot_explain(counts, offsets, 
         for (number, field), count, offset in zip(fields, counts, offsets, strict=True)
     ]
     assert proven_difference(*infos) == proof
+    assert proven_difference(*infos[:2], {**infos[2], "loading": "1"}) is None
 
 
 def without_cluster(sample: FleetSample) -> FleetSample:
