@@ -23,7 +23,7 @@ def test_all_three_commands_read_the_same_line_alike():
     expected = ServerChoice(False, 1, 2, 5, True, True, 7, "p", ("hz=5",), 300)
     for command, rest in ((up, []), (run, ["true"]), (drill, ["all"])):
         values = command.make_context("", [*line.split(), "--down-after-ms", "300", *rest]).params
-        assert ServerChoice.take({"server": None, **values}) == expected
+        assert ServerChoice.take(attrs.asdict(ServerChoice()) | values) == expected
     layout = expected.applied_to(Layout())
     assert attrs.astuple(layout, recurse=False)[1:] == ("trivet", True, True, "p", 7, {"hz": "5"})
     assert layout.shape.down_after_ms == 300
@@ -61,6 +61,10 @@ def test_a_target_without_further_options_keeps_its_servers(target):
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
+        ("all --endpoint --cluster", "--endpoint stands before one primary"),
+        ("all --endpoint --proxy", "either the proxy"),
+        ("all --endpoint --sentinels 0", "at least one sentinel"),
+        ("all --target docker --tls", "cannot take --tls"),
         ("all --cluster --proxy", "cannot serve a cluster"),
         ("all --no-cluster --primaries 2", "exactly one primary"),
         ("all --proxy --sentinels 0", "needs at least one sentinel"),
@@ -88,7 +92,8 @@ def test_a_drill_says_why_it_cannot_run(line, reason, monkeypatch):
     [
         ("port", "use --port"),
         ("cluster-enabled", "use --no-cluster or --cluster"),
-        ("tls-port", "only `trivet up` has --tls"),
+        ("tls-port", "use --tls"),
+        ("bind", "only `trivet up` has --bind"),
     ],
 )
 def test_a_refused_setting_recommends_only_options_that_the_command_has(name, advice):

@@ -52,6 +52,7 @@ def test_commands_in_a_drill_get_its_servers_as_under_trivet_run(tmp_path):
     [
         "partition-primary --proxy --sync --replicas 2",
         "kill-during-reshard --primaries 2 --sync",
+        "planned-failover --endpoint --tls",
         "restart-everything --replicas 0 --sentinels 0",
         pytest.param("kill-primary --no-cluster --server redis --wait", marks=pytest.mark.needs("redis-server")),
     ],
