@@ -323,12 +323,12 @@ class Faults:
     async def _order_failover(self, old: Process) -> None:
         if self.target.is_cluster:
             await self.ask(next(node for node in self.shard_nodes if node != old), "CLUSTER", "FAILOVER")
-        elif self.sentinels and await trio.to_thread.run_sync(self.target.needs_handover, old):
-            await self._hand_over(old)
-        elif self.sentinels:
-            await self.ask(self.sentinels[0], "SENTINEL", "FAILOVER", self.target.primary_name)
-        else:
+        elif not self.sentinels:
             await self.ask(old, "FAILOVER", "TIMEOUT", 5000)
+        elif await trio.to_thread.run_sync(self.target.needs_handover, old):
+            await self._hand_over(old)
+        else:
+            await self.ask(self.sentinels[0], "SENTINEL", "FAILOVER", self.target.primary_name)
 
     async def _hand_over(self, old: Process) -> None:
         async def ask(process: Process, *arguments: Argument) -> Reply:

@@ -11,12 +11,14 @@ from collections.abc import Callable, Iterable, Sequence
 
 import attrs
 
+from trivet_deploy.faults.replies import Replies
 from trivet_wire.replies import encode_command
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, Reply, checked, reply_reader
 
 _INTERVAL_S = 0.05
 _READ_BYTES = 2**16
+_ERRORS_OF_REPLICAS = (b"-READONLY You can't write", b"-UNBLOCKED force unblock")
 
 
 @attrs.frozen
@@ -28,6 +30,24 @@ class Endpoint:
     sentinels: Sequence[tuple[str, int]]
     service_name: str
     password: str = attrs.field(repr=False)
+
+
+class DemotionDetector:
+    """Reads the replies on one connection. A node knows of its demotion before the sentinels do. No I/O."""
+
+    def __init__(self) -> None:
+        self._replies: Replies | None = Replies()
+
+    def sees_demotion(self, data: bytes) -> bool:
+        """Return whether these bytes complete an error that only a replica sends."""
+        if self._replies is not None:
+            self._replies.buffer += data
+            try:
+                return any(reply.startswith(_ERRORS_OF_REPLICAS) for reply in iter(self._replies.take, b""))
+            except ValueError:
+                # After SYNC, the stream is no longer RESP.
+                self._replies = None
+        return False
 
 
 def latest_primary(answers: Iterable[tuple[int, int]]) -> int:

@@ -5,7 +5,8 @@ So hand_over() pauses the writes first, and itself demotes the old primary befor
 need no such help.
 
 The pause also blocks the sentinels' PUBLISH, and their PING behind it. If it lasted for down-after-milliseconds, they
-would begin a second failover. So each wait that can be given up ends after half of that time.
+would begin a second failover. So after half of that time, hand_over() gives up on a replica that lags. After the
+promotion, it closes the connections instead, and the sentinels get a PONG on their new ones.
 """
 
 import time
@@ -27,6 +28,8 @@ REHEARSAL: Final = (("MULTI",), ("CLIENT", "PAUSE", "0"), ("CLIENT", "UNPAUSE"),
 # The pause ends by itself, in case this process is killed.
 _PAUSE_MS: Final = 30_000
 _SHORT_PAUSE_MAX_S: Final = 3.0
+# During a failover, a sentinel looks for the promotion once a second.
+_ANNOUNCEMENT_S: Final = 1.5
 _STEP_TIMEOUT_S: Final = 10.0
 _POLL_INTERVAL_S: Final = 0.02
 
@@ -51,9 +54,12 @@ def hand_over(old: Call, replicas: Mapping[Address, Call], sentinels: Sequence[C
         if not _wait(lambda: all(_has_all_writes(each("ROLE"), role) for each in replicas.values()), patience_s):
             raise TimeoutError("a replica does not have all writes of the primary")
         new = _promote(sentinels[0], name, replicas)
-        # Clients that leave before the demotion get no READONLY, but they must be able to find the new primary.
-        if have_left := _wait(is_announced, paused_s + patience_s - time.monotonic()):
+        # Clients should leave for the new primary before the demotion, whose errors would end a worker of Celery.
+        for timeout_s in (paused_s + patience_s - time.monotonic(), _ANNOUNCEMENT_S):
+            have_left = _wait(is_announced, timeout_s)
             _disconnect_clients(old)
+            if have_left:
+                break
         if not _wait(lambda: old("REPLICAOF", new.host, new.port)):
             raise LocalServerError(f"the old primary does not follow {new}, and loses its writes until it does")
     finally:

@@ -32,7 +32,7 @@ import attrs
 import psutil
 
 from trivet_deploy.faults.conversation import Conversation
-from trivet_deploy.faults.endpoint import Endpoint, follow_primary
+from trivet_deploy.faults.endpoint import DemotionDetector, Endpoint, follow_primary
 from trivet_deploy.faults.ends import End, TlsEnd
 from trivet_deploy.faults.remote_observer import RelaySide
 from trivet_deploy.faults.rules import (
@@ -186,6 +186,7 @@ class _Connection:
         self._port = port
         self._target_port = target_port
         self._by_endpoint = by_endpoint
+        self._detector = DemotionDetector()
         events = self._accepted, self._closed
         self.near = End(*events) if relay.tls is None else TlsEnd(*events, relay.tls, is_required=by_endpoint)
         self._far = End(self.apply_rules, self._closed)
@@ -271,6 +272,9 @@ class _Connection:
         return self._tap.from_client(data)
 
     def _from_server(self, data: bytes) -> bytes:
+        if self._by_endpoint and self._detector.sees_demotion(data):
+            self._break()
+            return b""
         self._follow_observer()
         passed = self._tap.from_server(data)
         is_lost = self._tap.is_lost

@@ -25,7 +25,7 @@ def test_all_three_commands_read_the_same_line_alike():
         values = command.make_context("", [*line.split(), "--down-after-ms", "300", *rest]).params
         assert ServerChoice.take(attrs.asdict(ServerChoice()) | values) == expected
     layout = expected.applied_to(Layout())
-    assert attrs.astuple(layout, recurse=False)[1:] == ("trivet", True, True, "p", 7, {"hz": "5"})
+    assert attrs.astuple(layout, recurse=False)[1:] == ("trivet", True, True, "p", 7, {"hz": "5"}, False, None, False)
     assert layout.shape.down_after_ms == 300
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -12,7 +13,7 @@ from redis.retry import Retry
 from tests.support.processes import require_redis_server, wait_until
 from tests.support.tools import newer_server
 from trivet_deploy import LocalSentinels, LocalServerError
-from trivet_deploy.faults.endpoint import latest_primary
+from trivet_deploy.faults.endpoint import DemotionDetector, latest_primary
 from trivet_deploy.network import free_port, release_ports
 from trivet_deploy.servers.launcher.certificates import client_context, make_certificates, trusting_variables
 
@@ -51,9 +52,23 @@ def test_the_endpoint_moves_and_ends_its_connections(server, fault):
             assert client.info()["tcp_port"] == group.primary.port != old.port
             # Only a failover ends connections.
             number = client.client_id()
+            group.kill(old)
             group.restart(old)
             group.restart(group.sentinels[0][1])
             assert client.client_id() == number
+        group.wait_healthy()
+        with connect(group.url) as client, ThreadPoolExecutor() as pool:
+            popped = pool.submit(client.blpop, "jobs")
+            wait_until(lambda: client.info()["blocked_clients"], TIMEOUT_S, "the client blocks")
+            group.failover()
+            # UNBLOCKED would be a ResponseError.
+            assert isinstance(popped.exception(), redis.ConnectionError)
+
+
+def test_only_an_error_shows_a_demotion():
+    detector, error = DemotionDetector(), b"-READONLY You can't write against a read only replica.\r\n"
+    pieces = [b"$%d\r\n" % len(error), error, b"\r\n+OK\r\n" + error[:5], error[5:]]
+    assert [detector.sees_demotion(piece) for piece in pieces] == [False, False, False, True]
 
 
 @pytest.mark.long
