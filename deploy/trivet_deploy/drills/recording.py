@@ -11,7 +11,8 @@ from typing import Any, Self
 
 import attrs
 
-from trivet_deploy.faults.traffic import Activity, Summary
+from trivet_deploy.faults.activities import Activity
+from trivet_deploy.faults.traffic import Summary
 from trivet_deploy.histories.operations import Kind, Operation
 
 # The value of a key: a string, a list, or None if the key does not exist.
@@ -132,6 +133,8 @@ class Wait:
     since_s       only a request that was sent later shows that the application works
     faulty_ports  the servers that were dead, paused or cut off from clients
     seen_waiting  the activities that were blocked or subscribed at a working server at some time after the fault
+    started_s     when the wait began; `successes` has those of each activity until then, by its ID as text
+    waiters       the most connections that have blocked or subscribed at once during the wait, by activity
     """
 
     summary: Summary
@@ -141,6 +144,9 @@ class Wait:
     timeout_s: float = 0.0
     has_exited: bool = False
     seen_waiting: list[str] = attrs.Factory(list)
+    started_s: float = 0.0
+    successes: dict[str, int] = attrs.Factory(dict)
+    waiters: dict[str, int] = attrs.Factory(dict)
 
 
 @attrs.define
@@ -152,6 +158,8 @@ class TrafficRecord:
     before    the traffic until the first fault; `final` is that until all servers were back
     wait      the last wait for the application, or None if no fault has struck
     may_end   the patterns of --may-end
+    waiters   how many connections usually blocked or subscribed at once before the fault, by activity
+    offset_s  the time of the drill minus that of the relay
     """
 
     shard: int = 0
@@ -163,6 +171,13 @@ class TrafficRecord:
     gaps: list[Gap] = attrs.Factory(list)
     samples: list[Sample] = attrs.Factory(list)
     may_end: list[str] = attrs.Factory(list)
+    waiters: dict[str, int] = attrs.Factory(dict)
+    offset_s: float = 0.0
+
+    @property
+    def watched_s(self) -> float:
+        """For how long the application has done its lasting work before the fault."""
+        return self.before.time_s - min((each.first_s for each in (*self.expected, *self.spared)), default=0.0)
 
 
 @attrs.define
@@ -287,7 +302,9 @@ def _application_from(fields: dict[str, Any]) -> ApplicationRecord:
 
 
 def _traffic_from(fields: dict[str, Any]) -> TrafficRecord:
-    for name, kind in (("expected", Activity), ("spared", Activity), ("gaps", Gap), ("samples", Sample)):
+    for name in ("expected", "spared"):
+        fields[name] = [Activity.from_fields(each) for each in fields[name]]
+    for name, kind in (("gaps", Gap), ("samples", Sample)):
         fields[name] = [kind(**each) for each in fields[name]]
     for name in ("before", "final"):
         fields[name] = Summary.from_fields(fields[name])

@@ -1,34 +1,35 @@
 """Sums up what an application does on its connections through the relay, for drills. No I/O.
 
 An application can send millions of requests, so nothing is kept for each one. Requests are sorted into *activities*,
-such as "writes to the second shard" or "subscribes to news", and an activity only remembers when it last worked. Of a
+such as "SET cart:*" or "subscription to news" (activities.py), which only remember counts and a few times. Of a
 request, the summary has the name of the command and its first key. Of an error it has the code, because the text can
 quote arguments. So neither values nor passwords leave the relay.
 
 Unlike a `Tap`, a `Watch` sees its connection from the first byte on. So it needs no markers.
 """
 
+import hashlib
 import re
 from bisect import bisect_left
 from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Sequence
-from enum import Enum, StrEnum, auto
+from enum import Enum, auto
 from typing import Any, Final, Self
 
 import attrs
 
+from trivet_deploy.faults.activities import Activity, ActivityId, Patterns, Work
 from trivet_deploy.faults.conversation import Requests, database_after, has_run
 from trivet_deploy.faults.numbering import is_acknowledgement
 from trivet_deploy.faults.replies import Replies
 from trivet_wire.command_facts import GROUPS, KeyPlace
 from trivet_wire.slots import key_slot
 
-# Earlier than all times. JSON has no infinity.
-NEVER: Final = -1e9
 ACTIVITIES_MAX: Final = 300
 _UNANSWERED_MAX: Final = 10_000
 _PENDING_MAX: Final = 200_000
 _NAMES_MAX: Final = 50
+_MISSES_MAX: Final = 1000
 _NAME_MAX_BYTES: Final = 100
 # No reply tells that a command has begun to block. It counts as blocked when it has had this long to get an error.
 _BLOCKED_AFTER_S: Final = 0.25
@@ -49,56 +50,10 @@ _NOTIFICATION: Final = re.compile(
 _CODE: Final = re.compile(rb"-([A-Z]{2,20})[ \r]")
 _EMPTY: Final = (b"$-1\r\n", b"*-1\r\n", b"_\r\n", b"*0\r\n")
 _LOGIN_ERRORS: Final = ("NOAUTH", "WRONGPASS")
-
-
-class Work(StrEnum):
-    READS = "reads"
-    WRITES = "writes"
-    SCRIPTS = "scripts"
-    BLOCKING = "blocking"
-    SUBSCRIPTION = "subscription"
-    NOTIFICATIONS = "keyspace notifications"
-    PINGS = "pings"
-
-
-# The kind of work, the shard of its keys or None, the database, and the key or channel for which it waits.
-ActivityId = tuple[Work, int | None, int, str]
-
-
-@attrs.define
-class Activity:
-    """One thing that an application does.
-
-    ports        the servers at which it has succeeded
-    asked_s      when the application sent the last request that has succeeded
-    worked_s     when the reply to that request came
-    refused_s    when a server last refused a request, with the code `refusal`
-    has_left     the application has ended this subscription by a command
-    waits_at     the servers at which it is blocked or subscribed now
-    stuck_at     the servers that owe it a reply, or to which its connection hangs
-    commands     when each command last had a reply that was not empty
-    companions   the kinds of work that have used the same connections
-    """
-
-    work: Work = attrs.field(converter=Work)
-    shard: int | None = None
-    database: int = 0
-    name: str = ""
-    first_s: float = NEVER
-    ports: list[int] = attrs.Factory(list)
-    asked_s: float = NEVER
-    worked_s: float = NEVER
-    refused_s: float = NEVER
-    refusal: str = ""
-    has_left: bool = False
-    waits_at: list[int] = attrs.Factory(list)
-    stuck_at: list[int] = attrs.Factory(list)
-    commands: dict[str, float] = attrs.Factory(dict)
-    companions: list[str] = attrs.Factory(list)
-
-    @property
-    def id(self) -> ActivityId:
-        return self.work, self.shard, self.database, self.name
+_MISS: Final = re.compile(rb"(?:\A|\n)(?:\$-1|_)\r\n|\A(?:[*%~:]0|\*-1|:-2)\r\n")
+_TAKES: Final = re.compile(rb"pop|lmove|xreadgroup")
+_SETTINGS: Final = (b"tracking", b"setname", b"no-evict", b"no-touch")
+_TRACKING: Final = (Work.TRACKING, None, 0, "", "CLIENT TRACKING")
 
 
 @attrs.define
@@ -128,7 +83,7 @@ class Summary:
 
     @classmethod
     def from_fields(cls, fields: dict[str, Any]) -> Self:
-        return cls(**{**fields, "activities": [Activity(**each) for each in fields["activities"]]})
+        return cls(**{**fields, "activities": [Activity.from_fields(each) for each in fields["activities"]]})
 
 
 @attrs.frozen
@@ -156,11 +111,15 @@ class _Request:
 
     command: bytes
     sent_s: float
-    activity: ActivityId | None = None
+    activity: Activity | None = None
     key: bytes = b""
     digest: int | None = None
     # How many confirmations SUBSCRIBE or UNSUBSCRIBE still gets. 0: one for each channel of the connection.
     confirmations: int = 0
+    # The commands of the transaction that this EXEC runs.
+    queued: list["_Request"] = attrs.Factory(list)
+    # The settings of the connection that it turns on or off.
+    settings: dict[str, bool] | None = None
 
 
 class Traffic:
@@ -175,25 +134,31 @@ class Traffic:
         # Connections that have broken, and that no new one has replaced yet.
         self.broken = 0
         self.unanswered_writes: Counter[int] = Counter()
-        # The port and the command of the reply to lose, and the ports at which the next busy connection hangs.
-        self.losing: tuple[int, bytes] | None = None
+        # The port and the activity of the reply to lose, and the ports at which the next busy connection hangs.
+        self.losing: tuple[int, str] | None = None
         self.hanging: Sequence[int] = ()
-        self._activities: OrderedDict[ActivityId, Activity] = OrderedDict()
+        self.closed_ports: Sequence[int] = ()
+        self.patterns = Patterns()
+        # The keys that reads have lately not found, each with the text of that read.
+        self.misses: OrderedDict[bytes, str] = OrderedDict()
+        self._activities: dict[ActivityId, Activity] = {}
 
-    def activity(self, identity: ActivityId) -> Activity:
-        """Return the activity, which may be new. It then may replace the one with a name that was idle longest."""
-        if (found := self._activities.get(identity)) is not None:
-            self._activities.move_to_end(identity)
-            return found
-        if len(self._activities) >= ACTIVITIES_MAX:
-            named = (key for key, each in self._activities.items() if each.name and not each.waits_at)
-            del self._activities[next(named, next(iter(self._activities)))]
-        found = self._activities[identity] = Activity(*identity, first_s=self.clock())
-        return found
+    def activity(self, work: Work, shard: int | None, database: int, key: str, command: str) -> Activity:
+        """Return the activity of a request. None is ever dropped, because it would look as if it had ended."""
+        identity = work, shard, database, self.patterns.of(command, key), command
+        if identity not in self._activities and len(self._activities) >= ACTIVITIES_MAX:
+            identity = work, shard, 0, "", ""
+        if identity not in self._activities:
+            self._activities[identity] = Activity(*identity, first_s=self.clock())
+        return self._activities[identity]
 
-    def lose_reply(self, port: int, command: str) -> None:
-        """Close a connection in place of the next reply to this command that is neither empty nor an error."""
-        self.losing, self.totals.has_struck = (port, command.encode()), False
+    def lose_reply(self, port: int, activity: str) -> None:
+        """Close a connection in place of the next reply to this activity that is neither empty nor an error."""
+        self.losing, self.totals.has_struck = (port, activity), False
+
+    def keep_out(self, ports: Sequence[int]) -> None:
+        """Close the application's connections to these servers at their next request, unless they work there."""
+        self.closed_ports = ports
 
     def hang(self, ports: Sequence[int]) -> None:
         """Let the open connections to these servers hang. If all are idle, so does the next one with a request."""
@@ -204,30 +169,27 @@ class Traffic:
 
     def heal(self) -> None:
         """Cause no further fault. The caller closes the connections that hang."""
-        self.losing, self.hanging = None, ()
+        self.losing, self.hanging, self.closed_ports = None, (), ()
 
     def summary(self) -> Summary:
         now_s = self.clock()
         for activity in self._activities.values():
-            activity.waits_at, activity.stuck_at = [], []
+            activity.waits_at, activity.stuck_at, activity.waiters, activity.taken_s = [], [], [], []
         for watch in self.watches:
-            for identity, since_s in watch.awaited():
-                if (found := self._activities.get(identity)) is not None:
-                    is_waiting = not watch.hangs and (since_s is None or _is_blocked(found, now_s - since_s))
-                    ports = found.waits_at if is_waiting else found.stuck_at
-                    ports += [] if watch.port in ports else [watch.port]
+            watch.count_in(now_s)
         return attrs.evolve(self.totals, time_s=now_s, activities=list(self._activities.values()))
 
 
 class Watch:
     """One connection to the server with `port`.
 
-    While it `hangs`, the caller delivers nothing. When `is_lost` is set, the caller closes the connection.
+    While it `hangs`, the caller delivers nothing. When `is_lost` is set, the caller closes the connection. When
+    `is_kept_out` is set, it does so without passing the request on.
     """
 
     def __init__(self, traffic: Traffic, port: int) -> None:
         self.port = port
-        self.hangs = self.is_lost = False
+        self.hangs = self.is_lost = self.is_kept_out = False
         self._traffic = traffic
         self._side = _Side.UNKNOWN
         self._requests = Requests()
@@ -238,8 +200,12 @@ class Watch:
         # What the requests since MULTI amount to.
         self._transaction: _Request | None = None
         # By the prefix of the command, which is b"p" for patterns and b"s" for shard channels.
-        self._channels: dict[bytes, set[bytes]] = {}
-        self._works: set[Work] = set()
+        self._channels: dict[bytes, dict[bytes, Activity]] = {}
+        self._has_work = False
+        self._state: list[str] = []
+        # The text of the last read, if that has found nothing.
+        self._miss: str | None = None
+        self._taken: dict[ActivityId, tuple[Activity, float]] = {}
         traffic.watches.add(self)
 
     def from_client(self, data: bytes) -> None:
@@ -250,6 +216,10 @@ class Watch:
             if words and self._side is _Side.UNKNOWN:
                 self._side = self._identify(words)
             if self._side is _Side.IGNORED or not self._can_follow(words):
+                self._ignore()
+                return
+            if self._side is _Side.APPLICATION and self.port in self._traffic.closed_ports and not self._has_work:
+                self.is_kept_out = True
                 self._ignore()
                 return
             if words and not is_acknowledgement(words):
@@ -276,7 +246,7 @@ class Watch:
             unanswered = [each for each in self._pending if each.activity is not None]
             traffic.totals.unanswered += len(unanswered)
             is_broken = not by_client or self._pending or self.hangs or self._was_refused
-            traffic.broken += bool(self._works and is_broken)
+            traffic.broken += bool(self._has_work and is_broken)
             # In a session, the client asks for the receipts, and repeats only what has not run.
             for request in () if self._has_session else unanswered:
                 if request.digest is not None and len(traffic.unanswered_writes) < _UNANSWERED_MAX:
@@ -289,15 +259,32 @@ class Watch:
             if self.awaited():
                 self._traffic.hanging, self._traffic.totals.has_struck = (), True
 
-    def awaited(self) -> list[tuple[ActivityId, float | None]]:
-        """Return the subscriptions with None, and the activity of the next reply with the time of its request."""
-        if self._side is not _Side.APPLICATION:
+    def awaited(self) -> list[tuple[Activity, bytes, float | None]]:
+        """Return what the connection listens for, and what its next reply is for: with key and time of the request."""
+        if self._side is not _Side.APPLICATION or self.is_lost:
             return []
         first = next((each for each in self._pending if each.activity is not None), None)
         return [
-            *((_subscription(channel), None) for channels in self._channels.values() for channel in channels),
-            *([(first.activity, first.sent_s)] if first is not None and first.activity is not None else []),
+            *((each, name, None) for channels in self._channels.values() for name, each in channels.items()),
+            *([(self._traffic.activity(*_TRACKING), b"", None)] if _TRACKING[-1] in self._state else []),
+            *([(first.activity, first.key, first.sent_s)] if first is not None and first.activity is not None else []),
         ]
+
+    def count_in(self, now_s: float) -> None:
+        """Add this connection to the activities that it serves now."""
+        served = {}
+        for activity, key, sent_s in self.awaited():
+            is_waiting = not self.hangs and (sent_s is None or _is_blocked(activity, now_s - sent_s))
+            ports = activity.waits_at if is_waiting else activity.stuck_at
+            ports += [] if self.port in ports else [self.port]
+            if is_waiting:
+                activity.use_key(_text(key), now_s)
+            if not self.hangs and (sent_s is None or activity.work is Work.BLOCKING):
+                served[activity.id] = activity
+        for activity in served.values():
+            activity.waiters.append(self.port)
+        for activity, taken_s in self._taken.values():
+            activity.taken_s.append(taken_s)
 
     def _identify(self, first_request: list[bytes]) -> _Side:
         traffic, layout = self._traffic, self._traffic.layout
@@ -332,33 +319,51 @@ class Watch:
         self._pending.append(request)
         if request.activity is None or self._side is not _Side.APPLICATION:
             return
-        traffic, activity = self._traffic, self._traffic.activity(request.activity)
-        if not self._works and traffic.broken:
+        traffic = self._traffic
+        if not self._has_work and traffic.broken:
             traffic.broken -= 1
             traffic.totals.reconnections += 1
-        self._works.add(activity.work)
-        activity.companions += [work for work in self._works if work not in activity.companions]
+        self._has_work = True
         if self.port in traffic.hanging:
             self.hang()
 
     def _describe(self, words: list[bytes], raw: bytes, now_s: float) -> _Request:
         name = words[0].lower()
         if name in _SUBSCRIBING or name in _UNSUBSCRIBING:
-            channel = _subscription(words[1]) if name in _SUBSCRIBING and len(words) > 1 else None
+            channel = self._subscription(words[1]) if name in _SUBSCRIBING and len(words) > 1 else None
             return _Request(name, now_s, channel, confirmations=len(words) - 1)
         if name == b"receipts":
             return _Request(b" ".join(words[:2]).lower(), now_s)
         place, flags = _FACTS.get(name, (None, []))
         if (work := _work_of(name, words, flags)) is None:
-            return _Request(name, now_s)
+            return _Request(name, now_s, settings=_settings(words))
         # Task queues shuffle the keys on which they block.
         key = min(words[1:-1], default=None) if name in _POPS else _first_key(words, place)
         last_slots = self._traffic.layout.last_slots
         shard = None if key is None or len(last_slots) == 1 else bisect_left(last_slots, key_slot(key))
         key = (key or b"")[:_NAME_MAX_BYTES]
-        activity = work, shard, self._database, _text(key) if work is Work.BLOCKING else ""
+        if name == b"publish" and len(words) > 1:
+            key = words[1][:_NAME_MAX_BYTES]
+        command = self._script(name, words[1]) if work is Work.SCRIPTS and len(words) > 1 else _text(name.upper())
+        activity = self._activity(work, shard, self._database, _text(key), command)
         is_write = work in (Work.WRITES, Work.SCRIPTS) and "readonly" not in flags
         return _Request(name, now_s, activity, key, hash(raw) if is_write else None)
+
+    def _activity(self, work: Work, shard: int | None, database: int, key: str, command: str) -> Activity:
+        if self._side is _Side.APPLICATION:
+            return self._traffic.activity(work, shard, database, key, command)
+        # Behind the proxy, only the text matters, by which a reply is lost.
+        return Activity(work, shard, database, self._traffic.patterns.of(command, key), command)
+
+    def _subscription(self, channel: bytes) -> Activity:
+        return self._activity(Work.SUBSCRIPTION, None, 0, _text(channel), "subscription to")
+
+    def _script(self, command: bytes, script: bytes) -> str:
+        """Return the same name for EVAL and EVALSHA. Some applications write their values into ever new scripts."""
+        if command in (b"eval", b"eval_ro"):
+            script = hashlib.sha1(script, usedforsecurity=False).hexdigest().encode()
+        name = _text(script if command.startswith(b"fcall") else script[:7].lower())
+        return f"script {name}" if self._traffic.patterns.admits("scripts", "", name) else "script"
 
     def _in_transaction(self, request: _Request) -> _Request:
         """Return what the reply to a request stands for: that of EXEC for the whole transaction."""
@@ -369,6 +374,8 @@ class Watch:
             self._transaction = None
             return whole if whole is not None and request.command == b"exec" else request
         elif whole is not None:
+            if len(whole.queued) < _PENDING_MAX:
+                whole.queued.append(request)
             if whole.activity is None or (whole.digest is None and request.digest is not None):
                 whole.activity, whole.key = request.activity, request.key
             if request.digest is not None:
@@ -387,17 +394,19 @@ class Watch:
             # It is a list that happens to begin with such a word.
             return False
         channel = reply[found.end() :][: max(0, int(length or 0))]
-        channels = self._channels.setdefault(prefix, set())
+        channels = self._channels.setdefault(prefix, {})
+        now_s = self._traffic.clock()
         if event == b"unsubscribe":
-            if channel in channels and request is not None and self._side is _Side.APPLICATION:
-                self._traffic.activity(_subscription(channel)).has_left = True
-            channels.discard(channel)
-        elif not self._loses(event):
-            channels.add(channel)
+            if (left := channels.pop(channel, None)) is not None and request is not None:
+                left.has_left, left.asked_s = True, now_s
+        else:
+            activity = channels[channel] = channels.get(channel) or self._subscription(channel)
             # Keyspace notifications depend on the node and its settings, so a subscription alone does not restore them.
-            is_keyspace = event == b"message" and channel.startswith(b"__key")
-            activity = (Work.NOTIFICATIONS, None, 0, "") if is_keyspace else _subscription(channel)
-            self._succeeded(_Request(event, self._traffic.clock(), activity), event == b"message")
+            if event == b"message" and channel.startswith(b"__key"):
+                activity = self._activity(Work.NOTIFICATIONS, None, 0, "", "")
+            notification = _Request(event, now_s, activity, channel)
+            if event != b"message" or not self._loses(notification):
+                self._succeeded(notification, event == b"message")
         if request is not None:
             request.confirmations -= 1
             if request.confirmations == 0 or (request.confirmations < 0 and not channels):
@@ -411,37 +420,65 @@ class Watch:
         elif request.command in (b"receipts open", b"receipts resume"):
             self._has_session = True
         elif request.command == b"reset":
-            self._channels.clear()
+            self._channels, self._state = {}, []
+        elif request.settings:
+            settings = dict.fromkeys(self._state, True) | request.settings
+            self._state = [name for name, is_on in settings.items() if is_on]
         elif request.command == b"quit":
-            self._works.clear()
+            self._has_work = False
         elif reply != b"+QUEUED\r\n":
             # A pop from an empty list has done nothing. A script can write, and still return nothing.
-            work = None if request.activity is None else request.activity[0]
+            work = None if request.activity is None else request.activity.work
             has_content = reply not in _EMPTY or work in (Work.READS, Work.SCRIPTS)
-            if has_content and self._loses(request.command):
+            if has_content and self._loses(request):
                 return
             self._succeeded(request, has_content)
+            if request.activity is not None and work is Work.READS:
+                self._note_read(request.activity, request.key, reply)
         self._pending.popleft()
 
-    def _loses(self, command: bytes) -> bool:
+    def _note_read(self, read: Activity, key: bytes, reply: bytes) -> None:
+        misses = self._traffic.misses
+        misses.pop(key, None)
+        self._miss = None
+        if _MISS.search(reply):
+            self._miss = misses[key] = read.text
+            read.missed_s = read.worked_s
+            if len(misses) > _MISSES_MAX:
+                misses.popitem(last=False)
+
+    def _loses(self, request: _Request) -> bool:
         traffic = self._traffic
-        if traffic.losing == (self.port, command):
+        if traffic.losing and request.activity is not None and traffic.losing == (self.port, request.activity.text):
             traffic.losing, traffic.totals.has_struck, self.is_lost = None, True, True
-            traffic.totals.lost_replies.append(_text(command))
+            traffic.totals.lost_replies.append(_text(request.command))
         return self.is_lost
+
+    def _count_success(self, activity: Activity, request: _Request, now_s: float) -> None:
+        activity.state = [each for each in self._state if each in activity.state or not activity.successes]
+        activity.successes += 1
+        activity.last_state, activity.has_left = self._state, False
+        activity.asked_s, activity.worked_s = max(activity.asked_s, request.sent_s), now_s
+        activity.rhythm.beat(now_s)
+        activity.use_key(_text(request.key), now_s)
+        if self.port not in activity.ports:
+            activity.ports.append(self.port)
+        if (read := self._traffic.misses.get(request.key, self._miss)) and read != activity.text:
+            activity.fills, activity.filled = activity.fills + 1, read
+        if _TAKES.search(request.command):
+            self._taken[activity.id] = activity, request.sent_s
 
     def _succeeded(self, request: _Request, has_content: bool) -> None:
         if request.activity is None or self._side is not _Side.APPLICATION:
             return
-        traffic, activity = self._traffic, self._traffic.activity(request.activity)
+        traffic, now_s = self._traffic, self._traffic.clock()
         traffic.totals.successes += 1
-        activity.worked_s = traffic.clock()
-        if self.port not in activity.ports:
-            activity.ports.append(self.port)
-        activity.asked_s = max(activity.asked_s, request.sent_s)
-        activity.has_left = self._was_refused = False
+        self._was_refused = False
+        for each in request.queued or [request]:
+            if each.activity is not None:
+                self._count_success(each.activity, each, now_s)
         if has_content:
-            activity.commands[_text(request.command)] = activity.worked_s
+            request.activity.commands[_text(request.command)] = now_s
         if request.digest is not None and request.digest in traffic.unanswered_writes:
             traffic.unanswered_writes[request.digest] -= 1
             if not traffic.unanswered_writes[request.digest]:
@@ -456,7 +493,7 @@ class Watch:
         _count(self._traffic.totals.errors, code)
         # EXECABORT would hide the error that has caused it.
         if request.activity is not None and code != "EXECABORT" and (not has_run(reply) or code == "NOGROUP"):
-            activity = self._traffic.activity(request.activity)
+            activity = request.activity
             activity.refused_s, activity.refusal, self._was_refused = self._traffic.clock(), code, True
 
 
@@ -489,8 +526,14 @@ def _is_blocked(activity: Activity, waited_s: float) -> bool:
     return activity.work is Work.BLOCKING and waited_s >= least_s
 
 
-def _subscription(channel: bytes) -> ActivityId:
-    return Work.SUBSCRIPTION, None, 0, _text(channel)
+def _settings(words: Sequence[bytes]) -> dict[str, bool]:
+    """Return the settings that a request turns on or off, among those whose loss causes no error."""
+    match [word.lower() for word in words[:7]]:
+        case [b"client", setting, value, *_] if setting in _SETTINGS:
+            return {f"CLIENT {setting.upper().decode()}": value not in (b"off", b"")}
+        case [b"hello", version, *options]:
+            return {"HELLO 3": version == b"3"} | ({"CLIENT SETNAME": True} if b"setname" in options else {})
+    return {}
 
 
 def _text(name: bytes) -> str:

@@ -4,6 +4,7 @@ start()          before the application starts
 choose_shard()   before the first fault: learns what the application keeps doing, and where
 run()            from then on: measures its outages
 changed()        after each fault and repair
+hold_outage()    after a kill: lets slow work meet the outage, too
 has_recovered()  again and again while the drill keeps a fault
 finish()         when all servers are back
 
@@ -12,40 +13,41 @@ The relay has a clock of its own. Summaries and waits have its times; gaps and s
 
 import math
 import random
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from itertools import cycle, islice
 from typing import Final
 
+import attrs
 import trio
 
-from trivet_deploy.drills.checkers.application import (
-    REDIRECTIONS,
-    activities_text,
-    is_refused,
-    is_waiting,
-    missing_activities,
-    needs_faulty_node,
-)
+from trivet_deploy.drills.checkers.application import REDIRECTIONS, needs_faulty_node
 from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
+from trivet_deploy.drills.checkers.comparison import Comparison, is_due, is_refused, is_steady, is_waiting, may_end
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, Gap, Sample, TrafficRecord, Wait
+from trivet_deploy.faults.activities import Activity, ActivityId, Work
 from trivet_deploy.faults.links import Links
-from trivet_deploy.faults.traffic import NEVER, Activity, ActivityId, Layout, Summary, Work
+from trivet_deploy.faults.traffic import Layout, Summary
 
 # The drill's own clients have this name, by which the relay tells them from the application.
 OWN_NAME: Final = "trivet-drill"
 _INTERVAL_S: Final = 0.1
-_ROUNDS: Final = 3
-_ROUNDS_MAX: Final = 5
-_BETWEEN_ROUNDS_S: Final = 0.2
-# An activity that pauses for longer, while others go on, is not expected to return after the fault.
+# Long enough to see a job that runs every five seconds.
+LEARN_S: Final = 5.5
+# For the drill's own workers, and for a job that could be done before the fault.
+BRIEF_LEARN_S: Final = 1.0
+_COUNTS_KEPT: Final = 20
+# Work with shorter pauses meets each failover anyway.
+_SLOW_S: Final = 0.75
+_HOLD_MAX_S: Final = 100.0
 _PATIENCE_S: Final = 2.0
 # Many applications send PING long before they begin to work.
 _ONLY_PINGS_S: Final = 10.0
 _RETURN_S: Final = 5.0
 _LOST_REPLIES_MIN: Final = 3
-LOST_REPLIES_MAX: Final = 8
+LOST_REPLIES_MAX: Final = 12
 
 
 class Watcher:
@@ -55,6 +57,7 @@ class Watcher:
         self, links: Links, layout: Layout, recorder: Recorder, timeout_s: float, has_exited: Callable[[], bool]
     ) -> None:
         self.record = TrafficRecord()
+        self.learn_s = LEARN_S if layout.own_name else BRIEF_LEARN_S
         self._links = links
         self._layout = layout
         self._recorder = recorder
@@ -69,8 +72,6 @@ class Watcher:
         self._changed_s: float | None = None
         self._struck_s: float | None = None
         self._seen_waiting: set[str] = set()
-        # The longest pause between two successes of each activity before the fault.
-        self._pauses_s: dict[ActivityId, float] = {}
 
     async def start(self) -> None:
         await self._ask(partial(self._links.watch_traffic, self._layout))
@@ -83,13 +84,14 @@ class Watcher:
         return str(proxy) in summary.connected_s or any(each.work is not Work.PINGS for each in summary.activities)
 
     async def choose_shard(self, primaries: Sequence[int], chosen: int | None, rng: random.Random) -> int:
-        """Return `chosen`, or else a shard whose primary has the most kinds of activities. `primaries` are ports."""
+        """Return `chosen`, or else a shard whose primary has the most activities. `primaries` are ports."""
         lasting = await self._lasting_activities()
-        kinds = [len({each.work for each in lasting if _uses(each, [port])}) for port in primaries]
+        kinds = [len({each.text for each in lasting if _uses(each, [port])}) for port in primaries]
         if chosen is None:
             chosen = rng.choice([shard for shard, count in enumerate(kinds) if count == max(kinds)])
         self._primary = primaries[chosen]
         self.record.shard, self.record.before, self.record.spared = chosen, self._summary, lasting
+        self.record.offset_s = self._drill_time_s(0)
         self._expect([self._primary, self._layout.proxy])
         return chosen
 
@@ -102,6 +104,28 @@ class Watcher:
             self._seen_waiting.clear()
         self._expect(ports)
 
+    @property
+    def slowest_pause_s(self) -> float:
+        """The longest usual pause among the requests that must return, or 0 if all are frequent."""
+        record = self.record
+        rhythms = [
+            each.rhythm
+            for each in record.expected
+            if not (record.waiters.get(each.text) or may_end(each, record.may_end))
+        ]
+        slow = [each for each in rhythms if each.pause_s > _SLOW_S and is_due(each, record.watched_s, self._timeout_s)]
+        return max((each.pause_s for each in slow), default=0.0)
+
+    async def hold_outage(self, ports: Sequence[int]) -> None:
+        """Keep the application from the nodes that can take over, until its slowest work has met the outage."""
+        if pause_s := self.slowest_pause_s:
+            hold_s = min(pause_s + _PATIENCE_S, _HOLD_MAX_S)
+            self._recorder.add_event("drill", NOTE, f"holds the outage for {hold_s:.0f} s, to reach the slowest work")
+            await self._ask(partial(self._links.keep_out, ports))
+            end_s = trio.current_time() + hold_s
+            await self._until(lambda _: trio.current_time() >= end_s, hold_s)
+            await self.heal()
+
     def restored(self) -> None:
         self._faulty_ports = []
 
@@ -113,28 +137,36 @@ class Watcher:
         # A job that is done cannot answer later faults.
         since_s = (self._struck_s or began_s) if has_exited else self._changed_s
         summary, seen = await self._ask(), sorted(self._seen_waiting)
-        self.record.wait = Wait(summary, began_s, since_s, self._faulty_ports, timeout_s, has_exited, seen)
-        return not missing_activities(self.record.expected, self.record.wait)
+        if (wait := self.record.wait) is None or wait.since_s != since_s:
+            successes = {str(each.id): each.successes for each in summary.activities}
+            wait = Wait(summary, began_s, since_s, started_s=summary.time_s, successes=successes)
+        self.record.wait = attrs.evolve(
+            wait,
+            summary=summary,
+            faulty_ports=self._faulty_ports,
+            timeout_s=timeout_s,
+            has_exited=has_exited,
+            seen_waiting=seen,
+            waiters=dict(Counter(wait.waiters) | _count_waiters(summary, self._faulty_ports)),
+        )
+        return not Comparison(self.record, self.record.wait).missing()
 
     async def is_refused(self) -> bool:
         summary, expected = await self._ask(), {each.id for each in self.record.expected}
         return any(each.id in expected and is_refused(each, summary.time_s) for each in summary.activities)
 
     def commands_to_lose(self) -> list[str]:
-        """Return each command that can change data. If the application has none, return its other commands."""
-        expected = self.record.expected
-        changing = [each for each in expected if each.work in (Work.WRITES, Work.SCRIPTS, Work.BLOCKING)]
-        used = [pair for each in changing for pair in each.commands.items()]
-        used = used or [pair for each in expected for pair in each.commands.items()]
-        # The latest come first, because the application may have sent others only at its start.
-        names = list(dict.fromkeys(name for name, _ in sorted(used, key=lambda pair: -pair[1])))
+        """Return the texts of the activities that get replies. Those that can change data come first."""
+        changing = (Work.WRITES, Work.SCRIPTS, Work.BLOCKING)
+        expected = sorted(self.record.expected, key=lambda each: each.work not in changing)
+        names = list(dict.fromkeys(each.text for each in expected if each.commands))
         return list(islice(cycle(names), min(max(len(names), _LOST_REPLIES_MIN), LOST_REPLIES_MAX)))
 
     async def lose_reply(self, port: int, command: str) -> bool:
         """Return whether a reply was lost. If not, the application has not sent this command again."""
         await self._ask(partial(self._links.lose_reply, port, command))
-        patience_s = _PATIENCE_S + 2 * max(self._pauses_s.values(), default=0)
-        await self._until(lambda now: now.has_struck, patience_s if self._summary.lost_replies else self._timeout_s)
+        patience_s = _PATIENCE_S + 2 * self.slowest_pause_s
+        await self._until(lambda now: now.has_struck, patience_s if self._summary.lost_replies else self._timeout_s / 3)
         return (await self._ask(self._links.heal)).has_struck
 
     async def hang(self, port: int) -> bool:
@@ -154,18 +186,22 @@ class Watcher:
                 if (fault_s := self._recorder.recording.fault_s) is None:
                     continue
                 meter = GapMeter(self.record.gaps, fault_s)
-            summary, expected = await self._ask(), {each.id for each in self.record.expected}
-            wait = Wait(summary, self.record.before.time_s, summary.time_s, self._faulty_ports)
-            idle = {each.id for each in missing_activities(self.record.expected, wait)}
+            summary, record = await self._ask(), self.record
+            expected = {each.id: each for each in record.expected if not may_end(each, record.may_end)}
             for each in (each for each in summary.activities if each.id in expected):
-                if is_waiting(each, self._faulty_ports) and summary.time_s > (self._changed_s or math.inf):
-                    self._seen_waiting.add(activities_text([each]))
-                worked_s = self._drill_time_s(each.worked_s if each.id in idle else summary.time_s)
-                meter.note(each, worked_s, self._drill_time_s(summary.time_s), self._pauses_s.get(each.id, 0.0))
+                waits = is_waiting(each, self._faulty_ports)
+                if waits and summary.time_s > (self._changed_s or math.inf):
+                    self._seen_waiting.add(each.text)
+                worked_s = self._drill_time_s(summary.time_s if waits or each.has_left else each.worked_s)
+                meter.note(each, worked_s, self._drill_time_s(summary.time_s), expected[each.id].rhythm.pause_s)
 
     async def finish(self) -> None:
         wait = self.record.wait
-        if wait is not None and wait.faulty_ports and (missing := missing_activities(self.record.expected, wait)):
+        missing = [each.activity for each in Comparison(self.record, wait).missing() if not each.detail] if wait else []
+        # Work that has ended for a good reason has had no outage.
+        failed = {each.text for each in missing}
+        self.record.gaps[:] = [gap for gap in self.record.gaps if gap.is_over or gap.activity in failed]
+        if wait is not None and wait.faulty_ports and missing:
             # If the application comes to the node that has returned, that tells the cause of its failure.
             has_come = partial(needs_faulty_node, missing[0], wait)
             if not await self._until(has_come, _RETURN_S) and not missing[0].stuck_at:
@@ -178,35 +214,15 @@ class Watcher:
         record.spared = [each for each in record.spared if not _uses(each, ports)]
 
     async def _lasting_activities(self) -> list[Activity]:
-        """Return what the application does again and again, or waits for, as opposed to what it does at its start.
-
-        Each round waits until the activities of the round before have worked once more. So the fault follows right
-        after a sign of life from each activity that it must not end, however slow the machine is.
-        """
+        """Return what the application does again and again, or waits for, as opposed to what it does at its start."""
         self.record.samples.clear()
-        await self._until(lambda now: bool(_active(now, NEVER)), min(_ONLY_PINGS_S, self._timeout_s))
-        with_pings = not _active(self._summary, NEVER)
-        if with_pings and not self._has_exited():
+        await self._until(lambda now: bool(_work_in(now)), min(_ONLY_PINGS_S, self._timeout_s))
+        if not _work_in(self._summary) and not self._has_exited():
             self._recorder.add_event("drill", NOTE, "waits until the application uses the servers (--timeout)")
-        active, lasting = _active(self._summary, NEVER, with_pings), list[Activity]()
-        for number in range(1, _ROUNDS_MAX + 1):
-            await trio.sleep(_BETWEEN_ROUNDS_S)
-            earlier, active = active, await self._round(active.keys(), with_pings)
-            lasting = [each for each in active.values() if each.id in earlier or each.waits_at]
-            if not active or (number >= _ROUNDS and active.keys() == earlier.keys()):
-                break
-        return lasting or list(active.values())
-
-    async def _round(self, earlier: Collection[ActivityId], with_pings: bool) -> dict[ActivityId, Activity]:
-        previous_s = self._summary.time_s
-        first = await self._ask()
-        awaited = {*earlier, *_active(first, previous_s, with_pings)}
-        active = partial(_active, since_s=first.time_s, with_pings=with_pings)
-        await self._until(lambda now: bool(active(now)), self._timeout_s)
-        await self._until(lambda now: active(now).keys() >= awaited, _PATIENCE_S)
-        # If a server is slow to reply, the application has not paused.
-        await self._until(lambda now: active(now).keys() >= _unanswered(now), self._timeout_s)
-        return active(self._summary)
+        picture = Picture(self._summary.time_s, self.learn_s)
+        await self._until(picture.is_steady_with, max(self._timeout_s, 3 * self.learn_s))
+        self.record.waiters = picture.waiters
+        return picture.lasting or [each for each in self._summary.activities if each.worked_s > picture.mark_s]
 
     async def _until(self, holds: Callable[[Summary], bool], timeout_s: float) -> bool:
         """Only the planned pauses count as time, because the application cannot act while the machine stalls."""
@@ -223,16 +239,9 @@ class Watcher:
         summary = await trio.to_thread.run_sync(order or self._links.summary)
         self._offset_s = max(self._offset_s, asked_s - summary.time_s)
         if summary.time_s >= self._summary.time_s:
-            if not self._primary:
-                self._pauses_s = dict(self._longest_pauses(summary))
             self._summary = summary
             self._add_sample(summary)
         return summary
-
-    def _longest_pauses(self, summary: Summary) -> Iterator[tuple[ActivityId, float]]:
-        earlier = {each.id: each.worked_s for each in self._summary.activities if each.worked_s > NEVER}
-        for each in summary.activities:
-            yield each.id, max(self._pauses_s.get(each.id, 0.0), each.worked_s - earlier.get(each.id, each.worked_s))
 
     def _add_sample(self, summary: Summary) -> None:
         samples, now_s = self.record.samples, self._drill_time_s(summary.time_s)
@@ -242,6 +251,57 @@ class Watcher:
 
     def _drill_time_s(self, relay_s: float) -> float:
         return round(relay_s + self._offset_s + self._recorder.now_s() - trio.current_time(), 3)
+
+
+class Picture:
+    """Learns which activities last, from a summary every tenth of a second.
+
+    Work lasts if it is steady, and has gone on after `mark_s`. A command that has come once may be part of the
+    application's start or a slow job, so it gets `learn_s` to come again.
+    """
+
+    def __init__(self, start_s: float, learn_s: float) -> None:
+        self.lasting: list[Activity] = []
+        self.waiters: dict[str, int] = {}
+        self.mark_s = start_s + learn_s
+        self._learn_s = learn_s
+        self._counts: deque[Counter[str]] = deque(maxlen=_COUNTS_KEPT)
+
+    def is_steady_with(self, summary: Summary) -> bool:
+        """Add a summary, and return whether the drill has learned enough."""
+        now_s, work = summary.time_s, _work_in(summary)
+        self._counts.append(_count_waiters(summary, ()))
+        # Workers do not block while they work. The upper quartile is a number that they will soon reach again.
+        self.waiters = {
+            text: sorted(each[text] for each in self._counts)[len(self._counts) * 3 // 4]
+            for text in set[str]().union(*self._counts)
+        }
+        # Random traffic never stops showing something new.
+        is_late = now_s > self.mark_s + 2 * self._learn_s
+        self.lasting = [each for each in work if self._lasts(each, now_s)]
+        if not work or (is_late and all(each.worked_s < self.mark_s for each in work)):
+            self.lasting = self.lasting or [each for each in summary.activities if self._lasts(each, now_s)]
+        if now_s < self.mark_s or not self.lasting or any(self._awaits_reply(each, now_s) for each in work):
+            return False
+        return is_late or not any(self._is_undecided(each, now_s) for each in work)
+
+    def _lasts(self, activity: Activity, now_s: float) -> bool:
+        if activity.waits_at and self.waiters.get(activity.text):
+            return True
+        # If a server is slow to reply, the application has not paused.
+        until_s = activity.worked_s if activity.stuck_at else now_s
+        return activity.worked_s > self.mark_s and is_steady(activity.rhythm, until_s)
+
+    def _awaits_reply(self, activity: Activity, now_s: float) -> bool:
+        return bool(activity.stuck_at) and not self._lasts(activity, now_s)
+
+    def _is_undecided(self, activity: Activity, now_s: float) -> bool:
+        rhythm, settled_s = activity.rhythm, min(_PATIENCE_S, self._learn_s)
+        if self._lasts(activity, now_s) or activity.waits_at:
+            return now_s - activity.first_s < settled_s
+        was_phase = rhythm.span_s > _PATIENCE_S and rhythm.pauses_s[0] < _SLOW_S
+        patience_s = settled_s if was_phase else max(self._learn_s, 1.1 * rhythm.pause_s)
+        return activity.first_s <= self.mark_s and now_s - activity.worked_s < patience_s
 
 
 class GapMeter:
@@ -257,7 +317,7 @@ class GapMeter:
         worked_s = self._worked_s[activity.id] = max(worked_s, self._worked_s.get(activity.id, self._start_s))
         if (gap := self._open.get(activity.id)) is None:
             if now_s - worked_s > usual_pause_s + OUTAGE_MIN_S:
-                self._open[activity.id] = Gap(activities_text([activity]), worked_s, now_s)
+                self._open[activity.id] = Gap(activity.text, worked_s, now_s)
                 self._gaps.append(self._open[activity.id])
         elif worked_s > gap.started_s + OUTAGE_MIN_S:
             gap.ended_s, gap.is_over = worked_s, True
@@ -266,15 +326,18 @@ class GapMeter:
             gap.ended_s = now_s
 
 
-def _active(summary: Summary, since_s: float, with_pings: bool = False) -> dict[ActivityId, Activity]:
-    """Return what waits now, or has worked since then. PING counts only if the application does nothing else."""
-    found = [
-        each
-        for each in summary.activities
-        if each.waits_at or (each.worked_s > since_s and each.work is not Work.SUBSCRIPTION)
-    ]
-    with_data = [each for each in found if each.work is not Work.PINGS]
-    return {each.id: each for each in with_data or (found if with_pings else [])}
+def _work_in(summary: Summary) -> list[Activity]:
+    """PING counts only if the application does nothing else."""
+    return [each for each in summary.activities if each.work is not Work.PINGS]
+
+
+def _count_waiters(summary: Summary, faulty_ports: Collection[int]) -> Counter[str]:
+    counts = Counter[str]()
+    for each in summary.activities:
+        count = sum(port not in faulty_ports for port in each.waiters)
+        # All connections of a pool may track keys, and a pool may shrink.
+        counts[each.text] += min(count, 1) if each.work is Work.TRACKING else count
+    return +counts
 
 
 def _unanswered(summary: Summary) -> set[ActivityId]:

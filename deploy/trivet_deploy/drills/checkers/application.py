@@ -1,30 +1,25 @@
 """Judges the user's application by its traffic, its exit status, its responses and its check.
 
-The rules ask what has happened after what, and never how fast, so that a verdict holds on a busy machine. Only the
-user's timeouts limit a wait. docs/specification/drills.md has the rules in words.
+comparison.py finds the work that is missing. docs/specification/drills.md has the rules in words.
 """
 
-import re
 import signal
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import Final
 
 import attrs
 
 from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
+from trivet_deploy.drills.checkers.comparison import Comparison, Loss
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording, TrafficRecord, Wait
-from trivet_deploy.faults.traffic import NEVER, Activity, ActivityId, Summary, Work
+from trivet_deploy.faults.activities import NEVER, Activity, Work
+from trivet_deploy.faults.traffic import Summary
 
 # The exit statuses of a command that the drill's signals have ended.
 _STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
 REDIRECTIONS: Final = ("MOVED", "ASK")
-# One process of an application can write to the new primary while another still writes to the old one.
-_WITHOUT_READONLY_S: Final = 1.0
-_REQUESTS: Final = (Work.READS, Work.WRITES, Work.SCRIPTS)
 _NAMED_MAX: Final = 4
-# The parts of a name that are unlikely to be random.
-_WORD: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z]{3,}(?![A-Za-z0-9])")
 
 # The likely causes by their names in JSON, each with its explanation and its remedy.
 CAUSES: Final = {
@@ -68,10 +63,14 @@ CAUSES: Final = {
         "it uses another database on its new connection",
         "Give the database to the client as an option, instead of sending SELECT once.",
     ),
+    "lost-state": (
+        "its new connection lacks a setting of the old one",
+        "Send commands such as CLIENT TRACKING on each new connection, and empty a local cache after a break.",
+    ),
     "refused": ("the servers refuse its commands", "Handle the error that they reply, which this report lists."),
     "gave-up": (
         "it has stopped trying, perhaps because an error has ended a thread",
-        "Catch errors inside the loop, and connect again. If it pauses for long, raise --recovery-timeout.",
+        "Catch errors inside the loop, and connect again. If this work ends on purpose, name it with --may-end.",
     ),
     "repeated-write": (
         "it has sent a write again that had already run",
@@ -85,6 +84,11 @@ CAUSES: Final = {
         "its callers get errors, or wait too long, during the fault",
         "Give the client a short timeout, and let it retry for longer than a failover takes. Or use --allow-errors.",
     ),
+}
+_CAUSES_OF_SILENCE: Final = {
+    Work.SUBSCRIPTION: "not-resubscribed",
+    Work.TRACKING: "lost-state",
+    Work.NOTIFICATIONS: "no-notifications",
 }
 _CAUSES_BY_REFUSAL: Final = {
     "READONLY": "old-primary",
@@ -156,48 +160,13 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
     return Judgement(Result.PASSED, [])
 
 
-def missing_activities(expected: Sequence[Activity], wait: Wait) -> list[Activity]:
-    """Return those of the expected activities that do not work again, in their latest states."""
-    current = {each.id: each for each in wait.summary.activities}
-    known = {each.id for each in expected}
-    earlier = [*expected, *(each for each in current.values() if each.first_s <= wait.began_s)]
-    # The name of a channel or of a queue can be new for each connection or call.
-    new = [
-        each
-        for each in current.values()
-        if each.name and each.id not in known and each.first_s > wait.began_s and _works(each, wait)
-    ]
-    renamed = set(_most_similar(new, earlier))
-    latest = (current.get(each.id) or Activity(*each.id) for each in expected)
-    return [each for each in latest if not _works(each, wait) and each.id not in renamed]
-
-
-def _most_similar(new: Sequence[Activity], earlier: Sequence[Activity]) -> Iterator[ActivityId]:
-    """Yield, for each new activity, the earlier ones of its kind whose names share the most words with its own.
-
-    Celery subscribes to a new channel for each result. That must not hide the dead subscriber of another channel.
-    """
-    for work, database, words in {(each.work, each.database, frozenset(_WORD.findall(each.name))) for each in new}:
-        of_kind = (each for each in earlier if (each.work, each.database) == (work, database))
-        shared = {each.id: len(words.intersection(_WORD.findall(each.name))) for each in of_kind}
-        most = max(shared.values(), default=0)
-        yield from (identity for identity, count in shared.items() if count == most)
-
-
-def is_waiting(activity: Activity, faulty_ports: Collection[int]) -> bool:
-    """Return whether it is blocked or subscribed at a server that can answer."""
-    return any(port not in faulty_ports for port in activity.waits_at)
-
-
-def is_refused(activity: Activity, now_s: float) -> bool:
-    is_recent = activity.refusal == "READONLY" and now_s - activity.refused_s < _WITHOUT_READONLY_S
-    return is_recent or activity.refused_s > activity.worked_s
-
-
 def activities_text(activities: Sequence[Activity]) -> str:
-    """Return, for example, "writes, subscription to news"."""
-    words = {Work.BLOCKING: "blocking on", Work.SUBSCRIPTION: "subscription to"}
-    names = sorted({f"{words.get(each.work, each.work)} {each.name}".strip() for each in activities})
+    """Return, for example, "SET cart:*, subscription to news"."""
+    return _listed(each.text for each in activities)
+
+
+def _listed(texts: Iterable[str]) -> str:
+    names = sorted(set(texts))
     return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else "")
 
 
@@ -210,16 +179,6 @@ def ending(command: CommandRecord) -> str:
     if command.timed_out:
         return "did not end in time (--timeout)"
     return f"ended with status {command.status}" + (" when the drill stopped it" if command.was_stopped else "")
-
-
-def _works(activity: Activity, wait: Wait) -> bool:
-    if is_waiting(activity, wait.faulty_ports):
-        return True
-    if wait.has_exited:
-        return activity.asked_s > wait.since_s or activities_text([activity]) in wait.seen_waiting
-    if activity.work is Work.SUBSCRIPTION:
-        return activity.has_left
-    return activity.asked_s > wait.since_s and not is_refused(activity, wait.summary.time_s)
 
 
 def _failures(application: ApplicationRecord, fault_s: float | None) -> Iterator[str]:
@@ -252,16 +211,10 @@ def _judge_traffic(
 ) -> Judgement:
     wait, before, final = traffic.wait, traffic.before, traffic.final
     assert wait is not None
-    missing = missing_activities(traffic.expected, wait)
-    finished = [each for each in missing if _may_have_finished(each, wait, final)]
-    if missing := [each for each in missing if each not in finished]:
+    if missing := Comparison(traffic, wait).missing():
         limit = "before it ended" if wait.has_exited else f"within {wait.timeout_s:g} s of the servers' recovery"
-        failures = [*failures, f"the application's {activities_text(missing)} did not work again {limit}"]
-    remarks = []
-    if finished:
-        remarks.append(f"Its {activities_text(finished)} stopped, although their connection works again.")
-    if untested := [each for each in traffic.spared if all(each.work is not hit.work for hit in traffic.expected)]:
-        remarks.append(f"The fault has not reached its {activities_text(untested)}. --key chooses another shard.")
+        failures = [*failures, f"the application's {_listed(each.text for each in missing)} did not work again {limit}"]
+    stopped_s = {each.text: max(wait.began_s, NEVER if each.detail else each.activity.worked_s) for each in missing}
     cause = _cause(application, missing, wait, final) if failures else None
     explanation, remedy = (None, None) if cause is None else CAUSES[cause]
     return Judgement(
@@ -270,7 +223,7 @@ def _judge_traffic(
         cause,
         explanation,
         remedy,
-        remarks,
+        list(_remarks(traffic, wait)),
         has_recovered=not missing,
         outage_s=sum(end_s - start_s for start_s, end_s in outage_periods(traffic)),
         shard_outage_s=shard_outage_s,
@@ -278,7 +231,19 @@ def _judge_traffic(
         unanswered_requests=final.unanswered - before.unanswered,
         reconnections=final.reconnections - before.reconnections,
         resent_writes=_added(before.resent, final.resent),
+        missing=[Missing(name, round(time_s + traffic.offset_s, 3)) for name, time_s in stopped_s.items()],
     )
+
+
+def _remarks(traffic: TrafficRecord, wait: Wait) -> Iterator[str]:
+    losses = Comparison(traffic, wait).losses()
+    for excuse in sorted({each.excuse for each in losses if each.excuse}):
+        yield f"Its {_listed(each.text for each in losses if each.excuse == excuse)} did not return: {excuse}."
+    if new := Comparison(traffic, attrs.evolve(wait, summary=traffic.final)).new_work():
+        yield f"Not tested, because first seen after the fault: {activities_text(new)}. Raise --learn."
+    reached = {each.text for each in traffic.expected}
+    if untested := [each for each in traffic.spared if each.text not in reached]:
+        yield f"The fault has not reached its {activities_text(untested)}. --key chooses another shard."
 
 
 def outage_periods(traffic: TrafficRecord) -> list[tuple[float, float]]:
@@ -296,19 +261,6 @@ def _added(before: dict[str, int], after: dict[str, int]) -> dict[str, int]:
     return {name: added for name, count in after.items() if (added := count - before.get(name, 0))}
 
 
-def _may_have_finished(activity: Activity, wait: Wait, final: Summary) -> bool:
-    """Return whether the application may simply have no more such requests, as when its cache has become full."""
-    if activity.work not in _REQUESTS or activity.stuck_at or is_refused(activity, wait.summary.time_s):
-        return False
-    return not needs_faulty_node(activity, wait, final) and any(
-        (other.work in activity.companions or activity.work in other.companions)
-        and other.work in (*_REQUESTS, Work.BLOCKING)
-        and (other.shard, other.database) == (activity.shard, activity.database)
-        and _works(other, wait)
-        for other in wait.summary.activities
-    )
-
-
 def needs_faulty_node(activity: Activity, wait: Wait, final: Summary) -> bool:
     """Nobody sees the attempts to connect to a dead node. They show when the node returns, and the activity with it."""
     later = next((each for each in final.activities if each.id == activity.id), activity)
@@ -319,13 +271,13 @@ def _has_connected_to_faulty(wait: Wait, summary: Summary) -> bool:
     return any(summary.connected_s.get(str(port), NEVER) > wait.since_s for port in wait.faulty_ports)
 
 
-def _cause(application: ApplicationRecord, missing: Sequence[Activity], wait: Wait, final: Summary) -> str | None:
+def _cause(application: ApplicationRecord, missing: Sequence[Loss], wait: Wait, final: Summary) -> str | None:
     if missing:
         if wait.has_exited:
             return "exited"
-        # Notifications also stop when the writes or the subscription do.
-        first = next((each for each in missing if each.work is not Work.NOTIFICATIONS), None)
-        return "no-notifications" if first is None else _cause_of(first, wait, final)
+        causes = [each.cause or _cause_of(each.activity, wait, final) for each in missing]
+        # Work also falls silent when the work that it depends on fails, so any other cause says more.
+        return min(causes, key=lambda cause: (cause == "no-notifications", cause == "gave-up"))
     if application.check is not None and has_failed(application.check):
         if final.resent:
             return "repeated-write"
@@ -341,7 +293,7 @@ def _cause_of(activity: Activity, wait: Wait, final: Summary) -> str:
     if activity.refused_s > max(wait.since_s, summary.time_s - wait.timeout_s):
         return _CAUSES_BY_REFUSAL.get(activity.refusal, "refused")
     for other in summary.activities:
-        if other.work is activity.work and other.database != activity.database and other.first_s > wait.began_s:
+        if other.text == activity.text and other.database != activity.database and other.first_s > wait.began_s:
             return "wrong-database"
     if _has_connected_to_faulty(wait, summary):
         return "dead-node"
@@ -349,4 +301,4 @@ def _cause_of(activity: Activity, wait: Wait, final: Summary) -> str:
         return "no-timeout"
     if needs_faulty_node(activity, wait, final):
         return "dead-node"
-    return "not-resubscribed" if activity.work is Work.SUBSCRIPTION else "gave-up"
+    return _CAUSES_OF_SILENCE.get(activity.work, "gave-up")

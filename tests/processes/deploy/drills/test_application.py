@@ -177,7 +177,7 @@ def test_an_application_that_crashes_fails(project):
     assert case.find("failure").text.splitlines()[1:5] == [
         "the application ended with status 3",
         "the check ended with status 4",
-        "the application's blocking on k did not work again before it ended",
+        "the application's BLPOP k did not work again before it ended",
         "likely cause: it ends when a connection breaks or a command fails",
     ]
     assert "redis://127.0.0.1:" in output

@@ -1,6 +1,5 @@
 """From the bytes of an application to its verdict, without servers and in virtual time."""
 
-import io
 import json
 import random
 from xml.etree import ElementTree
@@ -17,9 +16,8 @@ from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Gap
 from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.tables import verdict
-from trivet_deploy.drills.report.terminal import print_findings
-from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Activity, Layout, Summary, Traffic, Watch, Work
-from trivet_deploy.tables import Terminal
+from trivet_deploy.faults.activities import Activity, Work
+from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Layout, Summary, Traffic, Watch
 from trivet_wire.replies import encode_command
 
 OLD, NEW, OTHER, SENTINEL, PROXY = range(7001, 7006)
@@ -70,6 +68,10 @@ class Drill:
         self.now_s += 1
         self.record.before = self.summary()
         self.record.expected = self.record.before.activities
+        # One exchange stands for steady work. test_comparison.py has real rhythms.
+        for each in self.record.expected:
+            each.rhythm.beats = 100
+        self.record.waiters = {each.text: 1 for each in self.record.expected if each.waits_at}
         for watch in list(self.traffic.watches) if closes else ():
             watch.ended(by_client=False)
 
@@ -102,7 +104,7 @@ def drill():
         ([BLPOP], [BLPOP], None),
         ([("BRPOP b {b}2 1", "_")], [("BRPOP {b}2 b 1", "_")], None),
         ([SET, SUBSCRIBE], [SET, SUBSCRIBE], None),
-        ([SUBSCRIBE], [("SUBSCRIBE reply-2", notification("subscribe", "reply-2", ">"))], None),
+        ([SUBSCRIBE], [("SUBSCRIBE reply", notification("subscribe", "reply", ">"))], None),
         ([subscription("task-1a"), subscription("task-2b")], [subscription("task-1c")], None),
         ([SUBSCRIBE, subscription("task-1a")], [subscription("task-1c")], "not-resubscribed"),
         ([("BLPOP app:jobs 0", None), ("BLPOP app:reply:1 1", "_")], [("BLPOP app:reply:2 1", "_")], "gave-up"),
@@ -170,7 +172,7 @@ def test_a_process_that_recovers_does_not_hide_one_that_writes_to_a_replica(dril
 def test_a_cache_that_has_become_full_passes(drill):
     drill.connect(OLD, GET, SET)
     drill.fault()
-    drill.connect(NEW, GET)
+    drill.connect(NEW, ("GET b", "+1"))
     drill.wait()
     assert verdict(drill.findings()) == "passed, but only partly tested"
 
@@ -202,9 +204,9 @@ def test_a_pass_needs_evidence(fields, text):
 
 
 def test_a_write_that_is_sent_again_fails_only_with_the_check(drill):
-    watch = drill.connect(OLD, ("RPUSH b 1", ":1"))
+    watch = drill.connect(OLD, SET, ("RPUSH b 1", ":1"))
     drill.fault(closes=False)
-    drill.traffic.lose_reply(OLD, "rpush")
+    drill.traffic.lose_reply(OLD, "RPUSH b")
     drill.talk(watch, ("RPUSH b 2", "-OOM no"), ("SET b 1", None), ("RPUSH b 2", None))
     assert watch.from_server(b"+OK\r\n:2\r\n") == b"+OK\r\n"
     watch.ended(by_client=False)
@@ -252,10 +254,11 @@ def test_if_no_connection_is_open_the_next_one_hangs(drill):
 def test_many_names_do_not_displace_the_lasting_activities(drill):
     drill.connect(OLD, SET, SUBSCRIBE)
     drill.summary()
-    drill.connect(OLD, *((f"BLPOP {number} 1", "_") for number in range(2 * ACTIVITIES_MAX)))
+    for database in range(2 * ACTIVITIES_MAX):
+        drill.connect(OLD, (f"SELECT {database}", "+OK"), GET)
     activities = drill.summary().activities
-    assert len(activities) == ACTIVITIES_MAX
-    assert {each.work for each in activities} == {"writes", "subscription", "blocking"}
+    assert len(activities) == ACTIVITIES_MAX + 1
+    assert {each.text for each in activities} == {"SET b", "subscription to news", "GET b", "reads"}
 
 
 def test_no_password_or_value_is_kept(drill):
@@ -307,7 +310,7 @@ async def test_the_drill_aims_at_what_the_application_keeps_doing(autojump_clock
     nursery.start_soon(application)
     watcher = Watcher(drill, LAYOUT, Recorder(findings_of().recording), 60, lambda: False)
     assert await watcher.choose_shard([OLD, OTHER], None, random.Random(seed)) == 1
-    assert [each.id for each in watcher.record.expected + watcher.record.spared] == [("reads", 1, 0, "")]
+    assert [each.id for each in watcher.record.expected + watcher.record.spared] == [("reads", 1, 0, "a", "GET")]
     watcher.changed([OTHER], [])
     assert not await watcher.has_recovered(60)
     await trio.sleep(2 * period_s)
@@ -322,11 +325,9 @@ def test_all_reports_begin_with_the_application(drill, tmp_path):
     assert Recording.from_json(findings.recording.to_json()) == findings.recording
     Report(tmp_path).add(findings)
     JUnitFile(tmp_path / "drills.xml", "processes").add("kill-primary", findings, 1)
-    console = Terminal(file=io.StringIO(), width=200)
-    print_findings(console, findings)
     page = (tmp_path / "index.html").read_text()
     junit = "".join(ElementTree.parse(tmp_path / "drills.xml").getroot().itertext())
-    for text in (console.file.getvalue(), page, junit):
+    for text in (page, junit):
         assert text.index("it has not subscribed again") < text.index("reconnections") < text.index("Data of the")
         assert "\a" not in text
     assert "<i>" not in page
