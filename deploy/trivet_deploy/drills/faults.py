@@ -179,6 +179,11 @@ class Faults:
         if self._application.can_recover and await self.served():
             await self._application.recovered()
 
+    async def hold_outage(self) -> None:
+        """Keep the application from the shard until its slowest work has met the outage."""
+        if (watcher := self._application.watcher) is not None:
+            await watcher.hold_outage([port_of(node) for node in self.shard_nodes])
+
     async def fail_over(self, old: Process) -> None:
         """Order a failover, and wait until `old` is a replica. Raises LocalServerError if the servers refuse."""
         self._recorder.add_event(old.name, FAULT, "hands over to a replica")
@@ -202,7 +207,7 @@ class Faults:
         """Close connections in place of some replies, and let the application recover after each one."""
         for command in self._watcher.commands_to_lose():
             if self._application.can_recover and await self._watcher.lose_reply(port_of(node), command):
-                self._recorder.add_event(node.name, FAULT, f"a reply is lost ({command.upper()})")
+                self._recorder.add_event(node.name, FAULT, f"a reply is lost ({command})")
                 self._changed([node])
                 await self.application_recovered()
 

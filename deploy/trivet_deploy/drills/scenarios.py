@@ -72,6 +72,7 @@ async def kill_primary(faults: Faults) -> None:
     Its replica has to take its place.
     """
     await faults.kill(await faults.primary())
+    await faults.hold_outage()
 
 
 @_scenario(Ability.SENTINELS | Ability.FAILOVER | Ability.MAJORITY)
@@ -81,6 +82,7 @@ async def kill_primary_and_sentinel(faults: Faults) -> None:
     The other sentinels are still a majority.
     """
     await faults.kill(await faults.primary(), faults.sentinels[0])
+    await faults.hold_outage()
 
 
 @_scenario(Ability.FAILOVER)
@@ -293,6 +295,7 @@ async def restart_everything(faults: Faults) -> None:
     """
     await faults.kill(*faults.target.processes)
     await faults.wait(1)
+    await faults.hold_outage()
     await faults.restart(*faults.target.processes)
 
 

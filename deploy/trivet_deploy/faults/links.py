@@ -124,7 +124,7 @@ class Links(LinkFaults):
         exchange.release(verdict)
 
     def watch_traffic(self, layout: Layout) -> Summary:
-        """Watch the connections that clients open from now on. The next four methods are those of `Traffic`."""
+        """Watch the connections that clients open from now on. The next five methods are those of `Traffic`."""
         return self._order("watch", attrs.asdict(layout))
 
     def summary(self) -> Summary:
@@ -135,6 +135,9 @@ class Links(LinkFaults):
 
     def hang(self, ports: Sequence[int]) -> Summary:
         return self._order("hang", ports)
+
+    def keep_out(self, ports: Sequence[int]) -> Summary:
+        return self._order("keep out", ports)
 
     def heal(self) -> Summary:
         return self._order("heal")

@@ -158,6 +158,8 @@ class _Relay:
                 self.traffic.hang(ports)
                 for connection in list(self.connections):
                     connection.apply_rules()
+            case "keep out", ports:
+                self.traffic.keep_out(ports)
             case ["heal"]:
                 self.traffic.heal()
                 for connection in list(self.connections):
@@ -267,6 +269,9 @@ class _Connection:
     def _from_client(self, data: bytes) -> bytes:
         if self._watch is not None:
             self._watch.from_client(data)
+            if self._watch.is_kept_out:
+                self._reset()
+                return b""
             self._follow_watch()
         self._follow_observer()
         return self._tap.from_client(data)

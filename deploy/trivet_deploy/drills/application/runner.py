@@ -20,7 +20,7 @@ import trio
 from trivet_deploy.admin.queries.connection import ServerConnection
 from trivet_deploy.drills.application.probe import request
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
-from trivet_deploy.drills.application.watcher import OWN_NAME, Watcher
+from trivet_deploy.drills.application.watcher import BRIEF_LEARN_S, OWN_NAME, Watcher
 from trivet_deploy.drills.checkers.application import ending, has_failed
 from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recorder import Recorder
@@ -86,6 +86,8 @@ class ApplicationRunner:
             self.watcher.record.may_end = list(application.may_end)
             if application.learn_s is not None:
                 self.watcher.learn_s = application.learn_s
+            elif application.until_exit:
+                self.watcher.learn_s = BRIEF_LEARN_S
             self._record.traffic = self.watcher.record if application.run else None
         self._record.is_unobserved = not target.has_relay
         self.can_recover = self.watcher is not None or bool(application.probe)
@@ -140,6 +142,8 @@ class ApplicationRunner:
     async def recovered(self) -> None:
         """Wait until the application works again, has ended, or is out of time. Call it when the servers work."""
         started_s, limit_s = self._recorder.now_s(), self._application.recovery_limit_s
+        if self.watcher is not None:
+            limit_s += round(2 * self.watcher.slowest_pause_s)
         has_noted = False
         while self.can_recover:
             has_exited, is_late = self._exited.is_set(), self._recorder.now_s() > started_s + limit_s

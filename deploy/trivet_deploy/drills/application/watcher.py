@@ -118,7 +118,7 @@ class Watcher:
 
     async def hold_outage(self, ports: Sequence[int]) -> None:
         """Keep the application from the nodes that can take over, until its slowest work has met the outage."""
-        if pause_s := self.slowest_pause_s:
+        if self._layout.proxy is None and (pause_s := self.slowest_pause_s):
             hold_s = min(pause_s + _PATIENCE_S, _HOLD_MAX_S)
             self._recorder.add_event("drill", NOTE, f"holds the outage for {hold_s:.0f} s, to reach the slowest work")
             await self._ask(partial(self._links.keep_out, ports))

@@ -20,6 +20,7 @@ from trivet_deploy.faults.traffic import Summary
 _STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
 REDIRECTIONS: Final = ("MOVED", "ASK")
 _NAMED_MAX: Final = 4
+_NEWS_S: Final = 1.0
 
 # The likely causes by their names in JSON, each with its explanation and its remedy.
 CAUSES: Final = {
@@ -29,11 +30,11 @@ CAUSES: Final = {
     ),
     "dead-node": (
         "it still connects to the dead node",
-        "After an error, ask the sentinels or the other nodes for the primary again, or connect through the proxy.",
+        "After an error, ask sentinels or other nodes for the primary. If production has one address, use --endpoint.",
     ),
     "old-primary": (
         "it still writes to the former primary, which is a replica now",
-        "After READONLY, close the connection and ask the sentinels for the primary, or connect through the proxy.",
+        "After READONLY, ask the sentinels and connect again. If production has one address, use --endpoint.",
     ),
     "ignores-redirect": (
         "it does not follow the redirection to the new primary",
@@ -268,7 +269,9 @@ def needs_faulty_node(activity: Activity, wait: Wait, final: Summary) -> bool:
 
 
 def _has_connected_to_faulty(wait: Wait, summary: Summary) -> bool:
-    return any(summary.connected_s.get(str(port), NEVER) > wait.since_s for port in wait.faulty_ports)
+    # Until the failover is known everywhere, sentinels and an endpoint lead a sound client there, too.
+    since_s = max(wait.since_s, wait.started_s + _NEWS_S)
+    return any(summary.connected_s.get(str(port), NEVER) > since_s for port in wait.faulty_ports)
 
 
 def _cause(application: ApplicationRecord, missing: Sequence[Loss], wait: Wait, final: Summary) -> str | None:

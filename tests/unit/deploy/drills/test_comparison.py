@@ -19,8 +19,6 @@ from trivet_deploy.faults.activities import Patterns
 from trivet_deploy.faults.traffic import Layout, Traffic, Watch
 from trivet_wire.replies import encode_command
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 OLD, NEW = 7001, 7002
 LAYOUT = Layout([16383], own_name=OWN_NAME)
 TIMEOUT_S = 8
@@ -247,7 +245,7 @@ def cache_writer(world, dies):
         (cache_writer, ["SET page:*"]),
     ],
 )
-async def test_a_part_that_dies_is_named_and_its_twin_passes(world, application, missing, dies):
+async def test_a_part_that_dies_is_named_and_its_twin_passes(autojump_clock, world, application, missing, dies):
     application(world, dies)
     judgement = await world.drill()
     assert [each.name for each in judgement.missing] == (missing if dies else []), judgement.remarks
@@ -312,24 +310,24 @@ def random_channels(world):
         random_channels,
     ],
 )
-async def test_work_that_changes_by_itself_passes(world, application):
+async def test_work_that_changes_by_itself_passes(autojump_clock, world, application):
     application(world)
     assert (await world.drill()).failures == []
 
 
-async def test_random_traffic_does_not_hide_a_dead_poller(world):
+async def test_random_traffic_does_not_hide_a_dead_poller(autojump_clock, world):
     random_traffic(world)
     poller(world, dies=True)
     assert [each.name for each in (await world.drill()).missing] == ["GET settings"]
 
 
 @pytest.mark.parametrize(("pattern", "result"), [("get", "passed"), ("sett*", "passed"), ("SET *", "failed")])
-async def test_an_option_excuses_work_that_ends(world, pattern, result):
+async def test_an_option_excuses_work_that_ends(autojump_clock, world, pattern, result):
     poller(world, dies=True)
     assert (await world.drill([pattern])).result == result
 
 
-async def test_fast_work_is_learned_soon_and_later_work_is_named(world):
+async def test_fast_work_is_learned_soon_and_later_work_is_named(autojump_clock, world):
     world.thread(lambda call: call("DEL old" if world.fault_s else "PING"))
     assert (await world.drill()).remarks == ["Not tested, because first seen after the fault: DEL old. Raise --learn."]
     assert world.fault_s < LEARN_S + 2
