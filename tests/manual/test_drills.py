@@ -26,7 +26,9 @@ def test_the_broken_application_gets_the_verdict_that_the_guide_shows(tmp_path):
     shutil.copytree(ROOT / "examples/gallery", tmp_path / "examples/gallery")
     with Shell(tmp_path) as shell:
         output = shell.run(commands, check=False)
-    assert " ".join(verdict.split()) in " ".join(output.split())
+    # The first error depends on the moment of the fault.
+    shown, printed = (re.sub(r"(?<=printed at ).+", "", each) for each in (verdict, output))
+    assert " ".join(shown.split()) in " ".join(printed.split())
     assert "dead node" in (tmp_path / "examples/gallery/fixed-address/drills/index.html").read_text()
 
 

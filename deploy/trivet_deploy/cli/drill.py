@@ -104,7 +104,7 @@ class _ScenarioChoice(click.Choice):  # type: ignore[type-arg]  # It is generic 
     + ".",
 )
 @server_options(
-    cluster="--cluster, unless there is --proxy",
+    cluster="--cluster, unless there is --proxy or --endpoint",
     sentinels="3, or none in a cluster of Redis or Valkey",
     port=0,
     down_after_ms=DOWN_AFTER_MS,
