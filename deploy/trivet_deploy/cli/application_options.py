@@ -61,7 +61,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             metavar="SECONDS",
             type=float,
             callback=_seconds,
-            help="Watch the application at least this long before the fault, to see its rare work.",
+            help="Learn work that pauses up to this long, before the fault. Default: 5.5, or 1 with --until-exit.",
         ),
         click.option(
             "--may-end",

@@ -198,4 +198,4 @@ def _is_renamed(old: Activity, new: Activity) -> bool:
     old_words, new_words = _WORD.findall(old.name), _WORD.findall(new.name)
     if (old.command, old.database, len(old_words)) != (new.command, new.database, len(new_words)):
         return False
-    return sum(first != second for first, second in zip(old_words, new_words, strict=True)) <= 1
+    return bool(sum(first != second for first, second in zip(old_words, new_words, strict=True)) <= 1)
