@@ -196,10 +196,9 @@ class Batch(Job):
             if address is None:
                 continue
             if block_s := sum([call.block_s for call in group]):
-                # Commands on indexes have no slot, so this is no cluster, and the link needs no READONLY.
-                self._send(address, group, block_s)
+                self._submit(self._borrow(address, replica_reads=True), group, block_s)
             else:
-                self._submit(machine.nodes.shared(address, machine.clustered), group, 0.0)
+                self._submit(machine.nodes.shared(address, replica_reads=True), group, 0.0)
         return groups.get(None, ())
 
     def _send(self, address: Address | None, calls: Sequence[Call], block_s: float) -> None:
@@ -220,8 +219,8 @@ class Batch(Job):
         for call in calls:
             call.decision = retry_later(call, cause)
 
-    def _borrow(self, address: Address) -> Link:
-        link = self.machine.nodes.borrow(address)
+    def _borrow(self, address: Address, replica_reads: bool = False) -> Link:
+        link = self.machine.nodes.borrow(address, replica_reads)
         self._borrowed += (link,)
         # The link may wait for the limit of connections, and then nothing else causes a tick.
         self.machine.host.tick_by(self._round_started_at + TICK_S)

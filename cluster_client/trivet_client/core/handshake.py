@@ -17,7 +17,7 @@ _AUTHENTICATION_CODES: Final = ("NOAUTH", "WRONGPASS", "NOPERM")
 
 class Purpose(enum.Enum):
     PLAIN = enum.auto()
-    # Reads from a replica of a cluster. Other connections lack READONLY, so that a demoted primary redirects them.
+    # Reads from a replica that has its data. Other connections lack READONLY, so that a demoted primary redirects them.
     REPLICA_READS = enum.auto()
     TRACKING = enum.auto()
 
@@ -40,7 +40,8 @@ def handshake(options: Options, credentials: Credentials, purpose: Purpose) -> H
     if options.database:
         _check((yield ("SELECT", options.database)), DatabaseRefused)
     if purpose is Purpose.REPLICA_READS:
-        # If the replica refuses this, it redirects each read to its primary.
+        yield from _require_data()
+        # If the replica of a cluster refuses this, it redirects each read to its primary. Others do not need it.
         yield ("READONLY",)
     elif purpose is Purpose.TRACKING:
         if not has_resp3:
@@ -68,6 +69,28 @@ def _without_hello(options: Options, credentials: Credentials) -> Handshake:
             _check(reply, ConnectionRejected)
     if options.client_name is not None:
         _check((yield ("CLIENT", "SETNAME", options.client_name)), ConnectionRejected)
+
+
+def _require_data() -> Handshake:
+    """Fail unless the server is a replica with its primary's data.
+
+    A replica that has restarted empty answers "no such key" until its snapshot arrives, and the client's topology may
+    be older than the restart. A restart breaks all connections, so one check for each connection is enough.
+    """
+    info = yield ("INFO", "replication")
+    if isinstance(info, bytes):
+        if b"master_link_status:up" in info:
+            return
+        if b"role:master" in info or b"master_link_down_since_seconds:-1" in info:
+            raise ConnectionError("it has not yet got the data of a primary, so it gets no reads")
+    elif isinstance(role := (yield ("ROLE",)), list) and b"connected" in role:
+        return
+    # A replica that has only lost its primary must go on serving. Also, `-@dangerous` forbids both commands above.
+    keys = yield ("DBSIZE",)
+    if isinstance(keys, ErrorReply):
+        raise ConnectionError(f"the replica gets no reads until INFO, ROLE or DBSIZE shows that it has data: {keys}")
+    if not keys:
+        raise ConnectionError("the replica has no keys, so it gets no reads")
 
 
 def _may_pass(error: ErrorReply) -> bool:

@@ -110,12 +110,16 @@ class Nodes:
             link.open()
         return link
 
-    def borrow(self, address: Address) -> Link:
+    def borrow(self, address: Address, replica_reads: bool = False) -> Link:
         """Return a link for the caller alone, who must give it back or close it. At the limit it opens later."""
         node = self._node(address)
+        purpose = Purpose.REPLICA_READS if replica_reads else Purpose.PLAIN
         if node.spare:
-            return node.spare.popitem()[0]
-        link = self._new_link(node)
+            link = node.spare.popitem()[0]
+            if link.purpose is purpose:
+                return link
+            link.close()
+        link = self._new_link(node, purpose)
         node.waiting[link] = None
         self._open_waiting(node)
         return link
