@@ -10,6 +10,7 @@ application/ the user's own application
 progress     shows a drill while it runs
 recording    all operations, events and roles of a drill, as plain data
 recorder     adds to a recording while a drill runs
+output       finds the errors in the output of an application
 workers/     applications that use the servers during a drill
 final_state  the values and slots after a drill
 replicated_store  writes that count only when a replica has them
