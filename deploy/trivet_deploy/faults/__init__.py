@@ -7,7 +7,7 @@ links           starts the relay in front of all servers, and sends it the `rule
 relay           that process: `ends` delays a connection, `conversation` refuses its requests and loses its replies
 endpoint        finds the primary for the relay's one address that follows it
 tap             shows the `exchanges` of a connection to chaos(); remote_observer carries them out of the relay
-traffic         sums up what an application does on its connections, for drills
+traffic         sums up what an application does on its connections as `activities`, for drills
 numbering       keeps the markers of `conversation` and `tap` out of a session; `replies` finds the ends of replies
 insight         what only a simulation shows: the senders of commands, their order in a node, and processes of workers
 refusals        LOADING, BUSY, OOM, READONLY and CLUSTERDOWN
