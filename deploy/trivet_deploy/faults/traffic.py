@@ -52,7 +52,8 @@ _EMPTY: Final = (b"$-1\r\n", b"*-1\r\n", b"_\r\n", b"*0\r\n")
 _LOGIN_ERRORS: Final = ("NOAUTH", "WRONGPASS")
 _MISS: Final = re.compile(rb"(?:\A|\n)(?:\$-1|_)\r\n|\A(?:[*%~:]0|\*-1|:-2)\r\n")
 _TAKES: Final = re.compile(rb"pop|lmove|xreadgroup")
-_SETTINGS: Final = (b"tracking", b"setname", b"no-evict", b"no-touch")
+# Not SETNAME: rq, for example, names one connection of its pool, and works without the name.
+_SETTINGS: Final = (b"tracking", b"no-evict", b"no-touch")
 _TRACKING: Final = (Work.TRACKING, None, 0, "", "CLIENT TRACKING")
 
 
@@ -528,11 +529,11 @@ def _is_blocked(activity: Activity, waited_s: float) -> bool:
 
 def _settings(words: Sequence[bytes]) -> dict[str, bool]:
     """Return the settings that a request turns on or off, among those whose loss causes no error."""
-    match [word.lower() for word in words[:7]]:
+    match [word.lower() for word in words[:3]]:
         case [b"client", setting, value, *_] if setting in _SETTINGS:
             return {f"CLIENT {setting.upper().decode()}": value not in (b"off", b"")}
-        case [b"hello", version, *options]:
-            return {"HELLO 3": version == b"3"} | ({"CLIENT SETNAME": True} if b"setname" in options else {})
+        case [b"hello", version, *_]:
+            return {"HELLO 3": version == b"3"}
     return {}
 
 

@@ -148,8 +148,9 @@ class Comparison:
         rate = (now.successes - wait.successes.get(str(old.id), 0)) / max(self._waited_s, _GRACE_S)
         old_rate = old.successes / max(wait.began_s - old.first_s, _STEADY_SPAN_S)
         # Workers do not block while they clear the backlog of the outage.
-        is_busy = self._waited_s >= wait.timeout_s and not now.waits_at and (takers >= wanted or rate > old_rate)
-        if (found := max(1, wait.waiters.get(old.text, 0))) < wanted and not (old.work is Work.BLOCKING and is_busy):
+        has_backlog = not now.waiters and (takers >= wanted or _RATE_SHARE * rate > old_rate)
+        is_busy = old.work is Work.BLOCKING and has_backlog and self._waited_s >= wait.timeout_s
+        if (found := max(1, wait.waiters.get(old.text, 0))) < wanted and not is_busy:
             return found, wanted
         # Fewer connections alone can be a smaller pool, and fewer requests alone a busy machine.
         old_takers = sum(each > wait.began_s - _TAKER_IDLE_S for each in old.taken_s)

@@ -183,6 +183,15 @@ def busy_workers(world, dies):
     workers(world, dies, wait_s=0, work_s=0.3)
 
 
+def workers_that_keep_up(world, dies):
+    async def step(call):
+        await call("BLPOP jobs 0", "*1\r\n:1", lambda: next(turns) % (2 if dies and world.fault_s else 4) == 0)
+
+    turns = itertools.count()
+    for number in range(5):
+        world.thread(step, 0, dies and number < 3)
+
+
 def idle_worker(world, dies):
     world.thread(lambda call: call("BLPOP jobs 0", until=lambda: False))
     world.thread("INCR done", dies=dies)
@@ -237,6 +246,7 @@ def cache_writer(world, dies):
         (heartbeats, ["SET beat:worker* (3 of 5 keys)"]),
         (workers, ["BLPOP jobs (3 of 5 connections)"]),
         (busy_workers, ["BLPOP jobs (3 of 5 connections)"]),
+        (workers_that_keep_up, ["BLPOP jobs (3 of 5 connections)"]),
         (idle_worker, ["INCR done"]),
         (listeners, ["subscription to news (1 of 4 connections)"]),
         (rooms, ["subscription to room:* (2 of 3 keys)"]),
@@ -265,6 +275,15 @@ def cache_that_fills(world):
 def pool_that_shrinks(world):
     pool = itertools.cycle([Connection(world) for _ in range(8)])
     world.thread(lambda call: (call if world.fault_s else next(pool))("BLPOP jobs 1", "*1\r\n:1"), 0.1)
+
+
+def workers_with_a_backlog(world):
+    for _ in range(5):
+        world.thread(lambda call: call("BLPOP jobs 0", "*1\r\n:1", lambda: world.fault_s))
+
+
+def name_that_is_set_once(world):
+    tracking(world, dies=True, setting="CLIENT SETNAME worker")
 
 
 def random_traffic(world):
@@ -303,6 +322,8 @@ def random_channels(world):
     [
         cache_that_fills,
         pool_that_shrinks,
+        workers_with_a_backlog,
+        name_that_is_set_once,
         random_traffic,
         phases,
         phase_that_ends_with_the_fault,
