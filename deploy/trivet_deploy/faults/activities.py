@@ -102,12 +102,13 @@ class Activity:
     asked_s      when the application sent the last request that has succeeded
     worked_s     when the reply to that request came
     refused_s    when a server last refused a request, with the code `refusal`
-    has_left     the application has ended this subscription by a command
+    has_left     the application has ended this subscription by a command; `leaves` counts how often
     waits_at     the servers at which it is blocked or subscribed now
     stuck_at     the servers that owe it a reply, or to which its connection hangs
     waiters      the server of each connection that blocks or subscribes for it now, however briefly
     taken_s      for each open connection that has taken from this queue, when it last asked
     commands     when it last had a reply that was not empty, by the command of that reply, which can be EXEC
+    companions   the kinds of work that have used the same connections, for reports
     keys         the rhythm of each key, or None if there are many
     missed_s     when this read last found nothing
     fills        how many of its `successes` have followed a miss, last of the read `filled`
@@ -126,11 +127,13 @@ class Activity:
     refused_s: float = NEVER
     refusal: str = ""
     has_left: bool = False
+    leaves: int = 0
     waits_at: list[int] = attrs.Factory(list)
     stuck_at: list[int] = attrs.Factory(list)
     waiters: list[int] = attrs.Factory(list)
     taken_s: list[float] = attrs.Factory(list)
     commands: dict[str, float] = attrs.Factory(dict)
+    companions: list[str] = attrs.Factory(list)
     successes: int = 0
     rhythm: Rhythm = attrs.Factory(Rhythm)
     keys: dict[str, Rhythm] | None = attrs.Factory(dict)
@@ -157,9 +160,5 @@ class Activity:
 
     @classmethod
     def from_fields(cls, fields: dict[str, Any]) -> Self:
-        """Also reads the recordings of earlier releases, which have other fields."""
-        known = {name: fields[name] for name in attrs.fields_dict(cls) if name in fields}
-        known["rhythm"] = Rhythm(**known.get("rhythm", {}))
-        if known.get("keys"):
-            known["keys"] = {key: Rhythm(**each) for key, each in known["keys"].items()}
-        return cls(**known)
+        keys = fields.get("keys") and {key: Rhythm(**each) for key, each in fields["keys"].items()}
+        return cls(**{**fields, "rhythm": Rhythm(**fields.get("rhythm", {})), "keys": keys})

@@ -202,7 +202,7 @@ class Watch:
         self._transaction: _Request | None = None
         # By the prefix of the command, which is b"p" for patterns and b"s" for shard channels.
         self._channels: dict[bytes, dict[bytes, Activity]] = {}
-        self._has_work = False
+        self._works: set[Work] = set()
         self._state: list[str] = []
         # The text of the last read, if that has found nothing.
         self._miss: str | None = None
@@ -219,7 +219,7 @@ class Watch:
             if self._side is _Side.IGNORED or not self._can_follow(words):
                 self._ignore()
                 return
-            if self._side is _Side.APPLICATION and self.port in self._traffic.closed_ports and not self._has_work:
+            if self._side is _Side.APPLICATION and self.port in self._traffic.closed_ports and not self._works:
                 self.is_kept_out = True
                 self._ignore()
                 return
@@ -247,7 +247,7 @@ class Watch:
             unanswered = [each for each in self._pending if each.activity is not None]
             traffic.totals.unanswered += len(unanswered)
             is_broken = not by_client or self._pending or self.hangs or self._was_refused
-            traffic.broken += bool(self._has_work and is_broken)
+            traffic.broken += bool(self._works and is_broken)
             # In a session, the client asks for the receipts, and repeats only what has not run.
             for request in () if self._has_session else unanswered:
                 if request.digest is not None and len(traffic.unanswered_writes) < _UNANSWERED_MAX:
@@ -321,10 +321,11 @@ class Watch:
         if request.activity is None or self._side is not _Side.APPLICATION:
             return
         traffic = self._traffic
-        if not self._has_work and traffic.broken:
+        if not self._works and traffic.broken:
             traffic.broken -= 1
             traffic.totals.reconnections += 1
-        self._has_work = True
+        self._works.add(request.activity.work)
+        request.activity.companions += [work for work in self._works if work not in request.activity.companions]
         if self.port in traffic.hanging:
             self.hang()
 
@@ -399,7 +400,7 @@ class Watch:
         now_s = self._traffic.clock()
         if event == b"unsubscribe":
             if (left := channels.pop(channel, None)) is not None and request is not None:
-                left.has_left, left.asked_s = True, now_s
+                left.has_left, left.leaves = True, left.leaves + 1
         else:
             activity = channels[channel] = channels.get(channel) or self._subscription(channel)
             # Keyspace notifications depend on the node and its settings, so a subscription alone does not restore them.
@@ -426,7 +427,7 @@ class Watch:
             settings = dict.fromkeys(self._state, True) | request.settings
             self._state = [name for name, is_on in settings.items() if is_on]
         elif request.command == b"quit":
-            self._has_work = False
+            self._works.clear()
         elif reply != b"+QUEUED\r\n":
             # A pop from an empty list has done nothing. A script can write, and still return nothing.
             work = None if request.activity is None else request.activity.work

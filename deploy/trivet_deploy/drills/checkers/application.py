@@ -14,7 +14,7 @@ from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
 from trivet_deploy.drills.checkers.comparison import Comparison, Loss
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording, TrafficRecord, Wait
 from trivet_deploy.faults.activities import NEVER, Activity, Work
-from trivet_deploy.faults.traffic import Summary
+from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Summary
 
 # The exit statuses of a command that the drill's signals have ended.
 _STOPPED: Final = (128 + signal.SIGTERM, 128 + signal.SIGKILL)
@@ -242,6 +242,8 @@ def _remarks(traffic: TrafficRecord, wait: Wait) -> Iterator[str]:
         yield f"Its {_listed(each.text for each in losses if each.excuse == excuse)} did not return: {excuse}."
     if new := Comparison(traffic, attrs.evolve(wait, summary=traffic.final)).new_work():
         yield f"Not tested, because first seen after the fault: {activities_text(new)}. Raise --learn."
+    if len(traffic.before.activities) > ACTIVITIES_MAX:
+        yield f"It has more than {ACTIVITIES_MAX} activities. The others were compared only by their kind."
     reached = {each.text for each in traffic.expected}
     if untested := [each for each in traffic.spared if each.text not in reached]:
         yield f"The fault has not reached its {activities_text(untested)}. --key chooses another shard."

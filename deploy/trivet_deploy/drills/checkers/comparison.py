@@ -107,7 +107,7 @@ class Comparison:
         return [each for each in new if not any(_is_renamed(old, each) for old in self._traffic.expected)]
 
     def _loss(self, old: Activity, now: Activity) -> Loss | None:
-        if now.has_left and now.asked_s > self._wait.began_s:
+        if now.has_left and now.leaves - old.leaves >= max(1, self._traffic.waiters.get(old.text, 0)):
             return None
         if not self._works(now):
             return None if self._has_new_name(old) else Loss(now, excuse=self._excuse(old, now))
@@ -136,14 +136,14 @@ class Comparison:
     def _has_new_name(self, old: Activity) -> bool:
         """A channel or a queue can get a random name with each connection, and a new key can be in another shard."""
         return any(
-            _is_renamed(old, new) and self._works(new) and (new.waiters or new.name == old.name)
+            _is_renamed(old, new) and self._works(new) and len(new.waiters) >= self._traffic.waiters.get(old.text, 0)
             for new in self._others
             if new.id not in self._before or (new.name == old.name and old.keys)
         )
 
     def _connections(self, old: Activity, now: Activity) -> tuple[int, int]:
         """Return how many connections work for it now, and how many did before."""
-        wait, wanted = self._wait, self._traffic.waiters.get(old.text, 0)
+        wait, wanted = self._wait, self._traffic.waiters.get(old.text, 0) - (now.leaves - old.leaves)
         takers = sum(each > wait.since_s for each in now.taken_s)
         rate = (now.successes - wait.successes.get(str(old.id), 0)) / max(self._waited_s, _GRACE_S)
         old_rate = old.successes / max(wait.began_s - old.first_s, _STEADY_SPAN_S)
@@ -195,8 +195,9 @@ class Comparison:
 
 
 def _is_renamed(old: Activity, new: Activity) -> bool:
-    """Return whether the two differ only in their shards, or in one word of their names."""
+    """Return whether the two differ only in their shards, or wait for names that differ in one word."""
     old_words, new_words = _WORD.findall(old.name), _WORD.findall(new.name)
     if (old.command, old.database, len(old_words)) != (new.command, new.database, len(new_words)):
         return False
-    return bool(sum(first != second for first, second in zip(old_words, new_words, strict=True)) <= 1)
+    changed = [first for first, second in zip(old_words, new_words, strict=True) if first != second]
+    return new.name == old.name or (bool(new.waiters) and len(changed) <= 1)

@@ -202,6 +202,16 @@ def listeners(world, dies):
         world.thread(lambda call: call.listen("news"), dies=dies and number == 0)
 
 
+def listeners_of_which_one_leaves(world, dies):
+    async def step(call):
+        await call.listen("news", lambda: world.primary == NEW)
+        await call("UNSUBSCRIBE news", "*3\r\n$11\r\nunsubscribe\r\n$4\r\nnews\r\n:0")
+        await call.wait()
+
+    listeners(world, dies)
+    world.thread(step, pause_s=2)
+
+
 def rooms(world, dies):
     async def step(call):
         for number in range(1 if dies and world.fault_s else 3):
@@ -249,6 +259,7 @@ def cache_writer(world, dies):
         (workers_that_keep_up, ["BLPOP jobs (3 of 5 connections)"]),
         (idle_worker, ["INCR done"]),
         (listeners, ["subscription to news (1 of 4 connections)"]),
+        (listeners_of_which_one_leaves, ["subscription to news (1 of 4 connections)"]),
         (rooms, ["subscription to room:* (2 of 3 keys)"]),
         (tracking, ["GET price (without CLIENT TRACKING)", "CLIENT TRACKING"]),
         (protocol, ["GET price (without HELLO 3)"]),
@@ -349,8 +360,8 @@ async def test_an_option_excuses_work_that_ends(autojump_clock, world, pattern, 
 
 
 async def test_fast_work_is_learned_soon_and_later_work_is_named(autojump_clock, world):
-    world.thread(lambda call: call("DEL old" if world.fault_s else "PING"))
-    assert (await world.drill()).remarks == ["Not tested, because first seen after the fault: DEL old. Raise --learn."]
+    world.thread(lambda call: call("GET old" if world.fault_s else "PING"))
+    assert (await world.drill()).remarks == ["Not tested, because first seen after the fault: GET old. Raise --learn."]
     assert world.fault_s < LEARN_S + 2
 
 
