@@ -23,11 +23,13 @@ from trivet_wire.units import MS_PER_S
 # Sends one command to a server. Raises ErrorReply, or OSError if there is no reply within a few seconds.
 Call = Callable[..., Reply]
 
-# This changes nothing, and has an error among its replies if a node would refuse a command that hand_over() needs.
+# One of these gets an error if a node would refuse a command that hand_over() needs. After MULTI, they change nothing.
 REHEARSAL: Final = (("MULTI",), ("CLIENT", "PAUSE", "0"), ("CLIENT", "UNPAUSE"), ("REPLICAOF", "", ""), ("DISCARD",))
 # The pause ends by itself, in case this process is killed.
 _PAUSE_MS: Final = 30_000
 _SHORT_PAUSE_MAX_S: Final = 3.0
+# Nobody can take the order back, so the promotion gets most of the pause.
+_PROMOTION_TIMEOUT_S: Final = 20.0
 # During a failover, a sentinel looks for the promotion once a second.
 _ANNOUNCEMENT_S: Final = 1.5
 _STEP_TIMEOUT_S: Final = 10.0
@@ -62,6 +64,8 @@ def hand_over(old: Call, replicas: Mapping[Address, Call], sentinels: Sequence[C
                 break
         if not _wait(lambda: old("REPLICAOF", new.host, new.port)):
             raise LocalServerError(f"the old primary does not follow {new}, and loses its writes until it does")
+        if time.monotonic() - paused_s > _PAUSE_MS / MS_PER_S:
+            raise LocalServerError("the pause has ended before the old primary was demoted, so writes can be lost")
     finally:
         if not _wait(lambda: old("CLIENT", "UNPAUSE")):
             raise LocalServerError(f"CLIENT UNPAUSE has failed, so writes can wait for {_PAUSE_MS // MS_PER_S} s")
@@ -81,7 +85,7 @@ def _promote(sentinel: Call, name: str, replicas: Mapping[Address, Call]) -> Add
     # Without a reply, the failover may have begun all the same.
     with suppress(OSError):
         sentinel("SENTINEL", "FAILOVER", name)
-    deadline_s = time.monotonic() + _STEP_TIMEOUT_S
+    deadline_s = time.monotonic() + _PROMOTION_TIMEOUT_S
     while time.monotonic() < deadline_s:
         has_ended = False
         with suppress(OSError, ErrorReply):
