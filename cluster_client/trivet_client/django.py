@@ -1,8 +1,9 @@
 """Cache backends for Django, which follow failovers and slot moves.
 
 `ClusterCache` is for a cluster, and `Cache` for one server or a primary with sentinels. `LOCATION` is a URL for the
-client's from_url(). `OPTIONS` may have the client's options, and a `serializer` as in Django's own Redis backend.
-Keys and values are stored as by that backend, so an application can change to these and keep its sessions.
+client's from_url(). `OPTIONS` may have the client's options, those of redis-py that a URL may have, and a `serializer`
+as in Django's own Redis backend. Keys and values are stored as by that backend, so an application can change to these
+and keep its sessions.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,6 +16,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 from trivet_client.sync import BaseClient, Client, ClusterClient
+from trivet_client.urls import move_into_url
 
 __all__ = ["Cache", "ClusterCache"]
 
@@ -147,7 +149,8 @@ def _shared_client(
         if not isinstance(location, str):
             raise ImproperlyConfigured("the LOCATION of a Trivet cache is one URL, such as redis://one:7000,two:7000")
         try:
-            _clients.append((settings, kind.from_url(location, decode_responses=False, **options)))
+            url, own_options = move_into_url(location, options)
+            _clients.append((settings, kind.from_url(url, decode_responses=False, **own_options)))
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"wrong LOCATION or OPTIONS of a Trivet cache: {error}") from error
     return next(client for known, client in _clients if known == settings)

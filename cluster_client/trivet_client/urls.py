@@ -5,11 +5,13 @@ unix://[[user]:password@]/path[?db=1]
 redis+sentinel://[[user]:password@]host[:port][,host:port...]/group[/database]     rediss+sentinel:// for TLS
 """
 
+import enum
 import re
 import ssl
+import warnings
 from collections.abc import Callable
 from typing import Any, Final, get_args
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import parse_qsl, unquote, urlencode
 
 from attrs import field, frozen
 
@@ -30,7 +32,7 @@ def _boolean(text: str) -> bool:
 
 
 def _verify_mode(text: str) -> ssl.VerifyMode:
-    return ssl.VerifyMode["CERT_" + text.upper().removeprefix("CERT_")]
+    return ssl.VerifyMode(int(text)) if text.isdigit() else ssl.VerifyMode["CERT_" + text.upper().removeprefix("CERT_")]
 
 
 _PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
@@ -39,11 +41,25 @@ _PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
     **dict.fromkeys(("retry_timeout_s", "connect_timeout_s", "response_timeout_s"), float),
     **dict.fromkeys(("read_from_replicas", "fail_fast", "ssl_check_hostname"), _boolean),
     **dict.fromkeys(("sentinel_username", "sentinel_password", "ssl_ca_certs", "ssl_certfile", "ssl_keyfile"), str),
+    **dict.fromkeys(("ssl_ca_path", "ssl_ca_data", "ssl_password", "ssl_ciphers"), str),
+    "ssl_min_version": lambda text: ssl.TLSVersion(int(text)),
+    "socket_keepalive": lambda text: text.lower() not in ("0", "f", "false", "n", "no"),
     "retry_lost": {name: name for name in get_args(RetryLost)}.__getitem__,
     "ssl_cert_reqs": _verify_mode,
 }
-# Parameters of redis-py for things that this client always does.
-_NEEDLESS: Final = frozenset({"socket_keepalive", "health_check_interval", "retry_on_timeout"})
+# The options of redis-py that cause a warning, with the reason. One that would change replies or security is an error.
+_IGNORED: Final = {
+    "health_check_interval": "the client notices a closed connection by itself, and sends TCP keep-alive probes",
+    "socket_keepalive_options": "the client sends TCP keep-alive probes after 15 seconds",
+    **dict.fromkeys(("retry", "retry_on_timeout", "retry_on_error"), "retry_lost and retry_timeout_s govern retries"),
+    **dict.fromkeys(("timeout", "pool_class"), "the client has no pool, and retry_timeout_s limits each call"),
+    **dict.fromkeys(("socket_read_size", "parser_class"), "the client has its own way to read replies"),
+    **dict.fromkeys(("lib_name", "lib_version"), "use client_name to mark the connections"),
+}
+_REFUSED: Final = {
+    "decode_responses": "pass it to from_url() as an argument",
+    **dict.fromkeys(("encoding", "encoding_errors"), "the client always uses UTF-8"),
+}
 
 
 @frozen
@@ -77,6 +93,9 @@ def parse_url(url: str, overrides: dict[str, Any]) -> Url:
         if path:
             options["database"] = _value("database", path)
     options |= _query(parts["query"] or "")
+    for name, reason in _ignored(options, group is not None, bool(parts["tls"] and overrides.get("tls"))).items():
+        warnings.warn(f"trivet_client ignores the option {name}: {reason}", stacklevel=3)
+    options = {name: value for name, value in options.items() if name not in (*_IGNORED, "socket_keepalive")}
     tls = _take(options, "ssl_")
     if parts["tls"]:
         options["tls"] = overrides.pop("tls", None) or _tls_context(tls)
@@ -92,6 +111,39 @@ def parse_url(url: str, overrides: dict[str, Any]) -> Url:
     return Url(addresses, group, options, sentinel_options)
 
 
+def move_into_url(url: str, options: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+    """Return the URL with those `options` that have redis-py's names as parameters, and the remaining options."""
+    moved: dict[str, object] = {}
+    for name, value in options.items():
+        if (
+            name in NAMES_OF_REDIS_PY
+            or name in _IGNORED
+            or (name in _PARAMETERS and name.startswith(("ssl_", "socket_")))
+        ):
+            moved[name] = value.value if isinstance(value, enum.Enum) else value
+    # In redis-py, None stands for the default. Only for ssl_cert_reqs is it a value.
+    query = urlencode({name: value for name, value in moved.items() if value is not None or name == "ssl_cert_reqs"})
+    rest = {name: value for name, value in options.items() if name not in moved}
+    return url.strip() + ("&" if "?" in url else "?") + query, rest
+
+
+def _ignored(options: dict[str, Any], has_sentinels: bool, has_tls_argument: bool) -> dict[str, str]:
+    """Return the options that have no effect, each with the reason."""
+    reasons = {}
+    for name, value in options.items():
+        if name in _IGNORED:
+            reasons[name] = _IGNORED[name]
+        elif name == "socket_keepalive" and not value:
+            reasons[name] = "the client always sends TCP keep-alive probes"
+        elif name.startswith("sentinel_") and not has_sentinels:
+            reasons[name] = "the URL does not begin with redis+sentinel://"
+        elif name.startswith("ssl_") and has_tls_argument:
+            reasons[name] = "the argument tls replaces it"
+        elif name in ("ssl_keyfile", "ssl_password") and "ssl_certfile" not in options:
+            reasons[name] = "ssl_certfile is missing"
+    return reasons
+
+
 def _address(text: str, default_port: int) -> Address:
     parts = _HOST.fullmatch(text)
     if parts is None or not 0 < (port := int(parts["port"] or default_port)) <= 65535:
@@ -101,9 +153,12 @@ def _address(text: str, default_port: int) -> Address:
 
 def _query(text: str) -> dict[str, Any]:
     pairs = [(NAMES_OF_REDIS_PY.get(name, name), value) for name, value in parse_qsl(text, keep_blank_values=True)]
-    if any(name not in _PARAMETERS and name not in _NEEDLESS for name, _ in pairs):
-        raise ValueError(f"the URL has an unknown parameter. Known are: {', '.join(_PARAMETERS)}")
-    return {name: _value(name, value) for name, value in pairs if name in _PARAMETERS}
+    for name, _ in pairs:
+        if name in _REFUSED:
+            raise ValueError(f"the URL cannot set {name}: {_REFUSED[name]}")
+        if name not in _PARAMETERS and name not in _IGNORED:
+            raise ValueError(f"the URL has an unknown parameter. Known are: {', '.join(_PARAMETERS)}")
+    return {name: _value(name, value) if name in _PARAMETERS else value for name, value in pairs}
 
 
 def _value(name: str, text: str) -> Any:
@@ -118,10 +173,16 @@ def _take(options: dict[str, Any], prefix: str) -> dict[str, Any]:
 
 
 def _tls_context(settings: dict[str, Any]) -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=settings.get("ca_certs"))
+    context = ssl.create_default_context(
+        cafile=settings.get("ca_certs"), capath=settings.get("ca_path"), cadata=settings.get("ca_data")
+    )
     mode = settings.get("cert_reqs", ssl.CERT_REQUIRED)
     context.check_hostname = settings.get("check_hostname", True) and mode != ssl.CERT_NONE
     context.verify_mode = mode
     if "certfile" in settings:
-        context.load_cert_chain(settings["certfile"], settings.get("keyfile"))
+        context.load_cert_chain(settings["certfile"], settings.get("keyfile"), settings.get("password"))
+    if "ciphers" in settings:
+        context.set_ciphers(settings["ciphers"])
+    if "min_version" in settings:
+        context.minimum_version = settings["min_version"]
     return context

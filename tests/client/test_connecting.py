@@ -107,8 +107,29 @@ def test_errors_about_urls_show_no_password(shell):
 
 
 def test_arguments_replace_the_options_of_a_url(shell):
-    client = shell.Client.from_url("redis://:pw@[::1]?db=2&socket_timeout=1.5&health_check_interval=3", database=4)
+    client = shell.Client.from_url("redis://:pw@[::1]?db=2&socket_timeout=1.5&socket_keepalive=True", database=4)
     assert client.options == Options(password="pw", database=4, response_timeout_s=1.5)
+
+
+@pytest.mark.parametrize(
+    "name", ["health_check_interval", "retry_on_timeout", "retry_on_error", "socket_keepalive", "sentinel_password"]
+)
+def test_an_option_without_effect_causes_a_warning(shell, name):
+    with pytest.warns(UserWarning, match=f"ignores the option {name}: ") as caught:
+        client = shell.Client.from_url(f"redis://localhost?{name}=0")
+    assert (len(caught), client.options) == (1, Options())
+
+
+def test_an_option_that_would_change_replies_is_refused_by_its_name(shell):
+    with pytest.raises(ValueError, match="cannot set decode_responses"):
+        shell.Client.from_url("redis://localhost?decode_responses=True")
+
+
+def test_a_url_restricts_tls_as_in_redis_py(shell):
+    cipher = "ECDHE-RSA-AES128-GCM-SHA256"
+    context = shell.Client.from_url(f"rediss://localhost?ssl_min_version=772&ssl_ciphers={cipher}").options.tls
+    assert context.minimum_version.name == "TLSv1_3"
+    assert [each["name"] for each in context.get_ciphers() if each["protocol"] == "TLSv1.2"] == [cipher]
 
 
 async def test_each_connection_asks_for_credentials(shell, server):

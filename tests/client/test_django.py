@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -104,8 +105,16 @@ def test_options_reach_the_client_which_all_threads_share(server):
     assert Cache(url_of(server.address), {}).get("a") is None
 
 
+def test_the_options_of_djangos_own_backend_work_or_warn():
+    options = {"db": "10", "socket_timeout": 2, "max_connections": None, "ssl_cert_reqs": ssl.CERT_OPTIONAL}
+    with pytest.warns(UserWarning, match="ignores the option pool_class"):
+        cache = Cache("rediss://localhost?db=1", {"OPTIONS": {**options, "pool_class": "redis.BlockingConnectionPool"}})
+    used = cache.client.options
+    assert (used.database, used.response_timeout_s, used.tls.verify_mode) == (10, 2, ssl.CERT_OPTIONAL)
+
+
 @pytest.mark.parametrize(
-    ("location", "options"), [(["redis://a", "redis://b"], {}), ("a:7000", {}), ("redis://a", {"pool_class": "x"})]
+    ("location", "options"), [(["redis://a", "redis://b"], {}), ("a:7000", {}), ("redis://a", {"no_such": "x"})]
 )
 def test_wrong_settings(location, options):
     with pytest.raises(ImproperlyConfigured, match="LOCATION"):
