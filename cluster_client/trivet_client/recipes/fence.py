@@ -24,7 +24,7 @@ class Fence:
         self._key = checks.name("key", key)
         self._token_key = fence_key(self._key)
         # The replies are the caller's data, so they are decoded as the client does.
-        self._script = ReplicatedScript(client.with_options(retry_lost="always"), EXECUTE, replicas)
+        self._script = ReplicatedScript(client.with_options(retry_lost="always"), EXECUTE, replicas, is_exclusive=True)
 
     async def execute(self, token: int, *command: Argument) -> Any:
         """Run a command on the key once, and return its reply as a script does. Raises StaleToken.

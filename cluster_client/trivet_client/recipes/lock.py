@@ -66,8 +66,8 @@ class Lock(BaseLock[FencedLease]):
         self._key = tagged_key("lock", name)
         self._wanted_key = self._key + b":wanted"
         self._wake_key = self._key + b":wake"
-        self._acquire_script = ReplicatedScript(self._client, ACQUIRE, replicas)
-        self._renew_script = ReplicatedScript(self._client, RENEW, replicas)
+        self._acquire_script = ReplicatedScript(self._client, ACQUIRE, replicas, is_exclusive=True)
+        self._renew_script = ReplicatedScript(self._client, RENEW, replicas, is_exclusive=True)
         self._release_once = self._client.with_options(retry_lost="never").register_script(RELEASE)
 
     async def locked(self) -> bool:

@@ -188,3 +188,16 @@ async def test_a_job_wakes_one_idle_worker(shell, server, delay_s, monkeypatch):
     # Each worker looks once at its start. A job costs its own script and a look, and a delay up to two more looks.
     runs = [event for event in events if isinstance(event, CallEnded) and event.command.startswith("EVAL")]
     assert len(runs) <= 10 + 10 * (4 if delay_s else 2)
+
+
+@pytest.mark.parametrize("delay_s", [None, 0.01])
+async def test_an_idempotency_key_adds_one_job(shell, store, delay_s):
+    queue = shell.WorkQueue(store, "once")
+    for key in ("dead", "with a space"):
+        first = await queue.enqueue(key, delay_s=delay_s, idempotency_key=key)
+        job = await queue.take(20)
+        assert (job.id, job.data) == (first.id, key.encode())
+        await queue.ack(job)
+        assert (await queue.enqueue(key, idempotency_key=key)).id == first.id
+    assert await queue.take(0) is None
+    assert await queue.dead_letters() == []

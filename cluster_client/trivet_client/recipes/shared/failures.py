@@ -15,7 +15,7 @@ class NotReplicated(ConnectionLost):
 
     A replica that has just failed holds steps up until the cluster or the sentinels mark it as failed, and its primary
     has lost it or not heard it for three seconds. The word of a sentinel counts only while that sentinel reaches a
-    majority of the others.
+    majority of the others. In a cluster, only `Lock` and `Fence` wait that long for a replica whose process has ended.
 
     A new or rejoined replica must confirm steps as soon as it reports progress to its primary, or within 0.1 seconds if
     the shard has another replica. For a user who may not run INFO, that takes up to 15 seconds, or one behind

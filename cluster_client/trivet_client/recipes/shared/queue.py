@@ -6,7 +6,7 @@
     queue:{name}:retries   the same for failed jobs with long or growing delays
     queue:{name}:wake      a list that gets an element for each job. Each element wakes one idle worker
     queue:{name}:alarm     the one idle worker that waits for the time of the next delayed job
-    queue:{name}:ID        the job that one call of enqueue() has added, while the call can be repeated
+    queue:{name}:ID        the job that enqueue() has added for one call or idempotency key, while that can be repeated
 
 A member of the sorted sets is "ID attempts data". A job's ID is that of its entry in the stream. If the job comes
 from a sorted set, the entry has the further fields `job` and `attempts`.

@@ -1,4 +1,15 @@
-"""Lets a script report the replicas of its primary, which knows of a new one long before the client does."""
+"""What a primary knows of its replicas. It learns of a new or a dead one long before the topology shows that."""
+
+
+def disconnected_replicas(cluster_nodes: bytes, only_own: bool = False) -> set[bytes]:
+    """Return the IDs of the replicas to which the sender of CLUSTER NODES has no link, and that have not failed yet."""
+    rows = [row for row in map(bytes.split, cluster_nodes.splitlines()) if len(row) >= 8]
+    primaries = {row[0] for row in rows if b"myself" in row[2] or not only_own}
+    return {
+        node_id
+        for node_id, _, flags, primary, _, _, _, link, *_ in rows
+        if primary in primaries and link == b"disconnected" and b"fail" not in flags.split(b",")
+    }
 
 
 def counting_replicas(source: str) -> str:

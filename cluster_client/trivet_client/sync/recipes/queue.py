@@ -1,6 +1,7 @@
 # Generated from trivet_client/recipes/queue.py by generate.py. Do not edit.
 """A work queue on a stream. `shared/queue.py` describes its keys."""
 
+import hashlib
 import inspect
 import logging
 import math
@@ -71,11 +72,19 @@ class WorkQueue(Recipe):
         self._is_stopped = False
 
     def enqueue(
-        self, data: bytes | str, *, delay_s: float | None = None, at: datetime | float | None = None
+        self,
+        data: bytes | str,
+        *,
+        delay_s: float | None = None,
+        at: datetime | float | None = None,
+        idempotency_key: str | bytes | None = None,
+        remember_s: float = 3600,
     ) -> Receipt:
         """Add a job. It is due at once, after `delay_s`, or `at` a datetime or Unix time on the server's clock.
 
-        After ConnectionLost or its subclass NotReplicated, the job may or may not be delivered.
+        After ConnectionLost or its subclass NotReplicated, the job may or may not be delivered. To retry safely, give
+        each attempt the same `idempotency_key`, such as an order number. For at least `remember_s` after a call with
+        that key, another adds no job and returns the ID of the first one, even if that job is done or has other data.
         """
         if not isinstance(data, bytes | str):
             raise TypeError(f"data must be bytes or str, not {type(data).__name__}")
@@ -84,8 +93,13 @@ class WorkQueue(Recipe):
         delay_ms = 0 if delay_s is None else checks.milliseconds("delay_s", delay_s, 0)
         unix_s = 0 if at is None else at.timestamp() if isinstance(at, datetime) else at
         at_ms = math.ceil(1000 * checks.number("at", unix_s, 0, _LATEST_UNIX_S))
-        keys = *self._keys, b"%b:%b" % (self._jobs, unique_id())
-        step = self._enqueue(keys, (data, repeat_window_ms(self._client.options), delay_ms, at_ms))
+        call_id, keep_ms = unique_id(), repeat_window_ms(self._client.options)
+        if idempotency_key is not None:
+            # The caller's text could name another key of the queue, and its end becomes a part of a delayed job's ID.
+            call_id = hashlib.sha256(checks.name("idempotency_key", idempotency_key)).hexdigest()[:32].encode()
+            keep_ms = max(keep_ms, checks.milliseconds("remember_s", remember_s))
+        keys = *self._keys, b"%b:%b" % (self._jobs, call_id)
+        step = self._enqueue(keys, (data, keep_ms, delay_ms, at_ms))
         return Receipt(step.reply.decode(), step.replicas)
 
     def take(self, timeout_s: float | None = None) -> Job | None:

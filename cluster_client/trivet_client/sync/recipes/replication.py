@@ -7,25 +7,36 @@ own connection. So the script must write also when it finds that it has run befo
 
 With synchronous replication, the reply is the confirmation. The script reports the mode each time, so a step that
 finds it switched off runs again with WAIT.
+
+A cluster lists a dead replica as up for its whole node timeout. `_EndedReplicas` finds out sooner.
 """
 
 import math
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from trivet_client.arguments import Argument
 from trivet_client.clock import monotonic
-from trivet_client.errors import ClusterUnavailable, ConnectionLost
+from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionLost
+from trivet_client.options import Options
 from trivet_client.recipes.shared import checks
 from trivet_client.recipes.shared.failures import NotReplicated
-from trivet_client.recipes.shared.replication import counting_replicas
+from trivet_client.recipes.shared.replication import counting_replicas, disconnected_replicas
 from trivet_client.slots import key_slot
 from trivet_client.sync.client import BaseClient
+from trivet_client.sync.connection import open_connection
+from trivet_client.topology import Shard
+from trivet_wire.addresses import Address
 
 _FIRST_WAIT_MS: Final = 200
 _LONGEST_WAIT_MS: Final = 1600
 # Counting costs a tenth of a step. A step that would wait for no replica counts in any case.
 _COUNT_EVERY_S: Final = 0.1
+# How often to look for ended replicas, for how long a finding counts, and how long each node has to answer.
+_LOOK_EVERY_S: Final = 0.5
+_ENDED_FOR_S: Final = 1.0
+_ANSWER_S: Final = 0.25
 
 
 class Confirmed(NamedTuple):
@@ -35,11 +46,73 @@ class Confirmed(NamedTuple):
     is_synchronous: bool = False
 
 
-class ReplicatedScript:
-    """A script that waits for `replicas`. None means all of its shard that are up, or may be promoted."""
+class _EndedReplicas:
+    """Counts the replicas whose port is closed, and to which their primary and most primaries have no connection.
 
-    def __init__(self, client: BaseClient[Any], source: str, replicas: int | None) -> None:
+    A closed port alone can be a firewall, behind which the majority promotes the replica. Lost connections alone can be
+    a short partition. A replica that is only silent never counts.
+    """
+
+    def __init__(self, client: BaseClient[Any]) -> None:
         self._client = client
+        self._looked_at: dict[Shard, float] = {}
+        self._findings: dict[Shard, tuple[int, float]] = {}
+
+    def count(self, shard: Shard) -> int:
+        ended, found_at = self._findings.get(shard, (0, 0.0))
+        return ended if ended and monotonic() - found_at < _ENDED_FOR_S else 0
+
+    def look(self, key: bytes, has_missed_one: bool) -> None:
+        """Renew an earlier finding about the key's shard, or look for the cause of a missing confirmation."""
+        shard = self._client.topology.owners[key_slot(key)] if has_missed_one or self._findings else None
+        if shard is None or not (has_missed_one or shard in self._findings):
+            return
+        now = monotonic()
+        if now - self._looked_at.get(shard, -math.inf) < _LOOK_EVERY_S:
+            return
+        self._looked_at[shard] = now
+        ended = self._count_disconnected(shard.primary, now + _LOOK_EVERY_S)
+        if ended and (closed := sum([self._is_closed(replica) for replica in shard.replicas])):
+            self._findings[shard] = min(ended, closed), now
+        else:
+            self._findings.pop(shard, None)
+
+    def _count_disconnected(self, primary: Address, deadline: float) -> int:
+        others = [each for each in self._client.topology.primaries if each != primary]
+        missing_votes = (len(others) + 1) // 2
+        ids = disconnected_replicas(self._nodes_seen_by(primary), only_own=True)
+        for other in others:
+            if not ids or not missing_votes or monotonic() >= deadline:
+                break
+            if ids <= disconnected_replicas(self._nodes_seen_by(other)):
+                missing_votes -= 1
+        return 0 if missing_votes else len(ids)
+
+    def _nodes_seen_by(self, address: Address) -> bytes:
+        hasty = self._client.as_bytes().with_options(retry_timeout_s=_ANSWER_S, fail_fast=False)
+        with suppress(ClientError):
+            return bytes(hasty.execute_on(address, "CLUSTER", "NODES"))
+        return b""
+
+    def _is_closed(self, address: Address) -> bool:
+        try:
+            connection = open_connection(address, Options(tls=self._client.options.tls, connect_timeout_s=_ANSWER_S))
+        except (OSError, ClientError) as error:
+            return isinstance(error, ConnectionRefusedError)
+        connection.close_now()
+        return False
+
+
+class ReplicatedScript:
+    """A script that waits for `replicas`. None means all of its shard that are up, or may be promoted.
+
+    If it `is_exclusive`, a lost step could admit two holders. Then only the servers decide that a replica has failed.
+    """
+
+    def __init__(self, client: BaseClient[Any], source: str, replicas: int | None, is_exclusive: bool = False) -> None:
+        self._client = client
+        skips_ended = replicas is None and not is_exclusive and client._dispatcher.clustered
+        self._ended = _EndedReplicas(client) if skips_ended else None
         self._script = client.register_script(source)
         self._counting_script = client.register_script(counting_replicas(source))
         # For each primary: how many live replicas it has counted, and when.
@@ -59,6 +132,8 @@ class ReplicatedScript:
             self._client.refresh_topology()
         deadline = monotonic() + min(self._client.options.retry_timeout_s, timeout_s)
         wait_ms = _FIRST_WAIT_MS
+        if self._ended is not None:
+            self._ended.look(keys[0], has_missed_one=False)
         primary, known = self._shard_of(keys[0])
         live, counted_at = self._counts.get(primary, (0, -math.inf))
         asked = 0 if self._is_synchronous else max(known, live)
@@ -73,6 +148,8 @@ class ReplicatedScript:
                 failure = NotReplicated(f"{step.replicas} of {wanted} replicas have confirmed the write to {keys[0]!r}")
                 if step.replicas < asked:
                     self._client.refresh_topology()
+                    if self._ended is not None:
+                        self._ended.look(keys[0], has_missed_one=True)
                     if monotonic() >= deadline:
                         raise failure
                     wanted, wait_ms = self._shard_of(keys[0])[1], min(2 * wait_ms, _LONGEST_WAIT_MS)
@@ -88,7 +165,10 @@ class ReplicatedScript:
         if self._replicas is not None:
             return None, self._replicas
         shard = self._client.topology.owners[key_slot(key)]
-        return (None, 0) if shard is None else (shard.primary, len(shard.replicas) + len(shard.cut_off))
+        if shard is None:
+            return None, 0
+        ended = 0 if self._ended is None else self._ended.count(shard)
+        return shard.primary, len(shard.replicas) + len(shard.cut_off) - ended
 
     def _run(
         self, keys: Sequence[bytes], args: Sequence[Argument], wanted: int, wait_ms: int, should_count: bool
