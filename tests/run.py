@@ -318,7 +318,7 @@ def benchmarks(run: Run) -> None:
     run.step("failovers behind the proxy", *bench, "--proxy", "--only=failover")
     run.step("large clusters", *bench, "--large", "--nodes=6,30,100", *(peer for peer in peers if "valkey" in peer))
     run.step("a client to compare with", COMPILED / "bin/pip", "install", "--quiet", "valkey-glide")
-    run.step("clients", *bench, "--clients")
+    run.step("clients", *bench, "--clients", *(peer for peer in peers if "valkey" in peer))
     run.step("embedded servers", BIN / "trivet", "bench", "--embedded")
 
 

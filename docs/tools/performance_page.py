@@ -14,6 +14,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
+from trivet_deploy.internal.bench import outages as client_outages
 from trivet_deploy.internal.bench.cases import held_out_cases, leading_cases
 from trivet_deploy.internal.bench.libraries.loads import LIBRARIES
 from trivet_deploy.internal.bench.replication import SYNC
@@ -268,6 +269,10 @@ def recipes(results: Results) -> str:
     return _grid("elapsed time in µs", results.figures("recipe_us"), float)
 
 
+def outages(results: Results) -> str:
+    return table(client_outages.HEADINGS, map(client_outages.cells, results.figures("outages")))
+
+
 def embedded(results: Results) -> str:
     return _grid("CPU time in ms", results.figures("embedded"), lambda costs: costs["cpu_ms"])
 
@@ -314,7 +319,7 @@ def chart(results: Results) -> str:
 def main(folder: Path) -> None:
     results, text = Results(folder), PAGE.read_text()
     of_a_node = (leading, libraries, others, documents, memory, growth, delays)
-    for make in (*of_a_node, synchronous, large, clients, recipes, embedded):
+    for make in (*of_a_node, synchronous, large, clients, recipes, outages, embedded):
         try:
             rows = make(results)
         except NoResult:

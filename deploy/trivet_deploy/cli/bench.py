@@ -99,7 +99,7 @@ class _Program:
 @click.option("--sync", is_flag=True, help="Compare synchronous replication with asynchronous, and with WAIT on peers.")
 @click.option("--receipts", is_flag=True, help="Measure the speed of sessions, and the memory of abandoned ones.")
 @click.option("--history", is_flag=True, help="Compare writes with and without the history of the append-only file.")
-@click.option("--clients", is_flag=True, help="Compare the CPU time of trivet_client with other client libraries.")
+@click.option("--clients", is_flag=True, help="Compare trivet_client with other libraries: CPU time, and outages.")
 @click.option("--embedded", is_flag=True, help="Measure the start and the commands of embedded servers, and fakeredis.")
 @click.option(
     "--proxy",
@@ -188,7 +188,7 @@ def bench(
             sizes = LargeOptions(nodes, simulated_nodes, budget_s, python, quick, interpreted, peers)
             figures = bench_large(sizes, console)
         elif clients:
-            figures = bench_clients(rounds, only, quick, console)
+            figures = bench_clients(rounds, only, quick, console, peers)
         else:
             programs = _programs(python, () if silence or peaks or history else peers, interpreted)
             builds = {program.name: program.build for program in programs}

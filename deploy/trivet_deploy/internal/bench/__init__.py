@@ -16,5 +16,6 @@ is the ratio to the fastest peer: the median of all rounds, with the smallest an
     hit_rates     compares eviction                  errors        the error of a measurement
     libraries     the work of real libraries         sandbox       the functions of scripts
     proxy_crowd   a failover of a proxy with TLS and many blocked clients
+    outages       client libraries while a primary is dead, paused or restarted
     training      the work from which a tuned build gets its profile
 """

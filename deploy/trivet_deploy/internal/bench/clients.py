@@ -9,9 +9,9 @@ import importlib
 import statistics
 import sys
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack
 from functools import partial
 from importlib.util import find_spec
 from typing import Any, Final
@@ -24,6 +24,7 @@ from rich.table import Table
 from trivet_client import Address, ClusterClient, sync
 from trivet_client.sync.recipes import FixedWindow, Lock, SlidingWindow, TokenBucket
 from trivet_deploy.internal.bench.errors import BenchError
+from trivet_deploy.internal.bench.outages import bench_outages, glide_client
 from trivet_deploy.testing.cluster import LocalCluster
 
 _VALUE: Final = b"v" * 32
@@ -120,17 +121,6 @@ def _redis_py(module: str, address: Address) -> Any:
     return importlib.import_module(module).RedisCluster(host=address.host, port=address.port)
 
 
-@asynccontextmanager
-async def _glide(address: Address) -> AsyncIterator[Any]:
-    glide = importlib.import_module("glide")
-    nodes = [glide.NodeAddress(address.host, address.port)]
-    client = await glide.GlideClusterClient.create(glide.GlideClusterClientConfiguration(nodes, request_timeout=10_000))
-    try:
-        yield client
-    finally:
-        await client.close()
-
-
 LOADS: Final = (Load("one caller", 1, 2000), Load("100 callers", 100, 6000), Load("pipeline of 10,000", 0, 10_000))
 LIBRARIES: Final = (
     Library("trivet, asyncio", "trivet_client", partial(_asyncio_cpu_s, lambda address: ClusterClient([address]))),
@@ -140,21 +130,22 @@ LIBRARIES: Final = (
     ),
     Library("redis-py, asyncio", "redis", partial(_asyncio_cpu_s, partial(_redis_py, "redis.asyncio"))),
     Library("redis-py, blocking", "redis", partial(_blocking_cpu_s, partial(_redis_py, "redis"))),
-    Library("valkey-glide, asyncio", "glide", partial(_asyncio_cpu_s, _glide)),
+    Library("valkey-glide, asyncio", "glide", partial(_asyncio_cpu_s, glide_client)),
 )
 
 
-def bench_clients(rounds: int, only: str, quick: bool, console: Console) -> dict[str, Any]:
-    """Print and return the medians of interleaved rounds, how the client's memory grows, and the recipes' times."""
+def bench_clients(rounds: int, only: str, quick: bool, console: Console, peers: Sequence[str] = ()) -> dict[str, Any]:
+    """Print and return the medians of interleaved rounds, how the client's memory grows, recipes and outages."""
     libraries = [library for library in LIBRARIES if find_spec(library.module)]
     cases = [(library, load) for load in LOADS for library in libraries if only in f"{library.name} {load.name}"]
     recipes = [recipe for recipe in RECIPES if only in f"recipes {recipe}"]
-    if not cases and not recipes:
-        raise BenchError(f"no case has {only!r} in its name")
     figures = _bench_commands(cases, rounds, quick, console) if cases else {}
     if recipes:
         figures["recipe_us"] = measure_recipes(recipes, rounds * (100 if quick else 400))
         console.print(recipes_table(figures["recipe_us"]))
+    figures |= bench_outages(peers, only, quick, console)
+    if not figures:
+        raise BenchError(f"no case has {only!r} in its name")
     if len(libraries) < len(LIBRARIES) or not find_spec("limits"):
         console.print("For all peers: pip install redis valkey-glide limits")
     return figures

@@ -1,0 +1,60 @@
+"""The benchmark of client libraries in an outage: its counts, and a short run."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from docs.tools import performance_page
+from trivet_deploy.cli.bench import bench
+from trivet_deploy.internal.bench.outages import Call, delays, outcomes
+
+
+def test_a_write_is_doubled_if_it_ran_twice_and_lost_only_if_it_was_acknowledged():
+    errors = {"once": None, "twice": None, "lost": None, "refused": "Down", "failed twice": "Timeout"}
+    calls = [Call("read", False, 0, 0, "Down"), *(Call(key, True, 0, 0, error) for key, error in errors.items())]
+    stored = {"once": b"1", "twice": b"2", "failed twice": b"2"}
+    assert outcomes(calls, lambda *keys: list(map(stored.get, keys))) == {
+        "calls": 6,
+        "errors": {"Down": 2, "Timeout": 1},
+        "failed_reads": 1,
+        "failed_writes": 2,
+        "doubled": 2,
+        "lost": 1,
+    }
+
+
+def test_delays_leave_out_a_shard_only_while_it_is_disturbed():
+    delays_s = {"{a}": [9, 1, 9, 3, 3, 9], "{b}": [9, 1, 4, 9, 9, 9]}
+    calls = [Call(tag, False, *times_s, None) for tag, row in delays_s.items() for times_s in enumerate(row)]
+    assert delays(calls, 1, {"{a}": 2, "{b}": 3}, 5) == {"median_ms": [1000, 3000], "p99_ms": [1000, 4000]}
+
+
+def run(only, folder):
+    result = CliRunner().invoke(bench, ["--clients", "--quick", f"--only={only}", f"--output={folder}"])
+    assert result.exit_code == 0, result.output
+    [path] = folder.glob("*.json")
+    return json.loads(path.read_text())
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        pytest.param("pause", marks=pytest.mark.release),
+        pytest.param("kill", marks=pytest.mark.nightly),
+        pytest.param("stall", marks=pytest.mark.nightly),
+        pytest.param("rolling restart", marks=pytest.mark.nightly),
+    ],
+)
+def test_the_libraries_meet_a_real_fault(tmp_path, fault):
+    ours, peer, *_ = run(f"trivet {fault}", tmp_path)["outages"]
+    assert (ours["client"], peer["client"]) == ("trivet", "redis-py")
+    assert ours["calls"] > 0 and ours["failed_reads"] == ours["doubled"] == 0
+    if fault == "pause":
+        assert ours["errors"] == {"ConnectionLost": ours["failed_writes"]}
+    assert f"| trivet | {fault}, " in performance_page.outages(performance_page.Results(tmp_path))
+
+
+@pytest.mark.nightly
+def test_the_cpu_time_of_waiting_calls_is_measured(tmp_path):
+    assert run("waiting calls", tmp_path)["waiting_cpu_share"] > 0
