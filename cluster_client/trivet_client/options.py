@@ -108,6 +108,7 @@ class OptionArguments(TypedDict, total=False):
     retry_lost: RetryLost
     retry_timeout_s: float
     fail_fast: bool
+    max_waiting_calls: int
     connect_timeout_s: float
     response_timeout_s: float
     max_connections_per_node: int
@@ -144,6 +145,8 @@ class Options:
                               ClusterUnavailable at once, until a probe in the background gets an answer. The probe
                               follows a failover, and ends if nobody has wanted the shard for a minute. Reads still go
                               to replicas if they may.
+    max_waiting_calls         the most calls that wait for one shard while it is suspect or down. A pipeline counts as
+                              one. Further calls raise ClusterUnavailable at once.
     connect_timeout_s         the time to connect to a node, and again for each step of the login. The lookup of a host
                               name can take 15 seconds more.
     response_timeout_s        a connection counts as broken if the server is silent for this long while a reply is due
@@ -176,6 +179,7 @@ class Options:
         default=Factory(lambda self: max(10.0, self.response_timeout_s), takes_self=True), validator=validators.ge(0)
     )
     fail_fast: bool = False
+    max_waiting_calls: int = field(default=100_000, validator=validators.ge(1))
     max_connections_per_node: int = field(default=1024, validator=validators.ge(1))
     credentials: Callable[[], Credentials | Awaitable[Credentials]] | None = field(
         default=None, repr=False, validator=_function

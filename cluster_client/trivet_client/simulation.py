@@ -10,7 +10,8 @@ from trivet_client.shells.shell import SHELLS
 
 def has_deadline() -> bool:
     """Return whether a caller of any client waits for something that ends by itself."""
-    jobs = (job for shell in list(SHELLS) if not shell.is_closed for job in shell.machine.jobs.copy())
+    machines = [shell.machine for shell in list(SHELLS) if not shell.is_closed]
+    jobs = (job for machine in machines for job in machine.jobs | machine.parked)
     return any(job.waiter is not None and not job.is_endless() for job in jobs)
 
 

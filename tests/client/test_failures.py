@@ -307,15 +307,19 @@ async def test_connections_are_used_again_and_limited(shell):
         assert server.connections - before <= 3
 
 
-async def test_a_long_pipeline_retries_one_command_until_the_node_serves(shell):
-    replies = [b"-CLUSTERDOWN x\r\n"] * 605 + [b":%d\r\n" % number for number in range(600)]
-    async with scripted(answers(*replies, to=b"INCRBY")) as server, shell.ClusterClient([server.address]) as client:
+async def test_a_long_pipeline_waits_for_the_probe_until_the_node_serves(shell):
+    async def node(request):
+        if request[0] in (b"INCRBY", b"EXISTS") and server.names().count(b"EXISTS") < 5:
+            return b"-CLUSTERDOWN x\r\n"
+        return b":%b\r\n" % request[2] if request[0] == b"INCRBY" else UNKNOWN
+
+    async with scripted(node) as server, shell.ClusterClient([server.address]) as client:
         pipeline = client.with_options(retry_timeout_s=100).pipeline()
         for number in range(600):
             pipeline.incrby("k", number)
         assert await pipeline.execute() == list(range(600))
         amounts = [int(request[2]) for request in server.requests if request[0] == b"INCRBY"]
-        assert amounts == [*range(600), *[0] * 5, *range(600)]
+        assert amounts == [*range(600), *range(600)]
 
 
 async def test_all_commands_of_a_long_pipeline_fail_at_its_deadline(shell):

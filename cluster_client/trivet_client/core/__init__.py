@@ -1,7 +1,8 @@
 """All decisions of a client, without I/O. A shell gives it bytes and the time, through the interface `link.Host`.
 
 machine          the state of one client, and the jobs that callers wait for
-batch            the job that runs commands, with retries and a deadline
+batch            the job that runs commands, in rounds and with a deadline
+shards           whether a shard is well, suspect or down; its probe, and its queue of waiting batches
 order            which commands of a pipeline may be repeated without changing their order
 watch            the batches of a transaction with WATCH
 sessions         after a lost reply, asks a shard with synchronous replication what has run

@@ -1,8 +1,11 @@
 """The job that runs calls: one command, or a pipeline.
 
 Calls run in rounds. A round groups the open calls by node and sends all groups at the same time. When all have ended,
-`router` and `order` decide which calls stay open. The next round follows at once after a redirection, else after a
-pause or a change of the topology. Of a long pipeline, only one call for each node is retried until one succeeds.
+`router` and `order` decide which calls stay open. The next round follows at once after a redirection. Otherwise the
+batch waits in the queues of `shards`, as it does with calls for a shard that is not well.
+
+A call can be the reason why its link breaks, as with a reply beyond the server's output limit. So its further attempts
+on that node keep away from the link that all callers share, and there are only a few of them.
 
 The batch ends `retry_timeout_s` after its start, or after the last part of a long pipeline that has succeeded. Time in
 which the server rightly blocks a command does not count. The timeout of such a command runs on between the rounds.
@@ -28,6 +31,7 @@ from trivet_client.core.machine import CLOSED, Job, Machine
 from trivet_client.core.router import retry_later
 from trivet_client.core.sessions import opening, receipts, resumption
 from trivet_client.core.sessions.session import CoveredExchange, Session
+from trivet_client.core.shards import NOT_PRIMARY_CODES, State
 from trivet_client.errors import ConnectionRejected, ServerError, describe, server_error
 from trivet_client.events import Retry
 from trivet_client.options import Options
@@ -41,8 +45,8 @@ _TOO_LATE: Final = "no reply in time"
 _RETURN: Final = Decision.RETURN
 # These say that this attempt has not run. They say nothing about an earlier attempt whose reply was lost.
 _REFUSAL_CODES: Final = frozenset({"OOM", "BUSY", "MISCONF", "NOREPLICAS", "NOPERM", "NOAUTH", "NOSCRIPT", "EXECABORT"})
-# These say that the server is not the primary for the command.
-_NOT_PRIMARY_CODES: Final = frozenset({"READONLY", "MASTERDOWN", "MOVED"})
+_BREAKS_MAX: Final = 5
+_LONGEST_PATIENCE_S: Final = 60.0
 
 
 class Batch(Job):
@@ -51,13 +55,11 @@ class Batch(Job):
     rounds = 0
     _needs_decisions = False
     _abort_cause: str | None = None
-    _next_round_at = math.inf
+    _is_waiting = False
     # For how long the server may block the present round, and for how long it has done so.
     _block_s = 0.0
     _blocked_s = 0.0
     _borrowed: tuple[Link, ...] = ()
-    # All calls without an outcome, while `_open` has only one for each node.
-    _postponed: Sequence[Call] = ()
 
     def __init__(self, calls: Sequence[Call], options: Options) -> None:
         self.calls = calls
@@ -68,7 +70,7 @@ class Batch(Job):
 
     def start(self, machine: Machine) -> None:
         self.machine = machine
-        self._round_started_at = now = machine.host.now()
+        self.started_at = self._round_started_at = now = machine.host.now()
         timeout_s = self._options.retry_timeout_s or math.inf
         self._deadline = now + timeout_s
         machine.jobs[self] = None
@@ -81,21 +83,21 @@ class Batch(Job):
             self._send_round()
 
     def tick(self, now: float) -> float:
+        if self._is_waiting:
+            self._count_wait(now)
         if now >= self._deadline + self._block_s:
             is_sent = any(exchange.is_sent for exchange in self._parts)
             self._abort(_TOO_LATE if is_sent else self.machine.cause_of_delay(_TOO_LATE))
-        elif now >= self._next_round_at:
-            self._start_round()
         elif self._block_s and len(self._tried) == 1:
             self._credit_waiting(now)
-        return min(self._deadline + self._block_s, self._next_round_at)
+        return self._deadline + self._block_s
 
     def is_endless(self) -> bool:
         return self._block_s == math.inf
 
     def search_ended(self, has_changed: bool) -> None:
         discovery = self.machine.discovery
-        if has_changed and (not self.rounds or self._next_round_at < math.inf):
+        if has_changed and not self.rounds:
             self._start_round()
         elif discovery.failure is not None and not self.rounds:
             for call in self._open:
@@ -103,15 +105,17 @@ class Batch(Job):
             if isinstance(discovery.failure, ConnectionRejected) or not self._options.retry_timeout_s:
                 self._give_up()
             else:
-                discovery.request()
+                self.machine.shards.note_unreachable(self._open[0], None)
+                self._wait()
 
     def recover(self, failure: Exception) -> None:
         if self._abort_cause is not None:
             self._abort(self._abort_cause)
-        elif not self.rounds:
-            if self.machine.router.fetched is not EMPTY:
-                self._next_round_at = 0.0
-        elif self._next_round_at == math.inf:
+        elif self._is_waiting or not self.rounds:
+            self._is_waiting = self.machine.router.fetched is not EMPTY
+            if self._is_waiting:
+                self._wait()
+        else:
             self._needs_decisions = True
             exchanges = list(self._parts)
             for exchange in exchanges:
@@ -123,10 +127,50 @@ class Batch(Job):
     def cancel(self) -> None:
         self._abort(CLOSED)
 
+    # Waiting.
+
+    def resume(self) -> None:
+        self._count_wait(self.machine.host.now())
+        self._stop_waiting()
+        self.machine.host.tick_by(self._deadline)
+        self._start_round()
+
+    def _wait(self) -> None:
+        self._is_waiting = True
+        if self.machine.shards.join(self, self._open, self._deadline):
+            self.machine.park(self)
+        else:
+            self._give_up(f"now, because max_waiting_calls ({self._options.max_waiting_calls}) wait for its shard")
+
+    def _stop_waiting(self) -> None:
+        self.machine.unpark(self)
+        self.machine.shards.leave(self)
+        self._is_waiting = False
+
+    def _count_wait(self, now: float) -> None:
+        """A suspect node may only be busy. Then a blocking command would rightly have spent this time there."""
+        waited_s, self._round_started_at = now - self._round_started_at, now
+        if any(shard.state is State.SUSPECT for shard in self.machine.shards.awaited.get(self, ())):
+            self._deadline += min(waited_s, next((call.block_s for call in self._open if call.wait), 0.0))
+        self._shorten_block(waited_s)
+
+    def _held(self, calls: Sequence[Call]) -> set[Call]:
+        """Return the calls that must wait. All calls for a shard wait together, so that none overtakes another."""
+        shards = self.machine.shards
+        causes = {shard.primary: shard.cause for shard in map(shards.obstacle, calls) if shard is not None}
+        if not causes or not self._options.retry_timeout_s:
+            return set()
+        held = {call for call in calls if shards.primary_of(call) in causes}
+        if any(call.block_s for call in calls if call not in held):
+            # The next round would begin only after that block.
+            return set()
+        for call in held:
+            call.last_cause = call.last_cause or causes[shards.primary_of(call)]
+        return held
+
     # Sending.
 
     def _start_round(self) -> None:
-        self._next_round_at = math.inf
         now = self.machine.host.now()
         if self.rounds:
             self._shorten_block(now - self._round_started_at)
@@ -135,7 +179,7 @@ class Batch(Job):
             self._abort(_TOO_LATE)
             return
         self._tried = self._open
-        self._needs_decisions = bool(self._postponed)
+        self._needs_decisions = False
         for call in self._open:
             call.is_lost = False
         self._send_round()
@@ -147,6 +191,14 @@ class Batch(Job):
             calls = self._tried = self._prepare_pipeline(calls)
         if self._options.read_from_replicas:
             calls = self._send_to_replicas(calls)
+        if self.machine.shards.troubled and (held := self._held(calls)):
+            if len(held) == len(self._tried):
+                self.rounds -= 1
+                self._wait()
+                return
+            self._needs_decisions = True
+            self._tried = [call for call in self._tried if call not in held]
+            calls = [call for call in calls if call not in held]
         target = self.machine.router.target
         if len(calls) == 1:
             self._send(target(calls[0]), calls, calls[0].block_s)
@@ -204,6 +256,8 @@ class Batch(Job):
     def _send(self, address: Address | None, calls: Sequence[Call], block_s: float) -> None:
         if address is None:
             self._refuse(calls, "no live node is known to serve its slot")
+            for call in calls:
+                self.machine.shards.note_unreachable(call, None)
         elif block_s:
             link = self._borrow(address)
             if len(calls) > 1 and isinstance(calls[-1], WaitCall):
@@ -211,8 +265,27 @@ class Batch(Job):
                 self._submit(link, calls[:-1], sum(call.block_s for call in calls[:-1]))
                 calls = calls[-1:]
             self._submit(link, calls, block_s)
+        elif self.rounds > 1:
+            self._submit(self._link_for_repetition(address, calls), calls, 0.0)
         else:
             self._submit(self.machine.nodes.shared(address), calls, 0.0)
+
+    def _link_for_repetition(self, address: Address, calls: Sequence[Call]) -> Link:
+        """After one break, the lost reads of all callers share a second link. After two, each batch gets its own."""
+        nodes = self.machine.nodes
+        broken = [call for call in calls if call.breaks and call.sent_to == address]
+        if any(call.breaks > 1 for call in broken) and nodes.has_room(address, 2):
+            link = self._borrow(address)
+            link.is_retired = True
+        elif any(call.breaks > 1 or call.info.reads_only for call in broken) and nodes.has_room(address, 1):
+            link = nodes.for_repetitions(address)
+        else:
+            return nodes.shared(address)
+        if any(call.has_timed_out for call in broken):
+            # The node has answered the probe, so it was only slow. The same timeout would strike again.
+            patience_s = min(self._options.retry_timeout_s / 2, _LONGEST_PATIENCE_S)
+            link.response_timeout_s = max(link.response_timeout_s, patience_s)
+        return link
 
     def _refuse(self, calls: Sequence[Call], cause: str) -> None:
         self._needs_decisions = True
@@ -260,14 +333,22 @@ class Batch(Job):
             ask_for_busy_notices(link)
 
     def _without_endless(self, calls: Sequence[Call], address: Address | None) -> Sequence[Call]:
-        """End the calls that have kept another node busy, because they would stop each node of the shard in turn."""
+        """End the calls that would stop each node of the shard in turn, or harm the same node again."""
         others = []
         for call in calls:
-            if call.busy_node in (None, address):
-                others.append(call)
-            else:
+            has_broken_here = call.breaks and call.sent_to == address and (call.may_have_run or call.info.reads_only)
+            if call.busy_node not in (None, address):
                 reason = f"it or another command of its connection has kept {call.busy_node} busy"
                 _reject(call, ServerError(f"ERR {call.name} is not repeated, because {reason}"))
+            elif has_broken_here and call.has_timed_out and call.is_long_read:
+                order.give_up(call, "is not repeated, because the node lives and took longer than response_timeout_s")
+            elif has_broken_here and call.breaks >= _BREAKS_MAX:
+                advice = "its reply may exceed the server's client-output-buffer-limit"
+                order.give_up(call, f"is not repeated, because its connection has broken {call.breaks} times: {advice}")
+            else:
+                others.append(call)
+                if call.sent_to != address:
+                    call.breaks = 0
         return others
 
     def _ask_for_ids(self, link: Link, calls: Sequence[Call]) -> None:
@@ -370,8 +451,13 @@ class Batch(Job):
                 assert failure is not None
                 may_have_run = exchange.is_sent and not (is_settled and receipts.has_not_run(call, own))
                 self._handle_failure(call, failure, cause, may_have_run)
-                if link.has_kept_node_busy and exchange.is_sent and call.may_run_long:
-                    call.busy_node = link.address
+                if failure is link.failure and call.decision is not _RETURN:
+                    self.machine.shards.note_unreachable(call, link.address)
+                    call.breaks += exchange.is_sent and not call.block_s
+                if exchange.is_sent:
+                    call.has_timed_out = isinstance(failure, TimeoutError)
+                    if link.has_kept_node_busy and call.may_run_long:
+                        call.busy_node = link.address
             elif is_settled and receipts.is_dropped(own):
                 self._handle_dropped(call, f"{cause}, and {receipts.DROPPED}")
             elif isinstance(reply := call.reply_from(own), ErrorReply):
@@ -383,7 +469,9 @@ class Batch(Job):
         call.decision = self.machine.router.handle_error(call, error, link.address, self._options.retry_timeout_s > 0)
         if call.decision is not _RETURN:
             self._needs_decisions = True
-            if error.code in _NOT_PRIMARY_CODES and call.node is None and self._is_sent_again_over(call, link):
+            call.breaks = 0
+            self.machine.shards.note_refusal(call, link.address, error)
+            if error.code in NOT_PRIMARY_CODES and call.node is None and self._is_sent_again_over(call, link):
                 self.machine.nodes.retire(link)
         elif error.code == "NOAUTH" and self._options.credentials is not None and "NOAUTH" not in call.last_cause:
             # The link's token has expired. A new link fetches another one.
@@ -428,8 +516,6 @@ class Batch(Job):
         for call in self._tried:
             if call.decision is Decision.RETRY_LATER and not call.may_be_retried:
                 order.give_up(call, "could not be done")
-        if self._postponed and any(call.decision is _RETURN for call in self._open):
-            self._open, self._postponed = self._postponed, ()
         self._open = [call for call in self._open if call.decision is not _RETURN]
         if self._open:
             self._plan_round()
@@ -437,30 +523,18 @@ class Batch(Job):
             self.finish()
 
     def _plan_round(self) -> None:
-        host = self.machine.host
-        now = host.now()
         self._deadline += self._blocked_s
         self._block_s = self._blocked_s = 0.0
-        attempts = max((call.attempts for call in self._open if call.decision is Decision.RETRY_LATER), default=0)
-        if attempts and not self._options.retry_timeout_s:
+        must_wait = any(call.decision is Decision.RETRY_LATER for call in self._open)
+        if must_wait and not self._options.retry_timeout_s:
             self._give_up()
             return
-        host.report(Retry(self._open[0].name, len(self._open), self._open[0].last_cause))
-        if attempts:
-            if len(self._open) > _CALLS_PER_PART and len(self._tried) > _CALLS_PER_PART:
-                self._postpone()
-            self._next_round_at = now + self.machine.router.backoff_s(attempts)
-            host.tick_by(min(self._next_round_at, self._deadline))
+        self.machine.host.report(Retry(self._open[0].name, len(self._open), self._open[0].last_cause))
+        if must_wait:
+            self._count_wait(self.machine.host.now())
+            self._wait()
         else:
             self._start_round()
-
-    def _postpone(self) -> None:
-        """Leave only the first call for each node open. No earlier call shares a key with it."""
-        if self._postponed or any(call.slot is None or call.asking_at or call.block_s for call in self._open):
-            return
-        target = self.machine.router.target
-        first_calls = {target(call): call for call in reversed(self._open)}
-        self._postponed, self._open = self._open, list(first_calls.values())
 
     def _shorten_block(self, waited_s: float) -> None:
         """The first open call that blocks has begun to wait only after the answered calls of its link."""
@@ -504,15 +578,21 @@ class Batch(Job):
         if parts:
             order.decide(self._tried, self._options.retry_lost)
         for call in self._open:
-            call.last_cause = call.last_cause or cause
+            if not call.last_cause or (self._is_waiting and cause not in (_TOO_LATE, CLOSED)):
+                call.last_cause = cause
         self._give_back()
         self._give_up()
 
-    def _give_up(self) -> None:
-        limit = f"before {CLOSED}" if self.machine.is_closed else f"within {self._options.retry_timeout_s:g} s"
-        for call in self._postponed or self._open:
+    def _give_up(self, limit: str = "") -> None:
+        if not limit:
+            limit = f"before {CLOSED}" if self.machine.is_closed else f"within {self._options.retry_timeout_s:g} s"
+        for call in self._open:
             if call.decision is not _RETURN:
+                shard = self.machine.shards.obstacle(call) if self._is_waiting else None
+                if shard is not None and shard.cause != call.last_cause:
+                    call.last_cause = f"{shard.cause}, before: {call.last_cause}"
                 order.give_up(call, f"could not be done {limit}")
+        self._stop_waiting()
         self.finish()
 
 

@@ -56,7 +56,7 @@ class Decision(enum.Enum):
     RETURN = enum.auto()
     # The call can be sent at once, as after MOVED or ASK.
     RETRY_NOW = enum.auto()
-    # No node can run it yet: send it again after a pause, or as soon as the topology changes.
+    # No node can run it yet: it waits in a queue of `shards`.
     RETRY_LATER = enum.auto()
 
 
@@ -91,6 +91,9 @@ class Call:
     may_have_run = False
     # The node that an attempt may have kept busy until its link broke. No other node gets the call (rule B8).
     busy_node: Address | None = None
+    # How many links to one node have broken in a row while it owed the reply, and whether the last one has timed out.
+    breaks = 0
+    has_timed_out = False
 
     def __init__(self, words: tuple[Any, ...], slot: int | None, info: CommandInfo) -> None:
         self.words: tuple[Any, ...] = as_words(words)
@@ -114,6 +117,11 @@ class Call:
     @property
     def may_run_long(self) -> bool:
         return self.name in _LONG_COMMANDS
+
+    @property
+    def is_long_read(self) -> bool:
+        """Scripts and transactions do not count, because most of them are short."""
+        return self.info.reads_only and self.may_run_long and not self.name.startswith(("EVAL", "FCALL", "MULTI"))
 
     @property
     def may_be_retried(self) -> bool:

@@ -1,7 +1,7 @@
 """Decides when to fetch the topology, and whom to ask.
 
-A search starts after request(), and regularly to find new replicas. During a failover each waiting caller calls
-request() at every attempt. So the client searches about twenty times a second until the topology has a live node.
+A search starts after request(), and regularly to find new replicas. While a shard is not well, the client
+searches twenty times a second at first, and four times a second after five seconds.
 
 A search asks the servers in random order, and suspect ones last. It asks the next one as soon as one has failed, or has
 not answered for STAGGER_S seconds, but still accepts late answers. So a dead server costs a moment, not a timeout.
@@ -25,10 +25,16 @@ from trivet_client.topology import EMPTY, Topology
 from trivet_wire.addresses import Address
 
 REFRESH_PAUSE_S: Final = 0.05
+_LONGEST_PAUSE_S: Final = 0.25
 STAGGER_S: Final = 0.1
 # Sentinels that were set up anew count their epochs from 0. So an older epoch is accepted if all sentinels have one, or
 # if those that answer have had no other for this long.
 OLDER_EPOCHS_S: Final = 5.0
+
+
+def search_pause_s(outage_s: float) -> float:
+    """Return the pause between searches. It makes a long outage at most a twentieth longer."""
+    return min(max(REFRESH_PAUSE_S, outage_s / 20), _LONGEST_PAUSE_S)
 
 
 class _OlderEpoch(NoAnswer):

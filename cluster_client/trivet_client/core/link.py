@@ -28,6 +28,8 @@ WINDOW: Final = 2000
 # While anything is under way, the core looks at its deadlines this often.
 TICK_S: Final = 0.05
 HEARTBEAT_S: Final = 0.5
+# A reply from another continent comes sooner than this.
+_SILENT_AFTER_S: Final = 0.5
 PING: Final = pack_command(("PING",))
 # The usual resolver waits five seconds for a name server, and tries twice.
 LONGEST_LOOKUP_S: Final = 15.0
@@ -155,6 +157,9 @@ class Link:
         self.is_closed = False
         # The link takes no further calls, and closes when it is idle.
         self.is_retired = False
+        # A shard's state depends on this link, so its next bytes and its end cause a tick.
+        self.is_probe = False
+        self.response_timeout_s = options.response_timeout_s
         # The time that the lookup of the host's name has taken, or may still take. It is not time to connect.
         self.lookup_s = 0.0
         # The request that shows whether the server still answers.
@@ -216,6 +221,9 @@ class Link:
         is_connecting = self.is_opened and not self.is_ready and not self._awaits_credentials
         return now - self._progress_at if is_connecting else 0.0
 
+    def is_silent(self, now: float) -> bool:
+        return self.is_ready and self.overdue_s(now) >= _SILENT_AFTER_S
+
     def open(self) -> None:
         self.is_opened = True
         self._start_waiting()
@@ -262,6 +270,8 @@ class Link:
         if self._sent:
             self.has_kept_node_busy = self._busy_at == (self._sent[0], len(self._sent[0].replies))
         self._host.disconnect(self)
+        if self.is_probe:
+            self._host.tick_by(self._host.now())
         exchanges = [*self._sent, *self._queued]
         self._sent.clear()
         self._queued.clear()
@@ -279,7 +289,7 @@ class Link:
 
     def check_timeout(self, now: float) -> None:
         if self.is_ready:
-            limit_s = self.options.response_timeout_s
+            limit_s = self.response_timeout_s
         else:
             limit_s = self.options.connect_timeout_s + (self.lookup_s if self._handshake is None else 0.0)
         if self.overdue_s(now) >= limit_s:
@@ -329,6 +339,8 @@ class Link:
     def received(self, data: bytes) -> None:
         progress_at = self._progress_at
         self.heard_at = self._progress_at = self._host.now()
+        if self.is_probe:
+            self._host.tick_by(self.heard_at)
         self._reader.feed(data)
         next_reply, sent = self._reader.gets, self._sent
         while not self.is_closed:

@@ -1,7 +1,7 @@
 """The state of one client in one shell, and the jobs that its callers wait for.
 
 A shell calls `job.start(machine)`, and lets the caller wait until `job.is_done`. If the caller is cancelled, the shell
-calls `job.cancel()`. No job has a timer of its own: the machine's tick() visits all of them.
+calls `job.cancel()`. No job has a timer of its own: the machine's tick() visits all that are not parked.
 
 A signal handler can raise an exception at any point, and leave everything half changed. The shell then closes all
 sockets and calls recover(). That trusts no callback: it discards all links, and each job looks at its own state.
@@ -18,11 +18,12 @@ from trivet_client.core.link import TICK_S, Host
 from trivet_client.core.near_cache import ReplyCache
 from trivet_client.core.nodes import Nodes
 from trivet_client.core.router import Router
+from trivet_client.core.shards import Shards
 from trivet_client.core.sources import Source
 from trivet_client.errors import ClientError, ClusterUnavailable, ConnectionRejected
 from trivet_client.events import TopologyChanged
 from trivet_client.options import Options
-from trivet_client.topology import EMPTY
+from trivet_client.topology import EMPTY, Topology
 from trivet_wire.addresses import Address
 
 CLOSED: Final = "the client was closed"
@@ -79,18 +80,31 @@ class Machine:
         self.knows_replicas = source.knows_replicas
         self.is_closed = False
         self.jobs: dict[Job, None] = {}
-        # The jobs that wait for the end of an outage, by the primary of the shard. See `outages`.
-        self.probes: dict[Address | None, Job] = {}
+        # The jobs that wait in the queues of `shards`. They are not in `jobs` meanwhile.
+        self.parked: dict[Job, None] = {}
         self.router = Router(EMPTY, options, rng, source.clustered)
         self.cache = None if options.near_cache is None else ReplyCache(options.near_cache)
         self.nodes = Nodes(host, options, None if self.cache is None else self.cache.track, self._distrust_cache)
         self._all_nodes = [self.nodes] if source.options is None else [self.nodes, Nodes(host, source.options)]
         self.discovery = Discovery(host, source, options, nodes=self._all_nodes[-1], rng=rng, on_end=self._search_ended)
+        self.shards = Shards(host, self.router, self.nodes, self.discovery, source.clustered)
+
+    def has(self, job: Job | None) -> bool:
+        return job in self.jobs or job in self.parked
+
+    def park(self, job: Job) -> None:
+        self.parked[job] = None
+        self.jobs.pop(job, None)
+
+    def unpark(self, job: Job) -> None:
+        self.jobs[job] = None
+        self.parked.pop(job, None)
 
     def tick(self) -> None:
         now = self.host.now()
         times = [nodes.tick(now) for nodes in self._all_nodes]
-        if self.nodes.has_slow_node(now):
+        times.append(self.shards.tick(now))
+        if self.nodes.has_slow_node(now, besides=self.shards.troubled):
             self.discovery.request()
         times += [job.tick(now) for job in list(self.jobs) if not job.is_done]
         times.append(self.discovery.tick(now))
@@ -111,7 +125,9 @@ class Machine:
             nodes.discard(failure)
         if self.cache is not None:
             self.cache.clear()
-        self.probes = {primary: probe for primary, probe in self.probes.items() if probe in self.jobs}
+        self.shards.clear()
+        for job in list(self.parked):
+            self.unpark(job)
         self.router.use_topology(self.discovery.topology)
         self.nodes.use_topology(self.discovery.topology, self.host.now())
         self.discovery.restart()
@@ -124,7 +140,7 @@ class Machine:
     def close(self) -> None:
         self.is_closed = True
         self.discovery.stop()
-        for job in list(self.jobs):
+        for job in [*self.jobs, *self.parked]:
             if not job.is_done:
                 job.cancel()
         for nodes in self._all_nodes:
@@ -141,6 +157,7 @@ class Machine:
         topology = self.discovery.topology
         is_new_cluster = self.discovery.failure is None and self.discovery.is_new_cluster
         has_changed = is_new_cluster or topology != self.router.fetched
+        primaries, moves = _primaries(self.router.fetched), self.router.moves
         if self.discovery.failure is None:
             if has_changed or self.router.moves:
                 served_before = self.router.primary_of
@@ -151,9 +168,19 @@ class Machine:
         has_moved = not self.discovery.has_doubts and self.router.confirm_moves()
         if has_changed:
             self.host.report(TopologyChanged(topology, is_new_cluster))
-        for job in list(self.jobs):
+        is_rejected = topology is EMPTY and isinstance(self.discovery.failure, ConnectionRejected)
+        jobs = [*self.jobs, *(self.parked if is_rejected else ())]
+        # Calls may wait for a node that only a redirection had named.
+        has_lost_moves = any(self.router.primary_of[slot] != address for slot, address in moves.items())
+        if has_changed or has_moved or has_lost_moves:
+            self.shards.topology_changed(has_lost_moves or primaries != _primaries(self.router.fetched))
+        for job in jobs:
             if not job.is_done:
                 job.search_ended(has_changed or has_moved)
+
+
+def _primaries(topology: Topology) -> list[tuple[int, Address | None]]:
+    return [(first, None if shard is None else shard.primary) for first, shard in topology.ranges]
 
 
 class Refresh(Job):

@@ -8,7 +8,7 @@ A blocked link is rightly silent. To learn whether its server lives, the shared 
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import partial
 from typing import Final
 
@@ -53,7 +53,8 @@ class Node:
     def __init__(self, address: Address) -> None:
         self.address = address
         self.links: dict[Link, None] = {}
-        self.shared: dict[bool, Link] = {}
+        # By whether they read from a replica. The link for repetitions has the key None.
+        self.shared: dict[bool | None, Link] = {}
         # Open links for borrowers, those of them that nobody uses, and links that wait for the limit.
         self.lent: set[Link] = set()
         self.spare: dict[Link, None] = {}
@@ -109,6 +110,18 @@ class Nodes:
             node.shared[replica_reads] = link
             link.open()
         return link
+
+    def for_repetitions(self, address: Address) -> Link:
+        """Return a second shared link, for calls that may have broken the first. It closes when it is idle."""
+        node = self._node(address)
+        if None not in node.shared:
+            node.shared[None] = self.dedicated(address)
+            node.shared[None].is_retired = True
+        return node.shared[None]
+
+    def has_room(self, address: Address, links: int) -> bool:
+        """Return whether the limit allows this many links besides the shared one and those of borrowers."""
+        return len(self._node(address).lent) + links < self.options.max_connections_per_node
 
     def borrow(self, address: Address, replica_reads: bool = False) -> Link:
         """Return a link for the caller alone, who must give it back or close it. At the limit it opens later."""
@@ -177,8 +190,15 @@ class Nodes:
             link = self.shared(address)
             link.submit(Exchange(link.heartbeat, 1, partial(self._heartbeat_ended, node, link, now)))
 
-    def has_slow_node(self, now: float) -> bool:
-        return any(node.is_listed and node.is_slow(now) for node in self._nodes.values())
+    def has_slow_node(self, now: float, besides: Container[Address]) -> bool:
+        return any(node.is_listed and node.is_slow(now) and each not in besides for each, node in self._nodes.items())
+
+    def is_connected(self, address: Address) -> bool:
+        link = self._node(address).shared.get(False)
+        return link is not None and link.is_ready
+
+    def silent_links(self, now: float) -> list[Link]:
+        return [link for node in self._nodes.values() if (link := node.shared.get(False)) and link.is_silent(now)]
 
     def use_topology(self, topology: Topology, now: float) -> None:
         """Give up the servers that have failed or left: at once if they are slow, else after a moment."""
@@ -251,6 +271,9 @@ class Nodes:
             if now - node.failed_at > _LEAVING_S:
                 self._host.report(ConnectionFailed(link.address, describe(link.failure)))
             node.failed_at = now
+            # A frozen node would take a write on each spare link. The handshake of a new link keeps it unsent.
+            for spare in list(node.spare) if link.is_ready and isinstance(link.failure, TimeoutError) else ():
+                spare.close()
         if link.failure is not None or not node.links:
             node.sessions.are_refused = False
         self._open_waiting(node)

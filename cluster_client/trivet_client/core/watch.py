@@ -5,7 +5,6 @@ and asks the primary whether they have changed since the bookmark (see `bookmark
 because EXEC must not run if the primary cannot tell. Then, and without a bookmark, they fail with WatchError.
 """
 
-import math
 from collections.abc import Sequence
 from typing import Final
 
@@ -47,7 +46,7 @@ class WatchBatch(Batch):
 
     def continue_elsewhere(self) -> None:
         """Begin to replace the closed link, unless that is under way."""
-        if self._continuation not in self.machine.jobs:
+        if not self.machine.has(self._continuation):
             self._continuation = Continuation(self, self._options)
             self._continuation.start(self.machine)
 
@@ -125,7 +124,7 @@ class Continuation(WatchBatch):
         if isinstance(self.calls[0].outcome, Exception):
             self._watch.failure = self.calls[0].outcome
         super().finish()
-        for job in self.machine.jobs:
+        for job in list(self.machine.parked):
             if isinstance(job, WatchedBatch):
                 job.hurry(self._watch)
 
@@ -163,9 +162,8 @@ class WatchedBatch(CachedBatch):
 
     def hurry(self, watch: WatchBatch) -> None:
         """End the pause before the next round, if the calls wait for this watch."""
-        if watch is self._watch and self._next_round_at < math.inf:
-            self._next_round_at = self.machine.host.now()
-            self.machine.host.tick_by(self._next_round_at)
+        if watch is self._watch and self._is_waiting and not self.machine.is_closed:
+            self.resume()
 
     def finish(self) -> None:
         for call in self.calls:
@@ -180,8 +178,11 @@ class WatchedBatch(CachedBatch):
         super().finish()
 
     def _send_round(self) -> None:
-        self.rounds += 1
         link = self._watch.held
+        if self.machine.shards.troubled and link is not None and not link.is_closed and self._held(self._open):
+            self._wait()
+            return
+        self.rounds += 1
         if link is None or link.is_closed:
             self._refuse(self._open, self._open[0].last_cause or "the connection is closed")
         else:

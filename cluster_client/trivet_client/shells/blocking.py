@@ -30,6 +30,8 @@ from trivet_client.shells.shell import Channel, MachineMaker, Shell, T, Ts
 _LONGEST_POLL_S: Final = 1.0
 # Parked callers look at the poller this often. One that finds its tick overdue twice replaces it.
 _LOOK_EVERY_S: Final = 0.2
+# The limit for all of them together. Thousands of threads would otherwise keep a core busy with looking.
+_LOOKS_PER_S: Final = 200
 
 # What a caller does next: poll for so many milliseconds, or acquire a lock. None means that its job is done.
 _Wait: TypeAlias = "tuple[Callable[[float], list[tuple[int, int]]], float] | threading.Lock | None"
@@ -61,7 +63,7 @@ class BlockingShell(Shell):
                 if isinstance(wait, tuple):
                     wait = self.apply(self._serve, job, wait[0](wait[1]))
                 else:
-                    wait.acquire(timeout=_LOOK_EVERY_S)
+                    wait.acquire(timeout=max(_LOOK_EVERY_S, len(self._parked) / _LOOKS_PER_S))
                     wait = self.apply(self._unpark, job)
         except BaseException:
             self.apply_soon(self._cancel, job)
@@ -209,7 +211,7 @@ class BlockingShell(Shell):
         if self._poller is job:
             self._poller = None
         self._parked.pop(job, None)
-        if job in self.machine.jobs:
+        if self.machine.has(job):
             job.cancel()
         self._hand_over()
 

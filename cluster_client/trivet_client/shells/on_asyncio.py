@@ -55,7 +55,7 @@ class AsyncioShell(AsyncShell):
                 await future
         finally:
             self._callers -= 1
-            if not job.is_done and job in self.machine.jobs and not self.has_ended():
+            if not job.is_done and self.machine.has(job) and not self.has_ended():
                 self.apply_soon(job.cancel)
 
     def wake(self, waiter: "asyncio.Future[None]") -> None:

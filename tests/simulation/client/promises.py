@@ -187,7 +187,7 @@ class Run:
 
     def _check_leaks(self):
         machine = machine_of(self.client)
-        assert not machine.jobs, "leak: a job"
+        assert not machine.jobs and not machine.parked and not machine.shards.awaited, "leak: a job"
         assert all(node.lent <= node.spare.keys() for node in machine.nodes._nodes.values()), "leak: a connection"
 
 

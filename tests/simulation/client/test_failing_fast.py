@@ -31,7 +31,7 @@ async def test_recipes_use_their_fallback_at_once(shell, trivet_server, fault, c
             assert NOT_SENT in str((await limit.hit()).error)
         # Nothing but the probe uses the client meanwhile.
         machine = machine_of(client)
-        await eventually(lambda: all(probe.is_done for probe in machine.probes.values()))
+        await eventually(lambda: not machine.shards.troubled)
         await cache.get_or_load("key", load)
         assert await client.exists("cache:{c:key}")
 

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from trivet_client.arguments import pack_command
+from trivet_client.core.discovery import search_pause_s
 from trivet_client.core.link import TICK_S, Exchange, Link
 from trivet_client.core.machine import Job, Machine
 from trivet_client.core.sessions.receipts import settle
@@ -57,6 +58,7 @@ class Resumption(Job):
         self._strangers: set[Address] = set()
 
     def start(self, machine: Machine) -> None:
+        self._started_at = machine.host.now()
         super().start(machine)
         # The other exchanges of the link join before this tick.
         machine.host.tick_by(machine.host.now())
@@ -67,7 +69,7 @@ class Resumption(Job):
         if not self.waiting or self._strangers.issuperset(candidates):
             self._settle(self._session.sent, ())
             return math.inf
-        machine.discovery.request()
+        machine.discovery.request(search_pause_s(now - self._started_at))
         due_at = now + TICK_S
         for address in candidates:
             if address not in self._asked and address not in machine.router.fetched.failed:

@@ -1,0 +1,303 @@
+"""The state of each shard, its one probe, and its queue of waiting calls.
+
+state     since                                    new calls       until
+well                                               are sent
+suspect   the primary has owed a reply for 0.5 s   wait unsent     any bytes arrive; it is down if the link fails
+down      the client has lost the primary          wait unsent     the probe has opened a link
+down      the primary refuses, as with LOADING     wait if their   the probe gets another answer
+                                                   command has been refused
+
+A new primary ends each state. The calls then leave in the order in which they began. A waiting call costs nothing: no
+tick visits it before its deadline.
+
+A call can also be refused by a shard that is well, as with TRYAGAIN for the keys of a moving slot. Such calls must not
+stop others, so they share one further queue, which they leave together after a pause.
+"""
+
+import enum
+import heapq
+import itertools
+import math
+from collections.abc import Iterable, Sequence
+from typing import Final, Protocol
+
+from trivet_client.arguments import pack_command
+from trivet_client.core.calls import RETRY_CODES, Call
+from trivet_client.core.discovery import Discovery, search_pause_s
+from trivet_client.core.link import PING, Exchange, Host, Link
+from trivet_client.core.nodes import Nodes
+from trivet_client.core.router import Router
+from trivet_client.errors import ConnectionRejected, describe
+from trivet_client.topology import NOWHERE
+from trivet_wire.addresses import Address
+from trivet_wire.reply_reader import ErrorReply
+
+# These say that the server is not the primary for the command.
+NOT_PRIMARY_CODES: Final = frozenset({"READONLY", "MASTERDOWN", "MOVED"})
+_DOWN_CODES: Final = frozenset({"CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY"})
+# A server refuses this script whenever it refuses writes, but it changes nothing.
+_EMPTY_WRITE: Final = "#!lua\nreturn 1"
+# This many refused commands cost no more than a probe, so they are sent in its place.
+_FEW_COMMANDS: Final = 8
+
+
+class State(enum.Enum):
+    WELL = enum.auto()
+    SUSPECT = enum.auto()
+    DOWN = enum.auto()
+
+
+class Waiter(Protocol):
+    """What a queue needs from a batch."""
+
+    started_at: float
+    calls: Sequence[Call]
+
+    def resume(self) -> None: ...
+
+    def tick(self, now: float) -> float: ...
+
+
+class ShardState:
+    """`primary` is NOWHERE for the calls whose primary the client does not know."""
+
+    def __init__(self, primary: Address, now: float) -> None:
+        self.primary = primary
+        self.state = State.WELL
+        self.since = now
+        self.cause = ""
+        self.queue: dict[Waiter, None] = {}
+        # The code with which the primary refuses commands, and their names. Without names, all calls wait.
+        self.refusal: str | None = None
+        self.refused: set[str] = set()
+        # A call that has failed. The probe asks whether the primary would accept it now.
+        self.sample: Call | None = None
+        # The link whose next bytes can end the state, and the probe's request on it, if it has one.
+        self.link: Link | None = None
+        self.probe: Exchange | None = None
+        self.probe_at = now
+        self.attempts = 0
+        # Until then, calls with `fail_fast` do not wait, and the probe runs even with an empty queue.
+        self.fails_fast_until = -math.inf
+
+    def stop_probe(self) -> None:
+        if self.link is not None:
+            self.link.is_probe = False
+            if self.probe is not None:
+                self.link.withdraw(self.probe)
+        self.link = self.probe = None
+
+
+class Shards:
+    """`troubled` has only the shards with a fault, so that an ordinary call need not look for its own."""
+
+    def __init__(self, host: Host, router: Router, nodes: Nodes, discovery: Discovery, clustered: bool) -> None:
+        self._host = host
+        self._router = router
+        self._nodes = nodes
+        self._discovery = discovery
+        self._clustered = clustered
+        self._numbers = itertools.count()
+        self.clear()
+
+    def clear(self) -> None:
+        self.troubled: dict[Address, ShardState] = {}
+        # A pipeline can wait for several shards. The first of them that recovers resumes it.
+        self.awaited: dict[Waiter, list[ShardState]] = {}
+        self._pausing = ShardState(NOWHERE, 0.0)
+        self._deadlines: list[tuple[float, int, Waiter]] = []
+
+    def primary_of(self, call: Call) -> Address:
+        """Return the primary of the call's shard, also if it has failed."""
+        slot = call.slot if self._clustered else 0
+        if slot is None:
+            return NOWHERE
+        shard = self._router.fetched.owners[slot]
+        return self._router.moves.get(slot, NOWHERE if shard is None else shard.primary)
+
+    def state_of(self, primary: Address) -> ShardState:
+        if primary not in self.troubled:
+            self.troubled[primary] = ShardState(primary, self._host.now())
+            self._host.tick_by(self._host.now())
+        return self.troubled[primary]
+
+    def obstacle(self, call: Call) -> ShardState | None:
+        """Return the shard for which the call must wait, or None."""
+        shard = self.troubled.get(self.primary_of(call))
+        if shard is None or shard.state is State.WELL or call.node is not None:
+            return None
+        if shard.primary == NOWHERE and self._router.target(call) is not None:
+            return None
+        if shard.state is State.SUSPECT and call.block_s and call.info.reads_only:
+            # It has a link of its own, which works if the node only holds back writes.
+            return None
+        return shard if not shard.refused or call.name in shard.refused else None
+
+    # What batches report.
+
+    def note_unreachable(self, call: Call, address: Address | None) -> None:
+        """The call's link to `address` has failed, or the topology has no address for it."""
+        primary = self.primary_of(call)
+        if address is None:
+            is_down = primary == NOWHERE or primary in self._router.fetched.failed
+        else:
+            # A node at its `maxclients` refuses further links, but serves the shared one.
+            is_down = address == primary and not self._nodes.is_connected(address)
+        if is_down:
+            self._set_down(primary, call, None)
+
+    def note_refusal(self, call: Call, address: Address, error: ErrorReply) -> None:
+        # A replica refuses a script or a transaction that writes, but runs others of the same name.
+        is_particular = "slot not served" in str(error) or (error.code == "READONLY" and call.may_run_long)
+        if error.code in _DOWN_CODES and not is_particular and call.node is None and address == self.primary_of(call):
+            self._set_down(address, call, error.code).refused.add(call.name)
+
+    def _set_down(self, primary: Address, call: Call, refusal: str | None) -> ShardState:
+        shard, now = self.state_of(primary), self._host.now()
+        if shard.state is not State.DOWN or shard.refusal != refusal:
+            shard.stop_probe()
+            shard.state, shard.refusal, shard.refused = State.DOWN, refusal, set()
+            shard.attempts, shard.probe_at = call.attempts, now + self._router.backoff_s(call.attempts)
+            if now >= shard.fails_fast_until:
+                shard.sample = call
+        shard.cause = call.last_cause
+        return shard
+
+    # The queues.
+
+    def join(self, waiter: Waiter, calls: Sequence[Call], deadline: float) -> bool:
+        """Let a batch wait until some of its calls can be sent. Return False if a queue is full."""
+        shards = list(dict.fromkeys(filter(None, map(self.obstacle, calls))))
+        primaries = [shard.primary for shard in shards]
+        if not shards or (len(calls) > 1 and any(self.primary_of(call) not in primaries for call in calls)):
+            shards.append(self._pausing)
+            if not self._pausing.queue:
+                pause_s = self._router.backoff_s(max(call.attempts for call in calls))
+                self._pausing.probe_at = self._host.now() + pause_s
+        if any(len(shard.queue) >= self._nodes.options.max_waiting_calls for shard in shards):
+            return False
+        if len(self._deadlines) > 2 * len(self.awaited):
+            # Most entries belong to batches that have left, and would keep their values in memory.
+            self._deadlines = sorted({each[2]: each for each in self._deadlines if each[2] in self.awaited}.values())
+        self.awaited[waiter] = shards
+        heapq.heappush(self._deadlines, (deadline, next(self._numbers), waiter))
+        self._host.tick_by(deadline)
+        for shard in shards:
+            if not shard.queue:
+                self._host.tick_by(shard.probe_at)
+            shard.queue[waiter] = None
+        return True
+
+    def leave(self, waiter: Waiter) -> None:
+        for shard in self.awaited.pop(waiter, ()):
+            del shard.queue[waiter]
+        if not self.awaited:
+            self._deadlines.clear()
+
+    def topology_changed(self, has_new_primaries: bool) -> None:
+        now = self._host.now()
+        for shard in list(self.troubled.values()):
+            shard.probe_at = now
+            self._host.tick_by(now)
+            if has_new_primaries and shard.primary not in self._router.fetched.primaries:
+                self._forget(shard)
+        self._release(self.awaited if has_new_primaries else self._pausing.queue)
+
+    def _release(self, waiters: Iterable[Waiter]) -> None:
+        for waiter in sorted(waiters, key=lambda waiter: waiter.started_at):
+            if waiter in self.awaited:
+                waiter.resume()
+
+    def _forget(self, shard: ShardState) -> None:
+        shard.stop_probe()
+        shard.fails_fast_until = -math.inf
+        del self.troubled[shard.primary]
+
+    # Time.
+
+    def tick(self, now: float) -> float:
+        """Return the time of the next tick. The links have read, so a stall of this process is no silence."""
+        for link in self._nodes.silent_links(now):
+            shard = self.state_of(link.address)
+            shard.refused.clear()
+            if shard.state is State.WELL:
+                shard.stop_probe()
+                shard.state, shard.cause = State.SUSPECT, f"{link.address}: no reply in time"
+                shard.link, link.is_probe = link, True
+        for shard in list(self.troubled.values()):
+            if self._is_over(shard, now):
+                self._forget(shard)
+                self._release(shard.queue)
+            else:
+                self._discovery.request(search_pause_s(now - shard.since))
+        if now >= self._pausing.probe_at:
+            self._release(self._pausing.queue)
+        while self._deadlines and self._deadlines[0][0] <= now:
+            _, number, waiter = heapq.heappop(self._deadlines)
+            if waiter in self.awaited and (deadline := waiter.tick(now)) > now:
+                heapq.heappush(self._deadlines, (deadline, number, waiter))
+        times = [shard.probe_at for shard in self.troubled.values() if shard.link is None]
+        times.append(self._pausing.probe_at if self._pausing.queue else math.inf)
+        return min(*times, self._deadlines[0][0] if self._deadlines else math.inf)
+
+    def _is_over(self, shard: ShardState, now: float) -> bool:
+        """Take the next step of the probe. Return whether calls may try the shard again."""
+        link, probe = shard.link, shard.probe
+        if link is not None and shard.state is State.SUSPECT and not link.is_closed:
+            return not link.is_silent(now)
+        if not shard.queue and now >= shard.fails_fast_until:
+            return True
+        if link is None:
+            return now >= shard.probe_at and not self._start_probe(shard, now)
+        if probe is not None and len(probe.replies) == probe.count:
+            return self._read_probe(shard, link, probe, now)
+        if link.failure is None or isinstance(link.failure, ConnectionRejected):
+            # After a rejection, each call gets that error from an attempt of its own.
+            return link.is_closed or (link.is_ready and probe is None)
+        shard.state, shard.refusal, shard.refused = State.DOWN, None, set()
+        self._pause(shard, f"{link.address}: {describe(link.failure)}", now)
+        return False
+
+    def _start_probe(self, shard: ShardState, now: float) -> bool:
+        """Return False if the waiting calls are sent in its place."""
+        sample, fails_fast = shard.sample, now < shard.fails_fast_until
+        sizes = (len(waiter.calls) for waiter in itertools.islice(shard.queue, _FEW_COMMANDS + 1))
+        if shard.refusal and not fails_fast and sum(sizes) <= _FEW_COMMANDS:
+            return False
+        address = self._router.target(sample) if sample and shard.primary == NOWHERE else shard.primary
+        if address is None or address in self._router.fetched.failed:
+            self._pause(shard, shard.cause, now)
+            return True
+        link = shard.link = self._nodes.shared(address)
+        link.is_probe = True
+        if sample is not None and (shard.refusal or fails_fast):
+            shard.probe = _harmless_twin(sample)
+            link.submit(shard.probe)
+        return shard.probe is not None or not link.is_ready
+
+    def _read_probe(self, shard: ShardState, link: Link, probe: Exchange, now: float) -> bool:
+        error = next((each for each in probe.replies if type(each) is ErrorReply and each.code in RETRY_CODES), None)
+        if error is None:
+            return True
+        if error.code in NOT_PRIMARY_CODES:
+            self._nodes.retire(link)
+        self._pause(shard, f"{link.address} answered {str(error)!r}", now)
+        if error.code != shard.refusal or not shard.refused:
+            # Some of the calls may run now, as reads do on a node that has loaded its data and is a replica.
+            shard.state = State.WELL
+            self._release(shard.queue)
+        return False
+
+    def _pause(self, shard: ShardState, cause: str, now: float) -> None:
+        shard.stop_probe()
+        shard.attempts += 1
+        shard.cause, shard.probe_at = cause, now + self._router.backoff_s(shard.attempts)
+
+
+def _harmless_twin(call: Call) -> Exchange:
+    """Return requests that change nothing, and that a server refuses if it would refuse the call."""
+    keys = (call.keys or ())[:1]
+    requests = [pack_command(("EXISTS", *keys)) if keys else PING]
+    if keys and not call.info.reads_only:
+        requests.append(pack_command(("EVAL", _EMPTY_WRITE, 1, *keys)))
+    return Exchange(b"".join(requests), len(requests), None)
