@@ -69,6 +69,19 @@ async def test_a_reply_beyond_the_output_limit_breaks_the_shared_connection_once
     assert "client-output-buffer-limit" in str(caught.value)
 
 
+async def test_a_pipeline_that_advances_outlasts_many_breaks(shell):
+    async def node(request):
+        if request[0] != b"STRLEN":
+            return UNKNOWN
+        return b":1\r\n" if len(server.names()) % 2 else None
+
+    async with scripted(node) as server, shell.Client(*server.address) as client:
+        pipeline = client.pipeline()
+        for number in range(8):
+            pipeline.strlen(f"k{number}")
+        assert await pipeline.execute() == [1] * 8
+
+
 async def test_a_write_is_not_sent_to_a_silent_node(shell, redis):
     async with shell.Client(*redis.address, response_timeout_s=60) as client:
         await client.set("n", 0)

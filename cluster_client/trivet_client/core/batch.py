@@ -453,7 +453,7 @@ class Batch(Job):
                 self._handle_failure(call, failure, cause, may_have_run)
                 if failure is link.failure and call.decision is not _RETURN:
                     self.machine.shards.note_unreachable(call, link.address)
-                    call.breaks += exchange.is_sent and not call.block_s
+                    call.breaks += exchange.is_sent and call.wait is None
                 if exchange.is_sent:
                     call.has_timed_out = isinstance(failure, TimeoutError)
                     if link.has_kept_node_busy and call.may_run_long:
@@ -517,6 +517,10 @@ class Batch(Job):
             if call.decision is Decision.RETRY_LATER and not call.may_be_retried:
                 order.give_up(call, "could not be done")
         self._open = [call for call in self._open if call.decision is not _RETURN]
+        if any(call.decision is _RETURN for call in self._tried):
+            # A pipeline that advances between its breaks will get through.
+            for call in self._open:
+                call.breaks = min(call.breaks, 2)
         if self._open:
             self._plan_round()
         else:
