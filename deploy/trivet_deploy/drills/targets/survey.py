@@ -112,12 +112,13 @@ async def _handover_obstacle(nodes: Sequence[NodeSample], options: Options) -> s
             return f"{node.address} is older than Redis 6.2"
         try:
             async with connected(node.address, options) as server:
-                replies = await server.call_all(REHEARSAL)
+                # If the node refuses MULTI, the rest of a pipeline would run, and end another client's pause.
+                for request in REHEARSAL:
+                    (reply,) = await server.call_all([request])
+                    if isinstance(reply, ErrorReply):
+                        return f"{node.address} refuses {' '.join(request[:2]).strip()}"
         except SERVER_ERRORS as error:
             raise LocalServerError(f"{node.address}: {describe(error)}") from error
-        for request, reply in zip(REHEARSAL, replies, strict=True):
-            if isinstance(reply, ErrorReply):
-                return f"{node.address} refuses {' '.join(request[:2]).strip()}"
     return None
 
 
