@@ -196,13 +196,18 @@ class LocalSentinels(BreakableGroup):
         return f"{old} is still the primary"
 
     def _order_failover(self, sentinel: Server, old: Server) -> None:
-        if not needs_handover(old):
-            sentinel.call("SENTINEL", "FAILOVER", self.service_name)
-            return
         others = [each for each in self.servers if each is not old and each.state == "running"]
         replicas = {each.address: each.call for each in others if not each.is_sentinel}
-        with self.environment.uninterrupted():
-            hand_over(old.call, replicas, [each.call for each in others if each.is_sentinel], self.service_name)
+        try:
+            if needs_handover(old):
+                with self.environment.uninterrupted():
+                    hand_over(old.call, replicas, [each.call for each in others if each.is_sentinel], self.service_name)
+                return
+        except TimeoutError:
+            # A test that itself keeps a replica behind still gets its failover, with the losses that Redis has then.
+            if not (self._delays or (self._links and self._links.rules)):
+                raise
+        sentinel.call("SENTINEL", "FAILOVER", self.service_name)
 
     def _launch(self) -> None:
         if not self._has_endpoint:

@@ -98,6 +98,26 @@ def test_the_kit_loses_no_write_of_a_late_replica():
         group.failover()
 
 
+@pytest.mark.release
+def test_the_kit_fails_over_to_a_replica_that_never_catches_up():
+    with LocalSentinels(1, 1, server="redis-server") as group, group.replicas_lagging(1500):
+        old, replica, _ = group.servers
+        stop = threading.Event()
+
+        def write():
+            while not stop.wait(0.02):
+                with suppress(OSError, ErrorReply):
+                    old.call("INCR", "n")
+
+        old.call("INCR", "n")
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(write)
+            try:
+                assert group.failover().port == replica.address.port
+            finally:
+                stop.set()
+
+
 def test_a_failed_handover_leaves_the_primary_writable():
     with LocalSentinels(1, 1, 4000, server="redis-server", settings={"replica-priority": 0}) as group:
         old, replica, sentinel = group.servers
@@ -114,9 +134,11 @@ def test_a_failed_handover_leaves_the_primary_writable():
 
 @pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("command", ["CLIENT UNPAUSE", "CLIENT PAUSE", "REPLICAOF"])
+@pytest.mark.parametrize("command", ["MULTI", "CLIENT UNPAUSE", "CLIENT PAUSE", "REPLICAOF"])
 def test_without_the_rights_the_plan_states_the_risk(command):
     with LocalSentinels(down_after_ms=5000, server="redis-server") as group:
         group.servers[0].call("ACL", "SETUSER", "default", f"-{command.replace(' ', '|')}")
+        group.servers[0].call("CONFIG", "RESETSTAT")
         output = drill(group, "--dry-run")
+        assert b"pause:calls=1" not in group.servers[0].call("INFO", "commandstats")
         assert f"10 to 20 s of acknowledged writes, because {group.primary} refuses {command}." in output
