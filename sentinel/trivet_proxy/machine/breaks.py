@@ -88,7 +88,7 @@ def take_receipts(tunnel: TunnelState, reply: bytes) -> None:
     if tunnel.link.status == UP and _restored(tunnel) != restored:
         # The old link has run something that this one lacks, such as a SELECT in a transaction. The next gets it.
         break_link(tunnel)
-        tunnel.hold.retry_at_ms = 0
+        tunnel.hold.retry_at_once()
 
 
 def _deliver_receipt(tunnel: TunnelState, receipt: bytes) -> None:

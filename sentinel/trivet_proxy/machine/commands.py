@@ -48,6 +48,7 @@ OWN_WATCH_SINCE: Final = 33
 OWN_MULTI: Final = 34
 OWN_REPLAY: Final = 35
 OWN_DELAYS: Final = 36
+OWN_PING: Final = 37
 
 
 def _names(text: str) -> list[bytes]:

@@ -12,8 +12,11 @@ past RESUBSCRIBE, and a login repeats the steps that depend on the user.
                       that EXEC has run, there is no transaction left to replay.
     WAIT_FOR_OTHERS   Load the user's scripts, and give the subscribers of this proxy a moment to return. Otherwise a
                       held EVALSHA would get NOSCRIPT, and a held PUBLISH would count no receivers.
-    REPLAY            Continue the watch, and queue the requests of an open transaction again. This is last because the
+    REPLAY            Continue the watch, and queue the requests of an open transaction again. This is late because the
                       primary would queue the requests of any step that followed MULTI.
+    AWAIT_ANSWER      While the primary is silent, send a PING ahead of new requests, also on an old link. If it is
+                      frozen, they stay unsent and run on its successor. Without synchronous replication, nobody could
+                      tell whether a write that was sent has run.
 
 The function of each step returns whether the next step may begin. If not, prepare() runs again at the next tick, or
 when take_reply() has handled the replies.
@@ -27,6 +30,7 @@ from trivet_proxy.machine import answers, commands
 from trivet_proxy.machine.breaks import NO_BOOKMARKS, break_link, invalidate_keys, take_receipts
 from trivet_proxy.machine.link import (
     ATTACHED,
+    AWAIT_ANSWER,
     DECLINED,
     DEFERRED,
     REPLAY,
@@ -77,7 +81,7 @@ def prepare(tunnel: TunnelState) -> bool:
     # An existing session is always resumed, because only that fences the old link and settles the requests in doubt.
     if (uses_data or len(tunnel.session.id) != 0) and not _attach_session(tunnel, link):
         return False
-    if uses_data and not (_wait_for_others(tunnel, link) and _replay(tunnel, link)):
+    if uses_data and not (_wait_for_others(tunnel, link) and _replay(tunnel, link) and _await_answer(tunnel, link)):
         return False
     _end_hold(tunnel)
     _decide_readiness(tunnel, link, uses_data)
@@ -103,7 +107,7 @@ def _ask_for_link(tunnel: TunnelState) -> None:
     tunnel.hold.begin()
     if tunnel.state.is_subscribed or _reads_from_end(tunnel):
         proxy.resubscribing.add(tunnel.id)
-    if tunnel.link.status == UNUSED and proxy.primary is not None and proxy.now_ms >= tunnel.hold.retry_at_ms:
+    if tunnel.link.status == UNUSED and proxy.primary is not None and tunnel.hold.take_turn():
         tunnel.link.status = WANTED
 
 
@@ -236,6 +240,15 @@ def _replay(tunnel: TunnelState, link: Link) -> bool:
     return not link.is_alone
 
 
+def _await_answer(tunnel: TunnelState, link: Link) -> bool:
+    is_due = link.needs(AWAIT_ANSWER) and tunnel.proxy.is_primary_silent
+    link.finish(AWAIT_ANSWER)
+    # A PING would become a part of an open transaction, or use up CLIENT CACHING.
+    if is_due and not tunnel.transaction.is_open and tunnel.state.caching is None:
+        tunnel.send_own(batch_of(commands.OWN_PING, [b"PING"]))
+    return not link.is_alone
+
+
 def _watch_again(tunnel: TunnelState, link: Link) -> None:
     if not tunnel.bookmarks.are_sent or not tunnel.transaction.bookmark:
         tunnel.lose_watch(NO_BOOKMARKS)
@@ -250,8 +263,7 @@ def _end_hold(tunnel: TunnelState) -> None:
     if tunnel.hold.failures != 0:
         # The client may have cached replies from receipts, whose keys the new link does not track.
         invalidate_keys(tunnel)
-    tunnel.hold.failures = 0
-    tunnel.hold.end()
+    tunnel.hold.note_success()
 
 
 def _decide_readiness(tunnel: TunnelState, link: Link, uses_data: bool) -> None:
@@ -272,7 +284,10 @@ def take_reply(tunnel: TunnelState, batch: Batch, reply: bytes) -> None:
     """Handle a reply to a request of the proxy itself."""
     kind = batch.kind
     is_error = reply[0] == ERROR
-    if reply.startswith(answers.REFUSALS):
+    if kind == commands.OWN_PING:
+        # An error is an answer, too. After BUSY, the client's request may be the SCRIPT KILL that ends it.
+        tunnel.count_replies(batch, 1)
+    elif reply.startswith(answers.REFUSALS):
         _fail(tunnel, "it", reply)
     elif kind == commands.OWN_PROBE and not reply.startswith(b"-NOAUTH"):
         tunnel.warn("it is on another host, and the primary has no password (protected-mode)")

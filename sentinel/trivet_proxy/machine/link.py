@@ -30,11 +30,12 @@ DECLINED: Final = 2
 # The node has paused writes. The next read may go without a session.
 DEFERRED: Final = 3
 
-# The steps of handshake.py that a link takes once, as bits.
+# The steps of handshake.py that a link has yet to take, as bits.
 SET_EVENTS: Final = 1
 RESUBSCRIBE: Final = 2
 WAIT_FOR_OTHERS: Final = 4
 REPLAY: Final = 8
+AWAIT_ANSWER: Final = 16
 
 
 @final

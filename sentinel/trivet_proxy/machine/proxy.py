@@ -69,6 +69,11 @@ class Proxy:
         self.now_ms: int = now_ms
         self._started_ms: int = now_ms
         self._suspected_until_ms: int = now_ms
+        # A reply is late, and no link has received anything since that was noticed.
+        self.is_primary_silent: bool = False
+        # For Hold: how often a primary has been found to serve again, and when the next held client may try one.
+        self.recoveries: int = 0
+        self.probe_at_ms: int = now_ms
         self.hold_timeout_ms: int = 30_000
         self.requests_max_bytes: i64 = 2**30
         self.reply_max_bytes: i64 = 2**30
@@ -110,12 +115,14 @@ class Proxy:
         if self.primary is not None:
             self.failovers += 1
         self.primary = primary
+        self.is_primary_silent = False
         self.scripts.generation += 1
 
     def note_silence(self, silent_ms: int) -> None:
         """Note that the primary has owed a reply to a client or a sentinel for so long."""
         if _SUSPECT_SILENCE_MS <= silent_ms < self.hold_timeout_ms:
             self._suspected_until_ms = self.now_ms + _SUSPICION_MS
+            self.is_primary_silent = True
 
     def suspects_primary(self) -> bool:
         """Return whether the primary may hang. A blocked request cannot show that by itself."""

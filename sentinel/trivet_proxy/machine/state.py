@@ -44,6 +44,9 @@ _RETRY_MAX_MS: Final = 100
 class Hold:
     """The time for which one client waits for a primary, and the pauses between its attempts to get a link.
 
+    Clients whose attempts keep failing share one attempt in each _RETRY_STEP_MS, so that thousands of them cost the
+    proxy and a loading primary no more than a few. When one of them is served, all try again.
+
     A hold keeps the ID of its tunnel in the sets of Proxy: `held`, `resubscribing` and `timed`.
     """
 
@@ -56,6 +59,7 @@ class Hold:
         self._id: int = tunnel_id
         self._since_ms: int = 0
         self._keeps_ticking: bool = False
+        self._recoveries_at_failure: int = 0
 
     def begin(self) -> None:
         if not self.is_on:
@@ -79,6 +83,27 @@ class Hold:
     def note_failure(self) -> None:
         self.retry_at_ms = self._proxy.now_ms + min(self.failures * _RETRY_STEP_MS, _RETRY_MAX_MS)
         self.failures += 1
+        self._recoveries_at_failure = self._proxy.recoveries
+
+    def note_success(self) -> None:
+        if self.failures != 0:
+            self._proxy.recoveries += 1
+        self.failures = 0
+        self.end()
+
+    def retry_at_once(self) -> None:
+        self.retry_at_ms, self._recoveries_at_failure = 0, -1
+
+    def take_turn(self) -> bool:
+        """Return whether the client may try to get a link now."""
+        proxy = self._proxy
+        if proxy.now_ms < self.retry_at_ms:
+            return False
+        if self.failures > 1 and self._recoveries_at_failure == proxy.recoveries:
+            if proxy.now_ms < proxy.probe_at_ms:
+                return False
+            proxy.probe_at_ms = proxy.now_ms + _RETRY_STEP_MS
+        return True
 
     def keep_ticking(self) -> None:
         """Ask for ticks until close(), also outside a hold."""

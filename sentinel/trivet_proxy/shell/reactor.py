@@ -36,6 +36,9 @@ _WINDOW_BYTES: Final = 1024 * 1024
 _ACCEPTS_PER_BURST: Final = 50
 # So many reads empty the kernel's buffers of a client that back-pressure has stopped.
 _BACKLOG_READS: Final = 256
+# With thousands of held clients, each gets fewer ticks. A new primary does not wait for a tick.
+_TICKS_PER_MS: Final = 10
+_TICK_PAUSE_MAX_MS: Final = 250
 _READ_EVENTS: Final = READABLE | BROKEN
 
 
@@ -71,6 +74,7 @@ class Reactor:
         self._listeners: dict[int, socket.socket] = {}
         self._by_fd: dict[int, Pair] = {}
         self._by_id: dict[int, Pair] = {}
+        self._ticked_at_ms: int = proxy.now_ms
 
     def listen(self, sock: socket.socket) -> None:
         sock.setblocking(False)
@@ -98,10 +102,12 @@ class Reactor:
 
     def tick(self) -> None:
         self._set_time()
-        for tunnel_id in list(self._proxy.timed):
-            pair = self._by_id[tunnel_id]
-            pair.tunnel.tick()
-            self._flush(pair)
+        if self._proxy.now_ms - self._ticked_at_ms >= min(len(self._proxy.held) // _TICKS_PER_MS, _TICK_PAUSE_MAX_MS):
+            self._ticked_at_ms = self._proxy.now_ms
+            for tunnel_id in list(self._proxy.timed):
+                pair = self._by_id[tunnel_id]
+                pair.tunnel.tick()
+                self._flush(pair)
         for tunnel_id in list(self._proxy.expecting):
             pair = self._by_id[tunnel_id]
             if pair.tunnel.check_new_lateness():
