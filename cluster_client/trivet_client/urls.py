@@ -37,7 +37,7 @@ def _verify_mode(text: str) -> ssl.VerifyMode:
 
 _PARAMETERS: Final[dict[str, Callable[[str], Any]]] = {
     **dict.fromkeys(("username", "password", "client_name"), str),
-    **dict.fromkeys(("database", "protocol", "max_connections_per_node"), int),
+    **dict.fromkeys(("database", "protocol", "max_connections_per_node", "max_waiting_calls"), int),
     **dict.fromkeys(("retry_timeout_s", "connect_timeout_s", "response_timeout_s"), float),
     **dict.fromkeys(("read_from_replicas", "fail_fast", "ssl_check_hostname"), _boolean),
     **dict.fromkeys(("sentinel_username", "sentinel_password", "ssl_ca_certs", "ssl_certfile", "ssl_keyfile"), str),

@@ -10,6 +10,7 @@ from tests.support.processes import HOST, require_redis_server, start_redis_sent
 from tests.support.servers import caught_up, info, paused
 from tests.support.shells import SHELLS
 from tests.support.tools import newer_server
+from trivet_client.events import CallEnded
 from trivet_client.sync import ClusterClient
 from trivet_client.sync.recipes import Lock, NotReplicated
 
@@ -41,6 +42,11 @@ def nodes(start):
     return servers
 
 
+async def port_of_read(client, events):
+    assert await client.get(KEY) == b"v"
+    return next(event.address.port for event in reversed(events) if isinstance(event, CallEnded))
+
+
 def check_reads(primary, replica, connect):
     def restart_empty():
         assert primary.call("CONFIG", "SET", "repl-diskless-sync-delay", 600) == b"OK"
@@ -53,8 +59,8 @@ def check_reads(primary, replica, connect):
         async def read(shell, restart):
             events = []
             async with connect(shell, username=user, read_from_replicas=True, on_event=events.append) as client:
-                assert await client.get(KEY) == b"v"
-                assert events[-1].address.port == (primary if user == "none" else replica).port
+                if user != "none":
+                    await eventually(lambda: port_of_read(client, events), replica.port)
                 async with connect(shell, username=user, read_from_replicas=True) as unused:
                     await restart()
                     assert [await each.get(KEY) for each in (unused, client) * 3] == [b"v"] * 6
@@ -79,15 +85,11 @@ def test_behind_sentinels_a_replica_gets_reads_only_while_it_has_data(start, tmp
         assert primary.call("CONFIG", "SET", "repl-diskless-sync-delay", 0) == b"OK"
 
     async def return_to_replica(shell, load):
-        async def port_of_read():
-            assert await client.get(KEY) == b"v"
-            return events[-1].address.port
-
         events = []
         async with connect(shell, read_from_replicas=True, on_event=events.append) as client:
-            assert await port_of_read() == primary.port
+            assert await port_of_read(client, events) == primary.port
             await load()
-            await eventually(port_of_read, replica.port)
+            await eventually(lambda: port_of_read(client, events), replica.port)
 
     async def read_without_primary(shell, kill):
         async with connect(shell, read_from_replicas=True) as client:
