@@ -5,10 +5,10 @@ well                                               are sent
 suspect   the primary has owed a reply for 0.5 s   wait unsent     any bytes arrive; it is down if the link fails
 down      the client has lost the primary          wait unsent     the probe has opened a link
 down      the primary refuses, as with LOADING     wait if their   the probe gets another answer
-                                                   command has been refused
+                                                   kind is refused
 
 A new primary ends each state. The calls then leave in the order in which they began. A waiting call costs nothing: no
-tick visits it before its deadline.
+tick visits it before its deadline. A long queue leaves in portions, so that other shards are served in between.
 
 A call can also be refused by a shard that is well, as with TRYAGAIN for the keys of a moving slot. Such calls must not
 stop others, so they share one further queue, which they leave together after a pause.
@@ -22,7 +22,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, Protocol
 
 from trivet_client.arguments import pack_command
-from trivet_client.core.calls import RETRY_CODES, Call
+from trivet_client.core.calls import RETRY_CODES, Call, Decision
 from trivet_client.core.discovery import Discovery, search_pause_s
 from trivet_client.core.link import PING, Exchange, Host, Link
 from trivet_client.core.nodes import Nodes
@@ -39,6 +39,7 @@ _DOWN_CODES: Final = frozenset({"CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONL
 _EMPTY_WRITE: Final = "#!lua\nreturn 1"
 # This many refused commands cost no more than a probe, so they are sent in its place.
 _FEW_COMMANDS: Final = 8
+_RESUMED_PER_TICK: Final = 100
 
 
 class State(enum.Enum):
@@ -67,7 +68,9 @@ class ShardState:
         self.since = now
         self.cause = ""
         self.queue: dict[Waiter, None] = {}
-        # The code with which the primary refuses commands, and their names. Without names, all calls wait.
+        # Calls that have waited are still leaving, and new ones must not overtake them.
+        self.has_backlog = False
+        # The code with which the primary refuses commands, and their kinds. Without kinds, all calls wait.
         self.refusal: str | None = None
         self.refused: set[str] = set()
         # A call that has failed. The probe asks whether the primary would accept it now.
@@ -105,6 +108,8 @@ class Shards:
         # A pipeline can wait for several shards. The first of them that recovers resumes it.
         self.awaited: dict[Waiter, list[ShardState]] = {}
         self._pausing = ShardState(NOWHERE, 0.0)
+        self._backlog: list[Waiter] = []
+        self._is_resuming = False
         self._deadlines: list[tuple[float, int, Waiter]] = []
 
     def primary_of(self, call: Call) -> Address:
@@ -124,14 +129,18 @@ class Shards:
     def obstacle(self, call: Call) -> ShardState | None:
         """Return the shard for which the call must wait, or None."""
         shard = self.troubled.get(self.primary_of(call))
-        if shard is None or shard.state is State.WELL or call.node is not None:
+        if shard is None or call.node is not None:
             return None
         if shard.primary == NOWHERE and self._router.target(call) is not None:
+            return None
+        if shard.has_backlog and not self._is_resuming:
+            return shard
+        if shard.state is State.WELL:
             return None
         if shard.state is State.SUSPECT and call.block_s and call.info.reads_only:
             # It has a link of its own, which works if the node only holds back writes.
             return None
-        return shard if not shard.refused or call.name in shard.refused else None
+        return shard if not shard.refused or _kind(call) in shard.refused else None
 
     # What batches report.
 
@@ -150,7 +159,7 @@ class Shards:
         # A replica refuses a script or a transaction that writes, but runs others of the same name.
         is_particular = "slot not served" in str(error) or (error.code == "READONLY" and call.may_run_long)
         if error.code in _DOWN_CODES and not is_particular and call.node is None and address == self.primary_of(call):
-            self._set_down(address, call, error.code).refused.add(call.name)
+            self._set_down(address, call, error.code).refused.add(_kind(call))
 
     def _set_down(self, primary: Address, call: Call, refusal: str | None) -> ShardState:
         shard, now = self.state_of(primary), self._host.now()
@@ -201,12 +210,34 @@ class Shards:
             self._host.tick_by(now)
             if has_new_primaries and shard.primary not in self._router.fetched.primaries:
                 self._forget(shard)
-        self._release(self.awaited if has_new_primaries else self._pausing.queue)
+        if has_new_primaries:
+            self._release(self.awaited)
+        else:
+            self._resume(self._pausing.queue)
 
     def _release(self, waiters: Iterable[Waiter]) -> None:
+        self._backlog = sorted(dict.fromkeys([*self._backlog, *waiters]), key=lambda waiter: waiter.started_at)
+        later = (call for waiter in self._backlog[_RESUMED_PER_TICK:] for call in waiter.calls)
+        for primary in dict.fromkeys(self.primary_of(call) for call in later if call.decision is not Decision.RETURN):
+            shard = self.state_of(primary)
+            shard.has_backlog, shard.cause = True, shard.cause or "earlier calls were still waiting"
+        self._resume_portion()
+
+    def _resume_portion(self) -> None:
+        portion, self._backlog = self._backlog[:_RESUMED_PER_TICK], self._backlog[_RESUMED_PER_TICK:]
+        self._resume(portion)
+        for shard in list(self.troubled.values()):
+            if shard.has_backlog and not self._backlog:
+                # The newcomers leave at once. In portions, busy callers could refill the queue for ever.
+                shard.has_backlog = False
+                self._resume([waiter for waiter in shard.queue if not all(map(self.obstacle, waiter.calls))])
+
+    def _resume(self, waiters: Iterable[Waiter]) -> None:
+        self._is_resuming = True
         for waiter in sorted(waiters, key=lambda waiter: waiter.started_at):
             if waiter in self.awaited:
                 waiter.resume()
+        self._is_resuming = False
 
     def _forget(self, shard: ShardState) -> None:
         shard.stop_probe()
@@ -224,18 +255,22 @@ class Shards:
                 shard.stop_probe()
                 shard.state, shard.cause = State.SUSPECT, f"{link.address}: no reply in time"
                 shard.link, link.is_probe = link, True
+        if self._backlog:
+            self._resume_portion()
         for shard in list(self.troubled.values()):
-            if self._is_over(shard, now):
+            if not shard.has_backlog and self._is_over(shard, now):
                 self._forget(shard)
                 self._release(shard.queue)
             else:
                 self._discovery.request(search_pause_s(now - shard.since))
         if now >= self._pausing.probe_at:
-            self._release(self._pausing.queue)
+            self._resume(self._pausing.queue)
         while self._deadlines and self._deadlines[0][0] <= now:
             _, number, waiter = heapq.heappop(self._deadlines)
             if waiter in self.awaited and (deadline := waiter.tick(now)) > now:
                 heapq.heappush(self._deadlines, (deadline, number, waiter))
+        if self._backlog:
+            return now
         times = [shard.probe_at for shard in self.troubled.values() if shard.link is None]
         times.append(self._pausing.probe_at if self._pausing.queue else math.inf)
         return min(*times, self._deadlines[0][0] if self._deadlines else math.inf)
@@ -292,6 +327,11 @@ class Shards:
         shard.stop_probe()
         shard.attempts += 1
         shard.cause, shard.probe_at = cause, now + self._router.backoff_s(shard.attempts)
+
+
+def _kind(call: Call) -> str:
+    """A server that refuses one write to a key refuses all. Other commands differ: it runs INFO while it loads."""
+    return call.name if call.info.reads_only or call.may_run_long or not call.keys else "write"
 
 
 def _harmless_twin(call: Call) -> Exchange:

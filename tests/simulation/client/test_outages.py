@@ -47,6 +47,31 @@ async def test_waiting_calls_do_not_retry_and_keep_their_order(shell, trivet_ser
     assert counts == list(range(1, 31))
 
 
+@pytest.mark.shells("asyncio")
+@pytest.mark.trivet_seeds(1)
+async def test_a_long_queue_leaves_in_portions_that_no_new_call_overtakes(shell, trivet_server):
+    async def restart():
+        async with trivet_server.refusing("LOADING"):
+            await lasting(trivet_server.clients_cut(), 0.3)
+            await anyio.sleep(0.2)
+
+    events = []
+    async with connect(shell, trivet_server, on_event=events.append) as client:
+        _, *counts = await together(restart, *increments(client, 700, 0.001))
+        assert not machine_of(client).shards.troubled
+    assert counts == list(range(1, 701))
+    assert sum(isinstance(event, Retry) for event in events) < 250
+
+
+async def test_no_other_write_overtakes_a_refused_one(shell, trivet_server):
+    async def delete():
+        await lasting(trivet_server.refusing("LOADING"), 0.4)
+        return await client.delete("a")
+
+    async with connect(shell, trivet_server) as client:
+        assert await together(delete, *increments(client, 10, 0.01)) == [1, *range(1, 11)]
+
+
 async def check_freeze(shell, servers, primary):
     async with connect(shell, servers, retry_timeout_s=30) as client:
         await client.set("a", 0)
