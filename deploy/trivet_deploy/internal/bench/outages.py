@@ -54,7 +54,7 @@ class Call(NamedTuple):
     error: str | None
 
 
-def _trivet(address: Address) -> ClusterClient:
+def _trivet(address: Address) -> ClusterClient[bytes]:
     return ClusterClient([address], retry_timeout_s=_DEADLINE_S)
 
 
