@@ -190,6 +190,9 @@ class Comparison:
         """Return whether `new` has begun when the other ended, or is an earlier phase that has come round again."""
         earlier = self._before.get(new.id, Activity(new.work)).rhythm
         phase = new.rhythm if new.first_s >= ended.worked_s else earlier
+        # Slow work, such as a heartbeat, runs beside the phases of fast work, and is not one of them.
+        if ended.rhythm.pause_s > max(_LATE_S, 2 * phase.span_s / max(1, phase.beats)):
+            return False
         is_dense = phase.beats >= _PHASE_BEATS and phase.pause_s <= (_LATE_S if phase is earlier else 2 * _LATE_S)
         return new.work is not Work.BLOCKING and is_dense and new.rhythm.beats - earlier.beats >= _PHASE_BEATS
 

@@ -347,8 +347,9 @@ async def test_work_that_changes_by_itself_passes(autojump_clock, world, applica
     assert (await world.drill()).failures == []
 
 
-async def test_random_traffic_does_not_hide_a_dead_poller(autojump_clock, world):
-    random_traffic(world)
+@pytest.mark.parametrize("application", [random_traffic, phase_that_ends_with_the_fault])
+async def test_other_work_does_not_hide_a_dead_poller(autojump_clock, world, application):
+    application(world)
     poller(world, dies=True)
     assert [each.name for each in (await world.drill()).missing] == ["GET settings"]
 
