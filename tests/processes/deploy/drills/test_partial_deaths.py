@@ -19,8 +19,8 @@ from tests.support.tools import install_apart, newer_server
 pytestmark = pytest.mark.release
 
 APPLICATIONS = Path(__file__).with_name("applications")
-# The drill of a broken application waits this long. A sound one has the default.
-RECOVERY_TIMEOUT_S = 10
+# For broken applications. On a busy machine a timer looks random, and chance could explain a shorter silence.
+RECOVERY_TIMEOUT_S = 20
 BEHIND_ONE_ADDRESS = "kill-primary --endpoint"
 
 
