@@ -111,7 +111,8 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             metavar="SECONDS",
             type=float,
             callback=_seconds,
-            help="How long the application may need after the servers have recovered.  [default: --timeout]",
+            help="How long the application may need after the servers have recovered. The drill adds twice the pause "
+            "of its slowest work.  [default: --timeout]",
         ),
     )
     for option in reversed(options):
