@@ -16,9 +16,12 @@ _WORDS_MAX: Final = 16
 _PREFIXES_MAX: Final = 2000
 _PART: Final = re.compile(r"([^:/.|{}#=,@ ]+)([:/.|{}#=,@ ]*)|[:/.|{}#=,@ ]+")
 # An ID lasts to the end of its part, because it can have dashes. The order is: the number in "worker12", a word with
-# a digit, a hash without one, and letters whose case changes too often for words.
+# a digit, a hash without one, and a token in base64. A token has both cases, does not begin with a word, and has a
+# digit, or letters whose case changes too often for words.
 _ID: Final = re.compile(
-    r"(?<![^-_])(?:(?![a-f]+\d)([a-z]{3,})\d+$|[^-_]*\d|[a-f]{8}|(?=[^-_]{8})[^-_]*[a-z][A-Z][a-z]?[A-Z]).*", re.DOTALL
+    r"(?<![^-_])(?:(?![a-f]+\d)([a-z]{3,})\d+$|[^-_]*\d|[a-f]{8}"
+    r"|(?=.{8})(?=.*[a-z])(?=.*[A-Z])(?!(?:[A-Z]?[a-z]{3,}+)++[-_]|[A-Z]{3,}[-_]).*(?:\d|[a-z][-_]?[A-Z][a-z]?[A-Z])).*",
+    re.DOTALL,
 )
 
 

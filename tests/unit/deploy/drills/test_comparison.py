@@ -375,6 +375,10 @@ async def test_fast_work_is_learned_soon_and_later_work_is_named(autojump_clock,
         (":1:views.abc123", ":*:views.*"),
         ("session/xKqPzRRtw", "session/*"),
         ("lastSeenAt", "lastSeenAt"),
+        ("user.tmL_x7Qpa2c", "user.*"),
+        ("user.Pk-aZqRwUmd", "user.*"),
+        ("reply_tmL-x7Qpa2c", "reply_*"),
+        ("mailQueue_17", "mailQueue_*"),
     ],
 )
 def test_ids_in_keys_become_stars(key, pattern):
