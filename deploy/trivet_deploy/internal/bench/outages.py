@@ -161,7 +161,7 @@ def cells(row: Mapping[str, Any]) -> tuple[str, ...]:
         row["client"],
         f"{row['failed_reads']:,} / {row['failed_writes']:,}",
         f"{row['doubled']:,} / {row['lost']:,}",
-        *("{:,.1f} / {:,.1f}".format(*row[name]) for name in ("median_ms", "p99_ms")),
+        *(" / ".join("-" if ms is None else f"{ms:,.1f}" for ms in row[name]) for name in ("median_ms", "p99_ms")),
     )
 
 
@@ -220,8 +220,9 @@ def delays(calls: Sequence[Call], calm_from_s: float, steps: Mapping[str, float]
         for call in calls
         if from_s <= call.due_s < to_s and not call.key.startswith(tag)
     ]
+    # A library that is overloaded may have no call in a period.
     return {
-        name: [1000 * sorted(each)[int(share * len(each))] for each in (before, during)]
+        name: [1000 * sorted(each)[int(share * len(each))] if each else None for each in (before, during)]
         for name, share in (("median_ms", 0.5), ("p99_ms", 0.99))
     }
 

@@ -30,6 +30,11 @@ def test_delays_leave_out_a_shard_only_while_it_is_disturbed():
     assert delays(calls, 1, {"{a}": 2, "{b}": 3}, 5) == {"median_ms": [1000, 3000], "p99_ms": [1000, 4000]}
 
 
+def test_a_period_without_a_finished_call_has_no_delay():
+    calls = [Call("{b}", False, due_s, 9, None) for due_s in (1, 2)]
+    assert delays(calls, 1, {"{a}": 2}, 3)["median_ms"] == [None, 9000]
+
+
 def run(only, folder):
     result = CliRunner().invoke(bench, ["--clients", "--quick", f"--only={only}", f"--output={folder}"])
     assert result.exit_code == 0, result.output
