@@ -6,6 +6,7 @@ redis+sentinel://[[user]:password@]host[:port][,host:port...]/group[/database]  
 """
 
 import enum
+import functools
 import re
 import ssl
 import warnings
@@ -17,6 +18,7 @@ from attrs import field, frozen
 
 from trivet_client.options import NAMES_OF_REDIS_PY, RetryLost
 from trivet_wire.addresses import Address
+from trivet_wire.client_tls import ClientFiles
 
 _URL: Final = re.compile(
     r"(?:(?P<unix>unix)|(?:redis|valkey)(?P<tls>s)?(?P<sentinel>\+sentinel)?)://"
@@ -173,14 +175,17 @@ def _take(options: dict[str, Any], prefix: str) -> dict[str, Any]:
 
 
 def _tls_context(settings: dict[str, Any]) -> ssl.SSLContext:
+    authority, certificate, key, password = map(settings.get, ("ca_certs", "certfile", "keyfile", "password"))
+    return ClientFiles(authority, certificate, key, password, functools.partial(_trusting, settings)).context()
+
+
+def _trusting(settings: dict[str, Any], authority: str | None) -> ssl.SSLContext:
     context = ssl.create_default_context(
-        cafile=settings.get("ca_certs"), capath=settings.get("ca_path"), cadata=settings.get("ca_data")
+        cafile=authority, capath=settings.get("ca_path"), cadata=settings.get("ca_data")
     )
     mode = settings.get("cert_reqs", ssl.CERT_REQUIRED)
     context.check_hostname = settings.get("check_hostname", True) and mode != ssl.CERT_NONE
     context.verify_mode = mode
-    if "certfile" in settings:
-        context.load_cert_chain(settings["certfile"], settings.get("keyfile"), settings.get("password"))
     if "ciphers" in settings:
         context.set_ciphers(settings["ciphers"])
     if "min_version" in settings:

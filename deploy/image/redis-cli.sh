@@ -1,6 +1,9 @@
 #!/bin/sh
-# redis-cli, which logs in with the password of the container. An empty REDISCLI_AUTH would be sent, too.
+# redis-cli, which logs in with the password and certificates of the container. An empty REDISCLI_AUTH would be sent, too.
 if [ -z "${REDISCLI_AUTH:-}" ] && [ -n "${TRIVET_PASSWORD:-}" ]; then
     export REDISCLI_AUTH="$TRIVET_PASSWORD"
+fi
+if [ -n "${TRIVET_TLS_DIR:-}" ]; then
+    set -- --tls --cacert "$TRIVET_TLS_DIR/ca.crt" --cert "$TRIVET_TLS_DIR/tls.crt" --key "$TRIVET_TLS_DIR/tls.key" "$@"
 fi
 PATH=/usr/local/bin:/usr/bin:/bin exec redis-cli "$@"

@@ -7,6 +7,8 @@ a JSON array with a method's name and its arguments, by a line of JSON.
 import contextlib
 import itertools
 import json
+import socket
+import ssl
 import sys
 import threading
 import urllib.request
@@ -21,13 +23,27 @@ KEYS = ("a", "b", "c")
 class Application:
     def __init__(self, form, password, *hosts):
         self.password = password
-        kind, port = (ClusterClient, 7001) if form == "cluster" else (Client, 6379)
-        self.clients = {
-            host: kind.from_url(f"redis://:{password}@{host}:{port}", decode_responses=True) for host in hosts
-        }
+        self.form, self.hosts = form, hosts
+        self.connect()
         self.acknowledged = {(host, key): [] for host in hosts for key in KEYS}
         self.threads = [threading.Thread(target=self._write, args=each, daemon=True) for each in self.acknowledged]
         self.stopping = threading.Event()
+
+    def connect(self, authorities=None):
+        """Use new clients from now on, with TLS if there are `authorities`."""
+        self.tls = authorities and ssl.create_default_context(cadata=authorities)
+        kind, port = (ClusterClient, 7001) if self.form == "cluster" else (Client, 6379)
+        self.clients = {host: self._client(kind, host, port) for host in self.hosts}
+
+    def _client(self, kind, host, port, **options):
+        url = f"{'rediss' if self.tls else 'redis'}://:{self.password}@{host}:{port}"
+        return kind.from_url(url, decode_responses=True, tls=self.tls, **options)
+
+    def answers_without_tls(self, host, port):
+        with socket.create_connection((host, port), 60) as sock, contextlib.suppress(ConnectionResetError):
+            sock.sendall(b"PING\r\n")
+            return sock.recv(1) == b"-"
+        return False
 
     def _write(self, host, key):
         for number in itertools.count():
@@ -59,7 +75,7 @@ class Application:
         self.clients[host].flushall()
 
     def ask(self, host, port, *request):
-        with Client.from_url(f"redis://:{self.password}@{host}:{port}?protocol=2", decode_responses=True) as client:
+        with self._client(Client, host, port, protocol=2) as client:
             return client.execute(*request)
 
     def metrics(self, host):

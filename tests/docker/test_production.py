@@ -12,9 +12,10 @@ import uuid
 from pathlib import Path
 
 import pytest
+import trustme
 
 from tests.support.containers import IMAGE, docker, require_docker
-from tests.support.hosts import FORMS, PASSWORD, DockerHost, SystemdHost, build_systemd_image
+from tests.support.hosts import NAME_CERTIFICATES, PASSWORD, DockerHost, SystemdHost, build_systemd_image
 from tests.support.manual import ROOT, examples
 from tests.support.processes import wait_until
 from tests.support.promtool import find_promtool
@@ -32,9 +33,15 @@ def note(text):
 
 
 class System:
-    def __init__(self, form, hosts, application):
+    def __init__(self, form, hosts, application, authority):
         self.form, self.hosts, self._application = form, hosts, application
         self.port = 7001 if form == "cluster" else 6379
+        # None while the hosts have no certificates.
+        self.authority = authority
+        self.next_authority = trustme.CA()
+
+    def move_application_to_tls(self):
+        self.call("connect", "".join(each.cert_pem.bytes().decode() for each in (self.authority, self.next_authority)))
 
     def call(self, *request):
         """Call a method of the application. Raises ConnectionError, which wait_until() takes for "not yet"."""
@@ -83,7 +90,7 @@ class System:
 
 
 @pytest.fixture
-def system(form, kind, tmp_path):
+def system(form, kind, tls, tmp_path):
     require_docker()
     if kind is SystemdHost:
         build_systemd_image()
@@ -91,6 +98,7 @@ def system(form, kind, tmp_path):
         pytest.skip("the guide's commands need root")
     network = f"trivet-{uuid.uuid4().hex[:8]}"
     hosts = [kind(network, letter, tmp_path) for letter in "abc"]
+    authority = trustme.CA() if tls == "from-the-start" else None
     with contextlib.ExitStack() as stack:
         docker("network", "create", "--internal", network)
         stack.callback(docker, "network", "rm", network)
@@ -98,14 +106,50 @@ def system(form, kind, tmp_path):
         for host in reversed(hosts):
             stack.callback(host.remove)
             stack.callback(lambda host=host: (tmp_path / f"{host.name}.log").write_text(host.logs()))
-            host.set_up(form)
+            host.set_up(form, authority)
         command = ["docker", "run", "-i", "--name", network, "--network", network, "--no-healthcheck"]
         command += ["--entrypoint", "python3", IMAGE, "-c", APPLICATION, form, PASSWORD, *(each.name for each in hosts)]
         process = stack.enter_context(
             subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         )
         stack.callback(docker, "rm", "--force", "--volumes", network)
-        yield System(form, hosts, process)
+        yield System(form, hosts, process, authority)
+
+
+def switch_to_tls(system):
+    def take(step):
+        for host in system.hosts:
+            host.take_tls_step(system.form, step)
+            system.wait_until_checked(host)
+            system.expect_service()
+
+    system.authority = trustme.CA()
+    for host in system.hosts:
+        host.copy_certificates(system.authority)
+    take("accept")
+    for host in system.hosts:
+        host.run(NAME_CERTIFICATES)
+    take("use")
+    assert system.call("answers_without_tls", system.hosts[0].name, system.port)
+    system.move_application_to_tls()
+    take("require")
+
+
+def change_the_authority(system):
+    """Afterwards, a process that has missed the renewal can connect to no other."""
+    old, new = system.authority, system.next_authority
+
+    def reloads(host):
+        return host.logs().count("TLS materials reloaded")
+
+    for authorities in ((old, new), (new, old), (new,)):
+        # Each host has three servers.
+        expected = {host: reloads(host) + 3 for host in system.hosts}
+        for host in system.hosts:
+            host.copy_certificates(*authorities)
+        for host, count in expected.items():
+            wait_until(lambda host=host, count=count: reloads(host) >= count, LIMIT_S, "the renewal")
+    system.authority = new
 
 
 def replace_first_host(system):
@@ -114,7 +158,7 @@ def replace_first_host(system):
     first.remove()
     system.expect_service(without=first)
     system.expect_metric(second, r'trivet_problems\{.*"server-down".*\} [1-9]')
-    first.set_up(system.form)
+    first.set_up(system.form, system.authority)
     system.wait_until_checked(first)
 
 
@@ -165,14 +209,27 @@ def flush_and_undo(system):
     assert system.damage(first.name) == [0, 0]
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.parametrize("kind", [DockerHost, SystemdHost])
-@pytest.mark.parametrize("form", FORMS)
-def test_one_host_after_the_other_fails_and_no_write_is_lost(system):
+@pytest.mark.nightly(but_first=2)
+@pytest.mark.parametrize(
+    ("form", "kind", "tls"),
+    [
+        ("cluster", DockerHost, "from-the-start"),
+        ("proxies", SystemdHost, "at-the-end"),
+        ("cluster", SystemdHost, "at-the-end"),
+        ("proxies", DockerHost, "switched"),
+    ],
+)
+def test_one_host_after_the_other_fails_and_no_write_is_lost(system, tls):
     first = system.hosts[0]
     system.wait_until_checked(first)
+    if tls == "from-the-start":
+        system.move_application_to_tls()
     system.call("start")
     system.expect_service()
+    if tls == "switched":
+        switch_to_tls(system)
+    if system.authority:
+        change_the_authority(system)
     # The later failovers need the vote of the new host's sentinel.
     replace_first_host(system)
     if system.form == "cluster":
@@ -182,7 +239,10 @@ def test_one_host_after_the_other_fails_and_no_write_is_lost(system):
         first.run(first.CONTROL_FORM.format("start"))
     else:
         assert cut_off_one_host_and_switch_off_another(system) == 1
+    if tls == "at-the-end":
+        switch_to_tls(system)
     restart_a_node(system)
+    assert not any(system.call("answers_without_tls", first.name, port) for port in (system.port, 7001, 26379))
     system.call("stop")
     if system.form == "cluster":
         wait_until(lambda: all(map(system.primaries_on, system.hosts)), LIMIT_S, "a primary on each host")

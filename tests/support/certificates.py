@@ -7,6 +7,15 @@ import trustme
 from tests.support.processes import HOST
 
 
+def install(directory, authority, name="localhost", **validity):
+    """Write the files of a `TRIVET_TLS_DIR`, with a new certificate for one name."""
+    directory.mkdir(exist_ok=True)
+    issued = authority.issue_cert(name, **validity)
+    authority.cert_pem.write_to_path(directory / "ca.crt")
+    issued.cert_chain_pems[0].write_to_path(directory / "tls.crt")
+    issued.private_key_pem.write_to_path(directory / "tls.key")
+
+
 class Certificates:
     """The files of an authority and of one certificate, which servers and clients share."""
 

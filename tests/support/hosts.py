@@ -19,6 +19,9 @@ CONFIGURE = examples("docs/production.md", "sh", "Write the configuration")
 PREPARE_DOCKER, *START_DOCKER = examples("docs/production.md", "sh", "Start with Docker")
 START_SYSTEMD = examples("docs/production.md", "sh", "Start with systemd")
 RESTART_DOCKER, RESTART_SYSTEMD = examples("docs/production.md", "sh", "Maintain a host")[0].splitlines()
+COPY_CERTIFICATES, NAME_CERTIFICATES = examples("docs/production.md", "sh", "Add certificates")
+STOP, TAKE_STEP = examples("docs/production.md", "sh", "Switch a running system to TLS")
+STOP_DOCKER, STOP_SYSTEMD = STOP.splitlines(keepends=True)
 # In the order of the guide's blocks.
 FORMS = ("cluster", "proxies")
 PASSWORD = "0a1b2c3d4e5f"
@@ -46,12 +49,36 @@ class Host:
         self.name = f"{network}-{letter}"
         self.root = directory / letter
 
-    def set_up(self, form):
-        """Follow the guide on an empty host, until its servers have started."""
-        self._create("--name", self.name, "--network", self.network, "--no-healthcheck", "--cap-add", "NET_ADMIN")
+    def set_up(self, form, authority=None):
+        """Follow the guide on an empty host, until its servers have started. With an `authority`, they use TLS."""
+        # Debian has this line in /etc/hosts.
+        own_name = f"--add-host={self.name}:127.0.1.1"
+        self._create(
+            "--name", self.name, own_name, "--network", self.network, "--no-healthcheck", "--cap-add", "NET_ADMIN"
+        )
         variables = f"HOST={self.name} PASSWORD={PASSWORD} SECRET=f5e4d3c2b1a0\n"
-        steps = [DESCRIBE, LOAD, self.INSTALL, CONFIGURE[FORMS.index(form)], self.START[FORMS.index(form)]]
-        self._run(variables + "".join(steps), check=True)
+        self._run(variables + DESCRIBE + LOAD + self.INSTALL, check=True)
+        if authority:
+            self.copy_certificates(authority)
+            self.run(NAME_CERTIFICATES)
+        self.run(CONFIGURE[FORMS.index(form)] + self.START[FORMS.index(form)])
+
+    def copy_certificates(self, authority, *also_trusted):
+        """Give the host a new certificate, which has only its name."""
+        issued = authority.issue_cert(self.name)
+        trusted = [each.cert_pem for each in (authority, *also_trusted)]
+        commands = "CERTIFICATES=/etc/trivet; umask 077\n"
+        for name, parts in {
+            "ca.crt": trusted,
+            "tls.crt": issued.cert_chain_pems,
+            "tls.key": [issued.private_key_pem],
+        }.items():
+            commands += f"echo '{b''.join(part.bytes() for part in parts).decode()}' >$CERTIFICATES/{name}\n"
+        self.run(commands + COPY_CERTIFICATES)
+
+    def take_tls_step(self, form, step):
+        change = TAKE_STEP.strip() + (" --proxy" if form == "proxies" else "")
+        self.run(f"{self.STOP}STEP={step}\n{change}\n{self.START[FORMS.index(form)]}")
 
     def run(self, commands, *, check=True):
         """Run commands of the guide in a new shell, and return their output."""
@@ -78,6 +105,7 @@ class Host:
 class DockerHost(Host):
     INSTALL = FOR_DOCKER
     START = tuple(PREPARE_DOCKER + each for each in START_DOCKER)
+    STOP = STOP_DOCKER
     RESTART = RESTART_DOCKER
     CONTROL_FORM = 'docker {} "$HOST-form"'
 
@@ -115,6 +143,7 @@ class DockerHost(Host):
 class SystemdHost(Host):
     INSTALL = FOR_SYSTEMD
     START = START_SYSTEMD
+    STOP = STOP_SYSTEMD
     RESTART = RESTART_SYSTEMD
     CONTROL_FORM = "systemctl {} trivet-form"
 

@@ -14,6 +14,7 @@ from typing import Any, Final, overload
 import trio
 
 from trivet_wire.addresses import Address
+from trivet_wire.client_tls import for_connection
 from trivet_wire.host.streams import Stream
 from trivet_wire.replies import encode_command
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, Reply, reply_reader
@@ -135,7 +136,8 @@ async def _connect(address: Address, timeout_s: float, tls: ssl.SSLContext | Non
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is None:
             return Connection(stream)
-        secured = trio.SSLStream(stream, tls, server_hostname=address.host)
+        context, name = for_connection(tls, address)
+        secured = trio.SSLStream(stream, context, server_hostname=name)
         try:
             await secured.do_handshake()
         except BaseException:

@@ -8,6 +8,7 @@ from typing import Final
 from trivet_client.options import Options
 from trivet_client.topology import NOWHERE
 from trivet_wire.addresses import Address
+from trivet_wire.client_tls import for_connection
 
 # Keep-alive probes find a blocked connection that a firewall has forgotten.
 # The first two are the names of one option on Linux and on macOS.
@@ -39,7 +40,7 @@ def open_socket(address: Address, targets: Targets, options: Options) -> socket.
                 if hasattr(socket, name):
                     sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
         if options.tls is not None:
-            sock = _wrap(sock, options.tls, address.host)
+            sock = _wrap(sock, *for_connection(options.tls, address))
         sock.setblocking(False)
     except BaseException:
         sock.close()

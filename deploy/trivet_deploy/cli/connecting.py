@@ -1,6 +1,6 @@
 """The part of command lines that says how to connect to servers, the same for all commands."""
 
-import ssl
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -9,10 +9,14 @@ import click
 
 from trivet_client import Options
 from trivet_wire.addresses import Address, parse_address
+from trivet_wire.client_tls import ClientFiles
 
 _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 # The first is that of redis-cli, the second that of the container image.
 PASSWORD_VARIABLES: Final = ("REDISCLI_AUTH", "TRIVET_PASSWORD")
+TLS_VARIABLE: Final = "TRIVET_TLS_DIR"
+# The authority, the certificate and the key in that directory.
+TLS_FILES: Final = ("ca.crt", "tls.crt", "tls.key")
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -42,23 +46,22 @@ def client_options(
     key: Path | None,
 ) -> Options:
     """Return the options of all connections. Raises UsageError if a file is not valid or has no use."""
+    if directory := os.environ.get(TLS_VARIABLE):
+        authority, *own = (Path(directory, name) for name in TLS_FILES)
+        tls, cacert = True, cacert or authority
+        if not (cert or key):
+            cert, key = own
     if not tls and (cacert or cert or key):
         raise click.UsageError("--cacert, --cert and --key need --tls")
     if key and not cert:
         raise click.UsageError("--key needs --cert")
     try:
-        context = _tls_context(cacert, cert, key) if tls else None
+        context = ClientFiles(cacert, cert, key).context() if tls else None
     except OSError as error:
         # An ssl.SSLError is an OSError, too.
-        raise click.UsageError(f"--tls: {error}") from error
+        source = f"{', '.join(TLS_FILES)} in {TLS_VARIABLE}={directory}" if directory else "--tls"
+        raise click.UsageError(f"{source}: {error}") from error
     return Options(username=user, password=password or None, tls=context)
-
-
-def _tls_context(cacert: Path | None, cert: Path | None, key: Path | None) -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=cacert)
-    if cert is not None:
-        context.load_cert_chain(cert, key)
-    return context
 
 
 def address_of(text: str) -> Address:

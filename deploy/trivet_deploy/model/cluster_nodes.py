@@ -1,5 +1,6 @@
 """A cluster as one of its nodes sees it: members, roles and slots."""
 
+import re
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Final
@@ -78,6 +79,12 @@ def own_view(nodes: Iterable[NodeView]) -> NodeView:
 def parse_nodes(reply: bytes, asked: Address) -> list[NodeView]:
     """Parse the reply of the node at `asked` to CLUSTER NODES."""
     return [parse_line(line, asked) for line in reply.decode().splitlines()]
+
+
+def announced_names(reply: bytes, asked: Address) -> dict[Address, str]:
+    """Return the `cluster-announce-hostname` of each node that has one, from a reply to CLUSTER NODES."""
+    found = re.findall(r"^\w+ (\S+)@\d+,([^\s,]+)", reply.decode(), re.MULTILINE)
+    return {parse_address(address, default_host=asked.host): name for address, name in found}
 
 
 def parse_line(line: str, asked: Address) -> NodeView:

@@ -6,6 +6,7 @@ import socket
 from trivet_node.config.settings import Config
 from trivet_node.shell.tls import NodeTls
 from trivet_wire.host.host import Host
+from trivet_wire.host.tls import plain_port
 
 
 def open_listeners(host: Host, config: Config, tls: NodeTls) -> list[socket.socket]:
@@ -23,7 +24,7 @@ def open_tcp_listeners(host: Host, config: Config, tls: NodeTls) -> list[socket.
     with contextlib.ExitStack() as stack:
         sockets = [
             stack.enter_context(listener)
-            for port in (config.port, config.external_port)
+            for port in (plain_port(config.port, config.tls_port, config.tls_allow_plain), config.external_port)
             for listener in host.listen(config.bind, port, config.tcp_backlog)
         ]
         for listener in host.listen(config.bind, config.tls_port, config.tcp_backlog):

@@ -20,7 +20,7 @@ class NodeTls:
     def load(self) -> None:
         """Read the files again. New connections use them. Raises TlsError, and then changes nothing."""
         config = self._config
-        makers: list[MakeContext] = [bus_context] if config.tls_cluster else []
+        makers: list[MakeContext] = [bus_context] if self._bus_accepts_tls() else []
         if config.tls_port or config.tls_replication or config.tls_cluster:
             makers += [server_context, client_context]
         self.contexts.load(_settings(config), makers)
@@ -31,6 +31,9 @@ class NodeTls:
 
     def for_replica(self, link: Client) -> ssl.SSLContext | None:
         """Return the context for the port that a replica announces. That port has TLS if the replica's link has."""
+        if self._config.tls_allow_plain:
+            # The port does not show what the link uses. Servers switch their links only once all accept both.
+            return self.for_replication()
         uses_tls = came_through_port(link.local_address, self._config.tls_port)
         return self.contexts.get(client_context) if uses_tls else None
 
@@ -40,11 +43,15 @@ class NodeTls:
 
     def accepted_from_cluster(self, sock: socket.socket) -> socket.socket:
         """Return the socket for a connection that the cluster bus has accepted. Raises OSError."""
-        if not self._config.tls_cluster:
+        if not self._bus_accepts_tls():
             return sock
         context = self.contexts.get(bus_context)
         assert context is not None, "load() follows each change of tls-cluster"
         return accept_with(sock, context)
+
+    def _bus_accepts_tls(self) -> bool:
+        config = self._config
+        return config.tls_cluster or (config.cluster_enabled and config.tls_allow_plain and config.tls_port != 0)
 
 
 def _settings(config: Config) -> TlsSettings:
@@ -63,4 +70,5 @@ def _settings(config: Config) -> TlsSettings:
         ciphers=config.tls_ciphers,
         prefer_server_ciphers=config.tls_prefer_server_ciphers,
         auto_reload_interval=config.tls_auto_reload_interval,
+        allow_plain=config.tls_allow_plain,
     )

@@ -102,6 +102,7 @@ LISTS: Final[dict[str, Callable[[list[str]], object]]] = {"bind": list, "sentine
 TLS_SETTINGS: Final[dict[str, Callable[[str], object]]] = {
     **{f"tls-{field.name.replace('_', '-')}": str for field in attrs.fields(TlsSettings)},
     "tls-auth-clients": _one_of("no", "yes", "optional"),
+    "tls-allow-plain": _yes_or_no,
     "tls-prefer-server-ciphers": _yes_or_no,
     "tls-auto-reload-interval": _number(0),
 }

@@ -11,7 +11,7 @@ from trivet_proxy.shell.driver import VERSION, ProxyDriver
 from trivet_wire import fallbacks
 from trivet_wire.build import build_text
 from trivet_wire.host.sockets import ListenError
-from trivet_wire.host.tls import TlsError
+from trivet_wire.host.tls import TlsError, plain_port
 from trivet_wire.host.tls_sessions import resuming_context
 from trivet_wire.process import log
 from trivet_wire.process.background import detach, ignore_signals, open_standard_streams
@@ -63,7 +63,8 @@ def _run_process(config: Config) -> int:
     try:
         tls = load_tls(config.tls, config.tls_port, resuming_context if config.tls_replication else None)
         driver = ProxyDriver(host, config, lambda: tls.get(resuming_context))
-        sockets = host.listen(config.bind, config.port, config.tcp_backlog)
+        port = plain_port(config.port, config.tls_port, config.tls.allow_plain)
+        sockets = host.listen(config.bind, port, config.tcp_backlog)
         sockets += map(tls.listener, host.listen(config.bind, config.tls_port, config.tcp_backlog))
     except (TlsError, ListenError) as error:
         log_failed_start(error, config.port)

@@ -164,6 +164,7 @@ _TLS_FIELDS: Final[dict[str, Callable[[str], object]]] = {
     **dict.fromkeys(["tls-client-cert-file", "tls-client-key-file", "tls-client-key-file-pass"], str),
     **dict.fromkeys(["tls-ca-cert-file", "tls-ca-cert-dir", "tls-dh-params-file", "tls-protocols", "tls-ciphers"], str),
     "tls-auth-clients": _one_of("no", "yes", "optional"),
+    "tls-allow-plain": yes_or_no,
     "tls-prefer-server-ciphers": yes_or_no,
     "tls-auto-reload-interval": natural_number,
 }

@@ -16,6 +16,7 @@ from trivet_sentinel.machine.state import Sentinel
 from trivet_wire.acl.users import Users
 from trivet_wire.host.file_lock import FileLock
 from trivet_wire.host.host import Host
+from trivet_wire.host.tls import plain_port
 
 
 @attrs.frozen
@@ -44,7 +45,7 @@ def read_sentinel(host: Host, arguments: Sequence[str]) -> SavedSentinel:
 
 def listen_without_tls(host: Host, config: Config) -> list[socket.socket]:
     """Return the listening sockets, except those of `tls-port`. Raises ListenError."""
-    ports = (config.port, config.external_port)
+    ports = (plain_port(config.port, config.tls_port, config.tls.allow_plain), config.external_port)
     sockets = [listener for port in ports for listener in host.listen(config.bind, port, config.tcp_backlog)]
     if config.unix_socket:
         sockets.append(host.listen_on_path(config.unix_socket, config.unix_socket_mode, config.tcp_backlog))

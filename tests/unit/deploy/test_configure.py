@@ -1,13 +1,17 @@
 """`trivet configure`. The servers' own loaders read its files, and tests/docker/test_production.py runs them."""
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+import trustme
 from click.testing import CliRunner
 
+from tests.support.certificates import install
 from trivet_deploy.cli.configure import configure
 from trivet_node.config.loading import load_config
 from trivet_proxy.config import settings as proxy
+from trivet_wire.host.file_lock import FileLock
 from trivet_wire.process.files import DISK
 
 PASSWORD = "two \"words'\nport 1"
@@ -52,6 +56,8 @@ def test_a_second_call_keeps_the_votes_and_refuses_the_other_form(tmp_path):
         ("--host d a b c", "x", "one of a, b, c"),
         ("--host a a b A", "x", "three different hosts"),
         ("--host a a b c:7001", "x", "without a port"),
+        ("--host a a b c --tls-step accept", "x", "needs --tls-dir"),
+        ("--host a a b c --tls-dir missing", "x", "No such file"),
         ("--host a a b c", "", "TRIVET_PASSWORD"),
         ("--host a a b c --set maxmemory", "x", "NAME=VALUE"),
         ("--host a a b c --set maxmemory=much", "x", "--set maxmemory"),
@@ -62,3 +68,45 @@ def test_bad_input_writes_nothing(tmp_path, arguments, password, error):
     result = run(tmp_path, arguments, password)
     assert (result.exit_code, list(tmp_path.iterdir())) == (2, [])
     assert error in result.output
+
+
+@pytest.fixture
+def with_tls(tmp_path):
+    install(tmp_path / "tls", trustme.CA(), "a")
+    return f"--host a a b c --tls-dir {tmp_path}/tls"
+
+
+def test_a_new_host_allows_only_tls_and_needs_its_own_certificate(tmp_path, with_tls):
+    assert "Hostname mismatch" in run(tmp_path, f"{with_tls} --host b").output
+    assert run(tmp_path, f"{with_tls} --proxy").output.count("wrote") == 3
+    for config, port in (
+        (node_in(tmp_path / "node-7001"), 7001),
+        (proxy.load(DISK, [f"{tmp_path}/proxy/proxy.conf"]), 6379),
+    ):
+        assert (config.port, config.tls_port, config.tls_replication) == (0, port, True)
+    assert run(tmp_path, f"{with_tls} --proxy").output.count("kept") == 3
+
+
+def test_the_steps_lead_to_tls_and_back_and_keep_other_settings(tmp_path, with_tls):
+    run(tmp_path, "--host a a b c --set tls-auth-clients=no")
+    expected = {
+        "off": (7002, 0, False, False),
+        "accept": (7002, 7002, True, False),
+        "use": (7002, 7002, True, True),
+        "require": (0, 7002, False, True),
+    }
+    for step in (*expected, *reversed(expected)):
+        assert run(tmp_path, f"{with_tls} --tls-step {step}").exit_code == 0
+        node = node_in(tmp_path / "node-7002")
+        assert (node.port, node.tls_port, node.tls_allow_plain, node.tls_cluster) == expected[step]
+        assert (node.requirepass, node.tls_auth_clients) == (PASSWORD, "no")
+    assert [path.stat().st_mode & 0o077 for path in tmp_path.rglob("*.conf")] == [0] * 3
+
+
+def test_no_step_is_skipped_or_taken_while_servers_run(tmp_path, with_tls):
+    run(tmp_path, "--host a a b c")
+    for skipping in ("", "--tls-step use", "--tls-step require"):
+        assert "first take all hosts to --tls-step accept" in run(tmp_path, f"{with_tls} {skipping}").output
+    with closing(FileLock(DISK, tmp_path / "sentinel/sentinel.conf")):
+        assert "stop the servers" in run(tmp_path, f"{with_tls} --tls-step accept").output
+    assert node_in(tmp_path / "node-7001").tls_port == 0

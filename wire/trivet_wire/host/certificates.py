@@ -5,8 +5,11 @@ Python's `ssl` tells that only for authorities and for the peer of a connection.
 
 import base64
 import contextlib
+import os
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final, NamedTuple
 
 _PEM_BLOCK: Final = re.compile(rb"-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----([^-]*)-----END")
@@ -31,6 +34,23 @@ def certificates_in(pem: bytes) -> list[Certificate]:
         with contextlib.suppress(ValueError, IndexError):
             found.append(_decode(base64.b64decode(block)))
     return found
+
+
+def read_certificates(path: str) -> list[Certificate]:
+    try:
+        return certificates_in(Path(path).read_bytes()) if os.path.isfile(path) else []
+    except OSError:
+        return []
+
+
+def file_versions(paths: Iterable[str | None]) -> list[tuple[int, ...]]:
+    """Return a value that changes with each file, also if a symbolic link gets another target, as in Kubernetes."""
+    versions: list[tuple[int, ...]] = []
+    for path in filter(None, paths):
+        with contextlib.suppress(OSError, ValueError):
+            status = os.stat(path)
+            versions.append((status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
+    return versions
 
 
 def _decode(der: bytes) -> Certificate:

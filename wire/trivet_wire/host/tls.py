@@ -19,9 +19,11 @@ _VERSIONS: Final = {
     "tlsv1.3": ssl.TLSVersion.TLSv1_3,
 }
 _CLIENT_CERTIFICATES: Final = {"no": ssl.CERT_NONE, "optional": ssl.CERT_OPTIONAL, "yes": ssl.CERT_REQUIRED}
-_WAITS: Final = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
+_WAITS: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 # The most data in one TLS record.
 _RECORD_BYTES: Final = 16 * 1024
+# The first byte of a handshake. No request and no message of the bus begins with it.
+_HANDSHAKE: Final = b"\x16"
 
 # Returns the context for a new link to another server, or None for a link without TLS. A renewal changes the result.
 LinkContext = Callable[[], ssl.SSLContext | None]
@@ -53,6 +55,12 @@ class TlsSettings:
     prefer_server_ciphers: bool = False
     # In seconds. With 0, the server does not look for renewed certificates.
     auto_reload_interval: int = 5
+    allow_plain: bool = False
+
+
+def plain_port(port: int, tls_port: int, allow_plain: bool) -> int:
+    """Return `port`, or 0 if the listener of `tls-port` serves it too."""
+    return 0 if allow_plain and port == tls_port else port
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
@@ -64,6 +72,8 @@ def server_context(settings: TlsSettings) -> ssl.SSLContext:
     context = _context(ssl.PROTOCOL_TLS_SERVER, settings)
     _load_certificate(context, "", settings.cert_file, settings.key_file, settings.key_file_pass)
     context.verify_mode = _CLIENT_CERTIFICATES[settings.auth_clients]
+    if settings.allow_plain:
+        context.sslsocket_class = _TlsOrPlainSocket
     if settings.dh_params_file:
         with _naming("tls-dh-params-file", settings.dh_params_file):
             context.load_dh_params(settings.dh_params_file)
@@ -186,6 +196,31 @@ class TlsSocket(ssl.SSLSocket):
             with contextlib.suppress(OSError, ValueError):
                 self.unwrap()
         super().close()
+
+
+class _TlsOrPlainSocket(TlsSocket):
+    """An accepted connection that uses TLS only if the other end begins with a handshake.
+
+    So a running system can switch to TLS and keep its addresses, by which its servers know each other.
+    """
+
+    _is_decided = False
+
+    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
+        self._decide()
+        return super().recv(buflen, flags)
+
+    def send(self, data: Any, flags: int = 0) -> int:
+        self._decide()
+        return super().send(data, flags)
+
+    def _decide(self) -> None:
+        """Raises BlockingIOError until the first byte has arrived."""
+        if not self._is_decided:
+            if socket.socket.recv(self, 1, socket.MSG_PEEK) != _HANDSHAKE:
+                # This is the state after unwrap(), which itself needs a finished handshake.
+                self._sslobj = None
+            self._is_decided = True
 
 
 class TlsListener(socket.socket):

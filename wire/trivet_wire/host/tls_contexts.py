@@ -6,7 +6,6 @@ the old key. It then keeps the old contexts, and tries again at its next look. (
 """
 
 import contextlib
-import os
 import socket
 import ssl
 from collections.abc import Callable
@@ -14,7 +13,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
-from trivet_wire.host.certificates import Certificate, certificates_in
+from trivet_wire.host.certificates import Certificate, file_versions, read_certificates
 from trivet_wire.host.host import Host
 from trivet_wire.host.tls import TlsError, TlsListener, TlsSettings, server_context
 from trivet_wire.units import MS_PER_S, US_PER_S
@@ -99,27 +98,14 @@ def _authority_files(settings: TlsSettings) -> list[str]:
 
 
 def _file_versions(settings: TlsSettings) -> list[tuple[int, ...]]:
-    """Return a value that changes with each file, also if a symbolic link gets another target, as in Kubernetes."""
     own = (settings.cert_file, settings.key_file, settings.client_cert_file, settings.client_key_file)
-    versions: list[tuple[int, ...]] = []
-    for path in filter(None, [*own, settings.dh_params_file, *_authority_files(settings)]):
-        with contextlib.suppress(OSError, ValueError):
-            status = os.stat(path)
-            versions.append((status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
-    return versions
-
-
-def _read(path: str) -> list[Certificate]:
-    try:
-        return certificates_in(Path(path).read_bytes()) if os.path.isfile(path) else []
-    except OSError:
-        return []
+    return file_versions([*own, settings.dh_params_file, *_authority_files(settings)])
 
 
 def _certificates(settings: TlsSettings) -> dict[str, list[Certificate]]:
     """Return the certificates on which the server depends, by their names in INFO."""
-    server, client = _read(settings.cert_file), _read(settings.client_cert_file)
-    trusted = [each for path in _authority_files(settings) for each in _read(path)]
+    server, client = read_certificates(settings.cert_file), read_certificates(settings.client_cert_file)
+    trusted = [each for path in _authority_files(settings) for each in read_certificates(path)]
     # A renewed authority replaces the older one with its name.
     by_name = {each.subject: each for each in sorted(trusted, key=attrgetter("expires_at_s"))}
     # The bundle of an operating system has expired authorities that nobody uses, so only our own issuers count.

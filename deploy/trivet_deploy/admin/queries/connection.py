@@ -9,7 +9,9 @@ import trio
 
 from trivet_client import ConnectionRejected, Options, errors
 from trivet_deploy.admin.queries.runtime import TRIO, Link, Runtime
+from trivet_deploy.model.cluster_nodes import announced_names
 from trivet_wire.addresses import Address
+from trivet_wire.client_tls import server_names
 from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.host.tasks import TooSlowError
 from trivet_wire.reply_reader import checked
@@ -71,6 +73,10 @@ class ServerConnection:
             # A late reply must not count as the reply to the next command.
             await self.close()
             raise
+        if self._options.tls is not None:
+            for request, reply in zip(requests, replies, strict=True):
+                if request == ("CLUSTER", "NODES") and isinstance(reply, bytes):
+                    server_names(self._options.tls).announced |= announced_names(reply, self.address)
         return replies
 
     def wait_longer(self, limit_s: float) -> None:
@@ -87,8 +93,20 @@ class ServerConnection:
             # The server has closed it since the last call.
             await self.close()
         if self._connection is None:
-            self._connection = await self.runtime.connect(self.address, self._options)
+            self._connection = await self._connect()
         return self._connection
+
+    async def _connect(self) -> Link:
+        if self._options.tls is not None:
+            # Nodes know each other by IP addresses, and many certificates have only the announced host name.
+            names = server_names(self._options.tls)
+            expected = names.expected.get(self.address, self.address.host)
+            try:
+                return await self.runtime.connect(self.address, self._options)
+            except (OSError, ConnectionRejected) as error:
+                if "certificate is not valid for" not in str(error) or not names.expect_other(self.address, expected):
+                    raise
+        return await self.runtime.connect(self.address, self._options)
 
     async def close(self) -> None:
         """Close the connection. There is no checkpoint, so this also works in a cancelled scope."""
