@@ -108,12 +108,14 @@ def _show(sample: FleetSample, findings: list[health.Finding]) -> None:
         console.print()
         for finding in found:
             console.print(colored(rule.severity), f"{rule.name}: {printable(finding.problem)}")
-        console.print(f"  {advice}")
+        console.print(f"  {printable(advice)}")
     for node in sample.nodes:
         for notice in set_aside_notices(node.address, node.info):
             echo(notice)
     if count := sum(not has_tried_disk(server.info) for server in (*sample.nodes, *sample.sentinels) if server.info):
         echo(f"Disks not tried: {count}. Redis, Valkey and Trivet before 0.7 cannot do that.")
+    if count := sum(not node.users for node in sample.nodes if node.info):
+        echo(f"Nodes whose users were not compared: {count}. They refuse ACL LIST.")
     # This is no finding: tests and small uses need no compiler.
     if count := sum(node.info.get("trivet_build") == "interpreted" for node in sample.nodes):
         advice = interpreted_notice() or "To compile them, install Trivet there with TRIVET_COMPILED=1."

@@ -30,6 +30,11 @@ from trivet_deploy.tables import echo
     help="A name for the IP addresses of all nodes. Also take back nodes that were added later.",
 )
 @click.option("--spread", is_flag=True, help="Change roles in an existing cluster, if that puts copies further apart.")
+@click.option(
+    "--no-cluster",
+    is_flag=True,
+    help="The nodes are one synchronous primary and its replicas. Give new ones the users and settings of the others.",
+)
 @click.option("--watch", is_flag=True, help="Do not end: repeat this every few seconds.")
 @connection_options
 def form_command(
@@ -40,6 +45,7 @@ def form_command(
     timeout_s: float,
     discover: str | None,
     spread: bool,
+    no_cluster: bool,
     watch: bool,
     **connection: Any,
 ) -> None:
@@ -51,7 +57,10 @@ def form_command(
     If the nodes are a cluster already, keep their roles and data. Nodes with new addresses find each other again, and
     those that have lost their data become replicas.
     """
-    layout = attrs.evolve(_layout(nodes, replicas, sentinels), options=client_options(**connection))
+    if no_cluster and (spread or discover):
+        raise click.UsageError("--spread and --discover need a cluster")
+    layout = _layout(nodes, len(nodes) - 1 if no_cluster else replicas, sentinels)
+    layout = attrs.evolve(layout, is_cluster=not no_cluster, options=client_options(**connection))
     if not watch:
         layout = attrs.evolve(layout, progress=Progress(partial(echo, err=True)))
     upkeep = Upkeep(layout, None if discover is None else address_of(discover), spread, echo)

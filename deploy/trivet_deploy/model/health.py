@@ -4,6 +4,7 @@ A rule is one function and one row in RULES, which has the most urgent first. Th
 case that it finds. The names of rules appear in JSON, in metrics and after `--ignore`.
 """
 
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
@@ -31,12 +32,17 @@ from trivet_deploy.model.info import (
 )
 from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, SETTINGS, FleetSample, NodeSample, Sample
 from trivet_deploy.tables import key_text
+from trivet_wire.addresses import Address
 from trivet_wire.slots import SLOT_COUNT
 from trivet_wire.units import US_PER_S
 
 OK: Final = "ok"
 WARNING: Final = "warning"
 CRITICAL: Final = "critical"
+_NEED_VOTERS: Final = (
+    *("waits-for-data", "no-primary", "cluster-down", "sync-waiting", "no-quorum", "no-replica", "one-copy"),
+    *("no-member", "lost-voter", "not-in-sync"),
+)
 
 
 @attrs.frozen
@@ -67,7 +73,12 @@ def check(sample: FleetSample, ignored: Collection[str] = ()) -> list[Finding]:
     """Return what the rules find, the most urgent first. `ignored` are names of rules."""
     has_all_nodes = not any(node.is_out_of_reach for node in sample.nodes)
     rules = [rule for rule in RULES if rule.name not in ignored and (has_all_nodes or not rule.needs_all_nodes)]
-    return [Finding(rule, problem, rule.advice_for(sample)) for rule in rules for problem in rule.find(sample)]
+    findings = [Finding(rule, problem, rule.advice_for(sample)) for rule in rules for problem in rule.find(sample)]
+    if any(each.rule.find is lost_majority for each in findings):
+        # Their own advice cannot work without voters, and some of it would give up data that still exist.
+        advice = "First follow the advice of the rule lost-majority. Accept no loss before that."
+        return [attrs.evolve(each, advice=advice) if each.rule.name in _NEED_VOTERS else each for each in findings]
+    return findings
 
 
 # Rules about servers that do not answer, and slots without exactly one owner.
@@ -170,6 +181,48 @@ def lost_voter(sample: FleetSample) -> Iterator[str]:
         if all(record.get(field) for field in ("members", "missing-voters", "non-voters"))
     }
     yield from sorted(found)
+
+
+def lost_voter_advice(sample: FleetSample) -> str:
+    steps = [
+        f"`SENTINEL VOTERS {shlex.quote(name)} REPLACE {old[0]} {new[0]}` to {address}"
+        for name, (address, record) in _best_records(sample).items()
+        if (old := record["missing-voters"].split()) and (new := record["non-voters"].split())
+    ]
+    if not steps:
+        return "The sentinels disagree about that. Check again, and check the network between them."
+    return f"If the voter is gone or has lost its file, send {', and '.join(steps)}."
+
+
+def lost_majority(sample: FleetSample) -> Iterator[str]:
+    for name in _without_majority(sample):
+        yield f"too few voters of {name} are left, and the new sentinels have no vote"
+
+
+def lost_majority_advice(sample: FleetSample) -> str:
+    steps = [f"`SENTINEL VOTERS {shlex.quote(name)} RESET` to {to}" for name, to in _without_majority(sample).items()]
+    return (
+        "Start the former sentinels with their files. If they are gone for good, start all nodes that still have data, "
+        f"send {', and '.join(steps)}, and check again. Writes that only the lost hosts had are then lost."
+    )
+
+
+def _without_majority(sample: FleetSample) -> dict[str, Address]:
+    """Return the groups whose voters need a reset and can get one, each with the sentinel to ask."""
+    found = {}
+    for name, (address, record) in _best_records(sample).items():
+        usable, missing, new = (len(record[f"{kind}-voters"].split()) for kind in ("usable", "missing", "non"))
+        if usable <= missing and new and usable + new >= SENTINELS_MIN:
+            found[name] = address
+    return found
+
+
+def _best_records(sample: FleetSample) -> dict[str, tuple[Address, Mapping[str, str]]]:
+    """Return for each synchronous group the sentinel with the latest record and the most voters, and that record."""
+    records = [(sentinel.address, record) for sentinel in sample.sentinels for record in sentinel.records]
+    records.sort(key=lambda each: (int(each[1]["version"]), len(each[1]["usable-voters"]), len(each[1]["non-voters"])))
+    latest = {record["name"]: (address, record) for address, record in records}
+    return {name: latest[name] for name in sorted(latest) if latest[name][1]["members"]}
 
 
 def no_failover(sample: FleetSample) -> Iterator[str]:
@@ -480,6 +533,18 @@ def settings(sample: FleetSample) -> Iterator[str]:
             yield from _difference(name, nodes)
 
 
+def users(sample: FleetSample) -> Iterator[str]:
+    shards: list[Sequence[NodeSample]] = [[primary, *sample.replicas_of(primary)] for primary in sample.owners]
+    for group in [sample.nodes] if any(node.cluster for node in sample.nodes) else shards:
+        nodes = [node for node in group if node.users]
+        for name in sorted({name for node in nodes for name in node.users}):
+            first, *others = (node for node in nodes if name in node.users)
+            if lacking := [str(node.address) for node in nodes if name not in node.users]:
+                yield f"the user {name} of {first.address} is missing on {', '.join(lacking)}"
+            if differing := [str(node.address) for node in others if node.users[name] != first.users[name]]:
+                yield f"the user {name} of {first.address} has other rules or passwords on {', '.join(differing)}"
+
+
 def open_bus(sample: FleetSample) -> Iterator[str]:
     if names := [str(node.address) for node in sample.nodes if node.has_open_bus]:
         yield f"clients need a password, but every peer may use the cluster bus of {', '.join(names)}"
@@ -528,6 +593,7 @@ _RENEW: Final = (
 )
 
 RULES: Final = (
+    Rule("lost-majority", CRITICAL, lost_majority, lost_majority_advice),
     Rule(
         "waits-for-data",
         CRITICAL,
@@ -594,12 +660,7 @@ RULES: Final = (
         no_member,
         "If it lasts, check that the replica has replication-mode sync, and that most sentinels run.",
     ),
-    Rule(
-        "lost-voter",
-        WARNING,
-        lost_voter,
-        "If the voter is gone or has lost its file, send one sentinel SENTINEL VOTERS NAME REPLACE OLD-ID NEW-ID.",
-    ),
+    Rule("lost-voter", WARNING, lost_voter, lost_voter_advice),
     Rule(
         "no-failover",
         WARNING,
@@ -630,6 +691,14 @@ RULES: Final = (
     ),
     Rule("memory", WARNING, memory, "Give it more memory, delete keys, or add a shard with `trivet cluster add-node`."),
     Rule("settings", WARNING, settings, "Choose one value, and set it with CONFIG SET and in the configuration files."),
+    Rule(
+        "users",
+        WARNING,
+        users,
+        "After a failover, clients would have other rights. ACL LIST shows the rules on a node that is right. Send the "
+        "others `ACL SETUSER NAME reset RULES` or `ACL DELUSER NAME`, then `CONFIG REWRITE`, or with an aclfile "
+        "`ACL SAVE`.",
+    ),
     Rule("no-persistence", WARNING, no_persistence, "Set appendonly yes, unless a restart may lose all keys."),
     Rule(
         "open-bus",

@@ -137,6 +137,8 @@ class NodeSample(Sample):
     count_difference: str | None = None
     # All nodes of the cluster as this one sees them.
     known: Sequence[NodeView] = ()
+    # A digest of the rules of each ACL user. Empty if the node refuses ACL LIST.
+    users: Mapping[str, str] = attrs.field(factory=dict)
 
     @property
     def is_primary(self) -> bool:
@@ -172,7 +174,7 @@ class SentinelSample(Sample):
 
     groups: Sequence[Mapping[str, str]] = ()
     without_quorum: Sequence[str] = ()
-    # SENTINEL RECORD of each group that is or was synchronous.
+    # SENTINEL RECORD of each group that is or was synchronous, with the group's `name`.
     records: Sequence[Mapping[str, str]] = ()
 
     @property

@@ -25,6 +25,7 @@ from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.manifest import write_manifest
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError
 from trivet_deploy.admin.backup.snapshots import Download
+from trivet_deploy.model.info import sync_problem
 from trivet_wire.failures import unwrap_group
 from trivet_wire.process.files import delete_if_possible
 from trivet_wire.units import MS_PER_S
@@ -91,6 +92,10 @@ class _Copier:
 
     async def attempt(self, layout: list[Primary]) -> list[tuple[Path, int]]:
         """Copy a snapshot of each primary with slots. Return the files and their slots."""
+        for node in layout:
+            # On a new host, the first node starts as an empty primary, and other new nodes follow it.
+            if node.slots and not node.key_counts() and (problem := sync_problem(node.info)):
+                raise TemporaryError(f"{node.address} is empty, and has not joined its shard yet ({problem})")
         self._reporter.begin("Copying", None)
         pause = self._writes_paused(layout) if self._consistent else contextlib.nullcontext(layout)
         with unwrap_group(BackupError, OSError):

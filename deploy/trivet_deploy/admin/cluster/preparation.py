@@ -97,6 +97,13 @@ async def find_needs(cluster: Cluster, view: ClusterView, address: Address, prim
     return Needs(address, member.address, settings, users, libraries)
 
 
+async def find_users_and_settings(cluster: Cluster, address: Address, member_address: Address) -> Needs:
+    """Return what a node lacks that has joined by itself, as nodes do outside a cluster."""
+    member, new = await _ask(cluster, member_address), await _ask(cluster, address)
+    settings, users = _missing_settings(cluster, member, new), _missing_users(cluster, member, new)
+    return Needs(address, member_address, settings, users, {})
+
+
 async def provide(cluster: Cluster, needs: Needs) -> None:
     """Give a node what it lacks, and let it save that. Raises ClusterProblem, and as ServerConnection.call() does."""
     server = cluster.connection(needs.address)

@@ -1,18 +1,20 @@
 """What `trivet form` does: forms or repairs a cluster, waits until it is ready, and spreads it. Once, or for ever."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, NoReturn
 
 import attrs
 
 from trivet_client import ConnectionRejected
-from trivet_deploy.admin.cluster import membership, placement, succession
+from trivet_deploy.admin.cluster import membership, placement, preparation, succession
 from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_answering, wait_until_ready
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
-from trivet_deploy.admin.queries.connection import UNREACHABLE, describe, server_connections
+from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node, ask_places
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
 from trivet_deploy.model.info import sync_problem
+from trivet_deploy.model.sample import NodeSample
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
@@ -33,6 +35,8 @@ class Upkeep:
     discover: Address | None
     spreads: bool
     notify: Callable[[str], None]
+    # The run IDs of the nodes that _prepare_new_nodes() has finished with. Later changes are the operator's.
+    _prepared: set[str] = attrs.field(factory=set, init=False)
 
     async def run_once(self, timeout_s: float) -> None:
         """Raises NotReady."""
@@ -56,6 +60,8 @@ class Upkeep:
         cluster = Cluster(self.layout.members[0].address, self.layout.options, self.notify, self.layout.runtime)
         try:
             with unwrap_group(NotReady, *_ERRORS):
+                if not self.layout.is_cluster:
+                    return await self._keep_replicas(cluster, timeout_s)
                 remarks: list[str] = []
                 others = await self._other_nodes(timeout_s, remarks.append)
                 await form(attrs.evolve(self.layout, others=tuple(others.values())), timeout_s, self.notify)
@@ -69,6 +75,36 @@ class Upkeep:
             raise NotReady(f"the cluster is not whole: {describe(error)}") from error
         finally:
             await cluster.close()
+
+    async def _keep_replicas(self, cluster: Cluster, timeout_s: float) -> str:
+        """Outside a cluster, the sentinels assign the roles. But neither they nor replication carry users."""
+        named = [(each.name, each.address) for each in self.layout.members]
+        async with server_connections(named, self.layout.options, self.layout.runtime) as servers:
+            # A new node can be promoted while another node is missing, so it must not wait for all.
+            await self._prepare_new_nodes(cluster, servers)
+            await wait_until_ready(self.layout, timeout_s)
+            await self._prepare_new_nodes(cluster, servers)
+        return f"{len(named)} nodes are ready"
+
+    async def _prepare_new_nodes(self, cluster: Cluster, servers: Sequence[ServerConnection]) -> None:
+        nodes = []
+        for server in servers:
+            with suppress(*UNREACHABLE):
+                nodes.append(await ask_node(server, "server", "replication", "commandstats"))
+        for node in nodes:
+            if node.view or node.info.get("replication_mode") != "sync":
+                raise ClusterProblem(f"{node.address} needs replication-mode sync and cluster-enabled no")
+            record = node.info.get("sync_record_id")
+            if not record or not _is_new(node) or node.info["run_id"] in self._prepared:
+                continue
+            shard = [each for each in nodes if each.info.get("sync_record_id") == record]
+            source = max(shard, key=_rank_as_source)
+            needs = await preparation.find_users_and_settings(cluster, node.address, source.address)
+            await preparation.provide(cluster, needs)
+            for step in needs.steps():
+                self.notify(step)
+            if len(shard) == len(servers):
+                self._prepared.add(node.info["run_id"])
 
     async def _other_nodes(self, timeout_s: float, remark: Callable[[str], None]) -> dict[str, Member]:
         """Return the nodes behind `discover` that the layout lacks, by their IDs. Raises NotReady and _ERRORS."""
@@ -91,6 +127,17 @@ class Upkeep:
         named = [(each.name, each.address) for each in members]
         async with server_connections(named, self.layout.options, self.layout.runtime) as nodes:
             return {itself.id: itself for itself in [own_view(await ask_cluster_nodes(node)) for node in nodes]}
+
+
+def _is_new(node: NodeSample) -> bool:
+    """Any other node may lack a user because the operator has deleted it, by a command or from a file."""
+    has_own_users = any(f"acl|{verb}" in node.commands for verb in ("setuser", "deluser", "load"))
+    return node.info.get("sync_first_start") == "1" and not has_own_users
+
+
+def _rank_as_source(node: NodeSample) -> tuple[bool, bool, int]:
+    is_old = not _is_new(node)
+    return is_old, is_old and node.is_primary, int(node.info["uptime_in_seconds"])
 
 
 def _summary(nodes: list[NodeView]) -> str:

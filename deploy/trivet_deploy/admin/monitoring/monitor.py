@@ -2,7 +2,7 @@
 
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar
 
@@ -15,7 +15,6 @@ from trivet_deploy.admin.queries.connection import (
     SERVER_ERRORS,
     UNREACHABLE,
     ConnectionPool,
-    ServerConnection,
     parsing_replies,
 )
 from trivet_deploy.admin.queries.sampling import (
@@ -42,8 +41,8 @@ _OUT_OF_REACH: Final = "out of reach from here"
 _CONNECT_TIMEOUT_S: Final = 1.0
 # A replica acknowledges every second.
 _LAG_MAX_S: Final = 1
-
-_Connections = Callable[[Address], ServerConnection]
+# By default, an idle primary sends its replicas a PING every ten seconds.
+_IDLE_MAX_S: Final = 11
 
 
 class Monitor:
@@ -85,7 +84,7 @@ class Monitor:
                 for _, server in sample.servers:
                     if not server.problem and server.address not in self._trials:
                         nursery.start_soon(self._make_trials, server)
-            unreached = await _out_of_reach(sample, self._connections.get)
+            unreached = await _out_of_reach(sample, self._connections)
 
         def completed(server: S) -> S:
             if server.address in unreached:
@@ -121,10 +120,11 @@ class Monitor:
     async def _search(self) -> None:
         """Ask the first server that answers for all others."""
         failures = []
+        sentinels = sorted(self._servers.sentinels, key=lambda each: each not in self._answering)
         # The first entries may have failed or left the cluster since.
         for entry in dict.fromkeys([*self._answering, *self._entries]):
             try:
-                self._servers = await find_servers(entry, self._options, self._servers.sentinels)
+                self._servers = await find_servers(entry, self._options, sentinels)
                 break
             except SERVER_ERRORS as error:
                 failures.append(error)
@@ -166,12 +166,12 @@ async def ask_by_handshake(address: Address, context: ssl.SSLContext) -> dict[st
     return {}
 
 
-async def _out_of_reach(sample: FleetSample, connection: _Connections) -> set[Address]:
+async def _out_of_reach(sample: FleetSample, pool: ConnectionPool) -> set[Address]:
     """Return the servers that accept no connection from here, while another server is connected to them."""
     suspects = {node.address for node in sample.nodes if node.problem == NO_ANSWER} & _alive_nodes(sample)
     if silent := {each.address for each in sample.sentinels if each.problem == NO_ANSWER}:
         with suppress(*SERVER_ERRORS), parsing_replies():
-            suspects |= silent & await _alive_sentinels(sample, connection)
+            suspects |= silent & await _alive_sentinels(sample, pool)
 
     async def acquit_if_listening(address: Address) -> None:
         with suppress(OSError), trio.move_on_after(_CONNECT_TIMEOUT_S):
@@ -181,7 +181,11 @@ async def _out_of_reach(sample: FleetSample, connection: _Connections) -> set[Ad
     async with trio.open_nursery() as nursery:
         for address in list(suspects):
             nursery.start_soon(acquit_if_listening, address)
-    return suspects
+    # A host that loses power closes no connection, so a replica calls its link up for a minute. The sentinels know
+    # better. They are asked again, because the wait for the silent servers has given them the time to notice.
+    witnesses = [each.address for each in sample.sentinels if suspects and not each.problem]
+    unheard = [each.unheard for each in (await take_sample(pool, (), witnesses)).sentinels if each.groups]
+    return suspects - frozenset.intersection(*unheard) if unheard else suspects
 
 
 def _alive_nodes(sample: FleetSample) -> set[Address]:
@@ -192,19 +196,19 @@ def _alive_nodes(sample: FleetSample) -> set[Address]:
 
 
 def _replication_partners(node: NodeSample) -> Iterable[Address]:
-    if node.is_linked and node.followed:
+    if node.is_linked and node.followed and int(node.info.get("master_last_io_seconds_ago", 0)) <= _IDLE_MAX_S:
         yield node.followed
     for link in node.numbered("slave").values():
         if link.get("state") == "online" and int(link["lag"]) <= _LAG_MAX_S:
             yield Address(link["ip"], int(link["port"]))
 
 
-async def _alive_sentinels(sample: FleetSample, connection: _Connections) -> set[Address]:
+async def _alive_sentinels(sample: FleetSample, pool: ConnectionPool) -> set[Address]:
     if witness := next((each for each in sample.sentinels if not each.problem), None):
-        peers = [peer for _, known in await ask_groups(connection(witness.address), "SENTINELS") for peer in known]
+        peers = [peer for _, known in await ask_groups(pool.get(witness.address), "SENTINELS") for peer in known]
         return {Address(peer["ip"], int(peer["port"])) for peer in peers if peer["flags"] == "sentinel"}
     if node := next((each for each in sample.nodes if not each.problem), None):
         # Each sentinel subscribes on each node. The node cannot tell which ones these are.
-        _, subscribers = await connection(node.address).call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
+        _, subscribers = await pool.get(node.address).call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
         return {each.address for each in sample.sentinels if subscribers}
     return set()

@@ -1,5 +1,6 @@
 """Asks servers for their samples. The functions `ask_*` raise what ServerConnection.call() raises."""
 
+import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Literal, TypeVar
@@ -46,11 +47,14 @@ _NODE_REQUESTS: Final = (
     ("LATENCY", "HISTOGRAM"),
     ("CONFIG", "GET", *SETTINGS),
     ("CONFIG", "GET", "requirepass", "masterauth", "cluster-secret*", "tls-cluster"),
+    ("ACL", "LIST"),
 )
 # The fields of INFO that tables, metrics and rules need of each node.
 _TEXTS: Final = ("redis_version", "run_id", "role", "master_replid")
 _COUNTS: Final = ("used_memory", "total_commands_processed", "keyspace_hits", "keyspace_misses", "master_repl_offset")
 _TIMES: Final = ("used_cpu_sys", "used_cpu_user")
+# Only some versions list these ACL rules, which change no rights.
+_IMPLIED_RULES: Final = (b"sanitize-payload", b"resetchannels", b"alldbs")
 _TURNS: Final = 5
 _LAG_WAIT_S: Final = 0.05
 
@@ -152,7 +156,7 @@ def _require(records: Iterable[Mapping[str, str]], texts: tuple[str, ...], count
 
 
 async def _ask_node_fully(server: ServerConnection) -> NodeSample:
-    info, cluster, nodes, latency, settings, access = await server.call_all(_NODE_REQUESTS)
+    info, cluster, nodes, latency, settings, access, users = await server.call_all(_NODE_REQUESTS)
     fields = info_fields(checked(info))
     needed = {"CONFIG GET": settings}
     # A node that loads can refuse these whatever the user's permissions are.
@@ -168,7 +172,18 @@ async def _ask_node_fully(server: ServerConnection) -> NodeSample:
         durations={} if isinstance(latency, ErrorReply) else _durations(latency),
         settings={} if isinstance(settings, ErrorReply) else pairs(settings),
         has_open_bus=bool(known) and not isinstance(access, ErrorReply) and _has_open_bus(as_dict(access)),
+        users={} if isinstance(users, ErrorReply) else dict(map(_user_digest, users)),
     )
+
+
+def _user_digest(line: bytes) -> tuple[str, str]:
+    """Return the name in a line of ACL LIST, and a digest that ignores the order of passwords and patterns."""
+    own, *selectors = line.split(b" (")
+    _, name, *rules = own.split(b" ")
+    # The order of commands matters, and the sort is stable.
+    rules.sort(key=lambda rule: b"" if rule.startswith((b"+", b"-")) else rule)
+    text = b" ".join(rule for rule in (*rules, *selectors) if rule not in _IMPLIED_RULES)
+    return name.decode(errors="backslashreplace"), hashlib.sha256(text).hexdigest()
 
 
 def _unheard_nodes(node: Sample, known: Sequence[NodeView]) -> frozenset[Address]:
@@ -204,7 +219,8 @@ async def _ask_sentinel(server: ServerConnection) -> SentinelSample:
         asked: await server.call_all([("SENTINEL", asked, name) for name in names])
         for asked in ("CKQUORUM", "REPLICAS", "SENTINELS", "TIMELINE", "RECORD")
     }
-    records = [pairs(reply) for reply in replies.pop("RECORD") if reply and not isinstance(reply, ErrorReply)]
+    named = zip(names, replies.pop("RECORD"), strict=True)
+    records = [pairs(reply) | {"name": name} for name, reply in named if reply and not isinstance(reply, ErrorReply)]
     timelines = [reply for reply in replies.pop("TIMELINE") if not isinstance(reply, ErrorReply)]
     lists = [reply for reply in (*replies["REPLICAS"], *replies["SENTINELS"]) if not isinstance(reply, ErrorReply)]
     return SentinelSample(

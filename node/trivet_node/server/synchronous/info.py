@@ -24,6 +24,7 @@ def in_sync_fields(server: Server) -> list[tuple[str, str]]:
         ("sync_voters", "0" if decided is None else str(len(decided.voters))),
         ("sync_node_id", in_sync.myself.node),
         ("sync_data_id", in_sync.myself.data_id),
+        ("sync_first_start", "1" if server.synchronous.is_first_start else "0"),
         ("sync_is_member", "1" if in_sync.is_member() else "0"),
         ("sync_members", str(len(in_sync.members()))),
         ("sync_member_addresses", " ".join(info_text(one.address) for one in in_sync.members())),

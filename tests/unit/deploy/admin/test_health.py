@@ -49,6 +49,8 @@ WAITS = {"waits_for": "a:0", "wait_reason": "b:3 has an old copy", "wait_command
 WAITING_GROUP = {"name": "shard", "quorum": "2", "flags": "master,s_down", "waits-for": "a:0", "wait-reason": "why"}
 EXPIRY, SERIAL = "tls_{}_cert_expires_in_seconds".format, "tls_{}_cert_serial".format
 LOST_VOTER = {"members": "a:0", "missing-voters": "old", "non-voters": "new"}
+LOST_VOTER |= {"name": "shard", "version": "1", "usable-voters": "x y"}
+LOST_MAJORITY = LOST_VOTER | {"usable-voters": "x", "missing-voters": "y z", "non-voters": "v w"}
 CANNOT_WRITE = {"sentinel_last_save_status": "err"}
 
 
@@ -72,6 +74,9 @@ def watched_by(*groups: dict[str, str]) -> FleetSample:
 ELSEWHERE = {"ip": "z", "runid": "other"}
 NEEDS_TWO = {"min-replicas-to-write": "2"}
 FAULTS = [
+    ("lost-majority", fleet(sentinels="abc", records=[LOST_MAJORITY]), "too few voters of shard"),
+    ("users", fleet(node(0, users={"u": "1", "v": "1"}), node(4, users={"u": "1"})), "v of a:0 is missing on c:4"),
+    ("users", fleet(node(0, users={"u": "1"}), node(3, users={"u": "2"})), "other rules or passwords on b:3"),
     ("no-quorum", watched_by({}, ELSEWHERE, ELSEWHERE), "a:0 needs 2 sentinels that watch it, and has 1"),
     ("writes-refused", fleet(node(0, info={"min_slaves_good_slaves": "1"}, settings=NEEDS_TWO)), "1 of 2 replicas"),
     ("server-down", fleet(evolve(dead(3), error="CERTIFICATE_VERIFY_FAILED: mismatch")), "mismatch"),

@@ -90,6 +90,8 @@ class SyncMachine:
         self._changed_ms = 0
         # The latest value that a sentinel has told.
         self._down_after_ms = 30_000
+        # Whether the node has started without data files, as on a new host.
+        self.is_first_start = False
 
     def restore(self, saved: SavedState, myself: Member, loaded_offset: int) -> None:
         """Go on from the state file."""
