@@ -48,6 +48,12 @@ def starts(changes):
     [
         (0, ["now", "1798646400", "2026-12-30T16:00:00Z", "20261230T160000Z", "2026-12-30 17:00", "17:00", "16:00Z"]),
         (999, ["1798646399.001", "1798646399001", "2026-12-30T10:59:59.001-05:00", "999ms ago"]),
+        (0, ["16:00 UTC", "2026-12-30 16:00:00 utc", "20261230170000", "202612301700", "2026-12-30 11:00 -0500"]),
+        (0, ["Dec 30 17:00:00", "Wed 2026-12-30 17:00:00 CET", "2026-12-30T17:00:00+0100", "1798646400000000"]),
+        (0, ["Wed Dec 30 16:00:00 UTC 2026", "Wed, 30 Dec 2026 16:00:00 GMT", "@1798646400"]),
+        (999, ["30 Dec 2026 16:59:59.001", "71:M 30 Dec 2026 16:59:59.001", "Dec 30 16:59:59.001000"]),
+        (475 * 60_000, ["9:05", "8:05 UTC", "2026-12-30 9:05:00"]),
+        (17 * 3_600_000, ["20261230", "2026-12-30", "2026-12-30+01:00"]),
         (5_400_000, ["90m ago", "1h30m ago", "1.5h ago", "1 hour 30 minutes ago"]),
     ],
 )
@@ -55,8 +61,16 @@ def test_the_forms_of_a_time(in_berlin, ago_ms, texts):
     assert {text: NOW_MS - parse_time(text, NOW_MS) for text in texts} == dict.fromkeys(texts, ago_ms)
 
 
+def test_a_log_line_without_a_year_can_be_of_the_last_one(in_berlin):
+    assert parse_time("Dec 30 17:00:00", NOW_MS + 3 * 86_400_000) == NOW_MS
+
+
 @pytest.mark.parametrize(
-    "text", ["", "10m", "10 ago", "3 months ago", "-5", "nan", "9" * 30, "99999d ago", "25:00", "2026-10-25 02:30"]
+    "text",
+    [
+        *("", "10m", "10 ago", "3 months ago", "-5", "nan", "9" * 30, "99999d ago", "25:00", "2026-10-25 02:30"),
+        *("905", "2026", "20261330", "179864640", "20261230117", "9:05 PM", "9:05 CST", "Feb 30 10:00:00"),
+    ],
 )
 def test_an_unclear_time_is_refused(in_berlin, text):
     with pytest.raises(ValueError, match=r"no time|units|range|clocks change"):
