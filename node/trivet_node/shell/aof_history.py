@@ -106,7 +106,9 @@ class HistoryFiles:
         config = server.config
         while history.is_oldest_expired(config.aof_history_seconds * MS_PER_S, int(server.keyspace.now_ms)):
             self._delete_oldest("")
-        while history.size_bytes() > config.aof_history_max_size:
+        # The newest generation stays, or a rewrite just after a mistake would make it final.
+        kept = 1 if config.aof_history_max_size else 0
+        while len(history.generations) > kept and history.size_bytes() > config.aof_history_max_size:
             self._delete_oldest("the history exceeds aof-history-max-size")
         lacking = 0
         with contextlib.suppress(OSError):

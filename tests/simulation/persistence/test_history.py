@@ -144,7 +144,8 @@ def test_writes_that_wait_for_an_fsync_keep_their_times(world):
 def test_an_idle_node_shows_that_it_runs_without_growing(world):
     node = world.start(**HOUR)
     before = node.last_file()
-    let_pass(node, 5000)
+    for _ in range(5):
+        let_pass(node, 1000)
     alive = decode_alive(files_of(node)[f"{NAME}.alive"])
     assert alive[:3] == (now_ms(node), 1, len(before[1]))
     assert node.last_file() == before
@@ -227,9 +228,12 @@ def test_doubtful_times_are_a_gap(world, fault):
     written_ms = now_ms(node)
     node.run("SET a 1")
     node.storage.sync_error = errno.EIO if fault == "fsync" else 0
-    let_pass(node, 2000)
+    # At once, two seconds would be a step of the clock, which gets a mark.
+    let_pass(node, 1000)
+    let_pass(node, 1000)
     node.storage.sync_error = 0
-    let_pass(node, 2000)
+    let_pass(node, 1000)
+    let_pass(node, 1000)
     data = files_of(node)[path.split("/")[1]]
     changes = {"cut": empty, "torn": data + b"*3\r\n", "other server": data + encode_request(["SET", "b", "1"])}
     node.lose_power() if fault == "power failure" else node.kill()
@@ -252,6 +256,14 @@ def test_the_size_is_limited(world):
     node = with_generations(world, aof_history_max_size=50_000)
     assert (keys(node), field(node, "early_deletions")) == ("bc", 1)
     assert 40_000 < field(node, "size") <= 50_000
+
+
+def test_a_rewrite_ends_the_history_only_if_the_disk_demands_it(world):
+    node = with_generations(world, aof_history_max_size=10_000)
+    assert (keys(node), field(node, "reach_seconds"), field(node, "wanted_seconds")) == ("c", 60, 3600)
+    node.storage.capacity_bytes = 22_000
+    let_pass(node, 1000)
+    assert (keys(node), field(node, "reach_seconds")) == ("", 1)
 
 
 def test_the_history_gives_way_before_the_disk_is_full(world):

@@ -59,6 +59,7 @@ _GAUGES: Final = (
     _Field("aof_write_ok", "Whether the last write to the append-only file succeeded.", "aof_last_write_status"),
     _Field("aof_rewrite_ok", "Whether the last rewrite succeeded.", "aof_last_bgrewrite_status"),
     _Field("aof_size_bytes", "Size of the append-only file.", "aof_current_size"),
+    _Field("aof_history_reach_seconds", "How far back the node's history reaches.", "aof_history_reach_seconds"),
 )
 _COUNTERS: Final = (
     _Field("connections", "Connections that the node has accepted.", "total_connections_received"),

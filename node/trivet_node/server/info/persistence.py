@@ -70,9 +70,13 @@ def _history_fields(server: Server) -> Fields:
     history = server.aof.history
     if server.config.aof_history_seconds == 0:
         return []
+    now_ms = int(server.keyspace.now_ms)
+    reach_ms = now_ms - (history.since_ms() or now_ms)
     return [
         ("aof_history_enabled", flag(server.aof.is_timed)),
         ("aof_history_since_ms", str(history.since_ms())),
+        ("aof_history_reach_seconds", str(max(0, reach_ms) // MS_PER_S)),
+        ("aof_history_wanted_seconds", str(server.config.aof_history_seconds)),
         ("aof_history_generations", str(len(history.generations))),
         ("aof_history_size", str(history.size_bytes())),
         ("aof_history_early_deletions", str(history.early_deletions)),
