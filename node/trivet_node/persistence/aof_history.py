@@ -123,6 +123,9 @@ class AofHistory:
         self.may_have_new_state: bool = False
         self.next_alive_ms: int = 0
         self.next_limit_ms: int = 0
+        # Both clocks at the last tick.
+        self.watched_ms: int = 0
+        self.watched_monotonic_ms: int = 0
 
     def begun(self, now_ms: int) -> None:
         self.begun_ms = now_ms

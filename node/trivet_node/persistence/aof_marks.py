@@ -5,6 +5,7 @@
     #node:role=primary&slots=0-5460&...   the node's place in its shard and cluster from here on
     #flush:command=FLUSHALL&user=app&...  who has sent the flush in the next command or transaction
     #gap:since=1798646399000&reason=...   the files do not tell the data between that time and this one
+    #step:OLD,NEW,100                     in the last 100 ms the clock was set, so that it shows NEW instead of OLD
     #end:cause=shutdown                   commands below have no time, until the next #begin
 
 The node reads its clock after a burst of commands, before their replies leave. So a write that a client has sent after
@@ -20,6 +21,10 @@ from urllib.parse import parse_qsl, urlencode
 from trivet_node.cluster.slots import format_slots, parse_slots
 
 TIME_LINE: Final = b"#ms:%d\r\n"
+# Only a restore reads this mark, so it is not among MARK_PREFIXES.
+STEP_MARK: Final = b"#step:"
+# The greatest error of a clock that counts as inexactness, and not as a fault.
+CLOCK_ERROR_MS: Final = 1000
 _TIME: Final = b"#ms:"
 _PART: Final = b"#part:"
 MARK_PREFIXES: Final = (_TIME, _PART, b"#begin:", b"#node:", b"#flush:", b"#gap:", b"#end:")

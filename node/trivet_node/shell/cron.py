@@ -8,6 +8,7 @@ from typing import Final, final
 from trivet_node.engine import Engine
 from trivet_node.server.cluster import check_absence
 from trivet_node.server.connections.limits import close_idle_clients
+from trivet_node.server.persistence.aof_history import watch_clock
 from trivet_node.shell.background import BackgroundWork
 from trivet_node.shell.migrate import MigrateConnections
 from trivet_node.shell.other_tasks import Duty
@@ -58,7 +59,10 @@ class Cron:
             reactor.is_cron_idle = False
             self._ticks += 1
             check_absence(server, server.stopwatch.clock.monotonic_ms())
-        if self._engine.tick(server.stopwatch.clock.now_ms()):
+        now_ms, monotonic_ms = server.stopwatch.clock.now_ms(), server.stopwatch.clock.monotonic_ms()
+        has_work = self._engine.tick(now_ms)
+        watch_clock(server, int(now_ms), monotonic_ms)
+        if has_work:
             reactor.lingers = False
             reactor.flush_pending()
             self._background.advanced()

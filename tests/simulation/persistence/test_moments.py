@@ -343,6 +343,42 @@ def test_times_outside_the_files_and_without_them_are_refused(simulate, tmp_path
         assert_refuses(history, after, "only with aof-history-seconds")
 
 
+@pytest.mark.parametrize(("ahead_ms", "is_corrected"), [(30_000, True), (30_000, False), (-30_000, False)])
+def test_a_promotion_by_a_wrong_clock_gives_no_wrong_data(simulate, tmp_path, ahead_ms, is_corrected):
+    system = simulate(PAIR)
+    old, new = system.nodes
+    early = write(system, old)
+    new.clock.offset_ms = ahead_ms
+    before = write(system, old)
+    if is_corrected:
+        new.clock.offset_ms = 0
+    old.kill()
+    system.call(new, "REPLICAOF", "NO", "ONE")
+    after = write(system, new)
+    system.call(new, "FLUSHALL")
+    with history_of(system.nodes, tmp_path) as history:
+        assert_refuses(history, after if ahead_ms > 0 else before, "the clocks disagree")
+        assert restored_data(history, Moment.before(changes_named(history, b"FLUSHALL")), tmp_path) == after[1]
+        if ahead_ms > 0:
+            assert_restores(history, tmp_path, early, before)
+
+
+@pytest.mark.parametrize("ahead_ms", [-5000, 5000])
+def test_a_step_between_rare_writes_is_noticed(simulate, tmp_path, ahead_ms):
+    system = simulate(SINGLE)
+    (node,) = system.nodes
+    earlier = write(system, node)
+    system.world.run(6000)
+    inexact = [Moment(now_ms(system) + ahead_ms // 2)]
+    node.clock.offset_ms = ahead_ms
+    system.world.run(6000)
+    moment, data = write(system, node)
+    with history_of([node], tmp_path) as history:
+        assert_refuses(history, inexact, "the clock was set")
+        assert f"was set by {ahead_ms // 1000:+} s" in assert_restores(history, tmp_path, earlier)
+        assert not assert_restores(history, tmp_path, (Moment(moment.at_ms + ahead_ms), data))
+
+
 def test_a_time_that_came_twice_is_refused_but_its_flush_can_be_undone(simulate, tmp_path):
     system = simulate(SINGLE)
     (node,) = system.nodes

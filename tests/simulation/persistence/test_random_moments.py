@@ -2,7 +2,7 @@
 
 Clients write all the time. The data are noted from the memory of the primaries, at the end of a millisecond: at random,
 and just after steps of failovers, rewrites and slot moves. With all disks, no moment may be refused. Without one, a
-moment may be refused, or may come from a replica with a warning.
+moment may be refused, or may come from a replica with a warning. A moment near a step of a clock may be refused, too.
 """
 
 import contextlib
@@ -29,6 +29,7 @@ SHAPES = (
     with_history(shards=2, sentinels=3, mode="sync"),
     with_history(replicas=2, sentinels=3, mode="sync", appendfsync="always"),
 )
+STEP_MAX_MS = 8000
 TAGS = "abcdef"
 # These have keys in a second database, so their slots cannot move key by key.
 TAGS_IN_TWO_DATABASES = "ef"
@@ -117,7 +118,9 @@ class Run:
 
     def _data(self):
         is_loading = any(node.is_up and not node.is_ready for node in self.primaries)
-        return None if is_loading else data_in_memory(*self.primaries)
+        # A moment is only as exact as the clocks of its primaries.
+        is_inexact = any(node.clock.offset_ms for node in self.primaries)
+        return None if is_loading or is_inexact else data_in_memory(*self.primaries)
 
     async def _keep_writing(self):
         while not self.is_over:
@@ -179,6 +182,25 @@ class Run:
             self.system.call(self.system.sentinels[0], "SENTINEL", "FAILOVER", GROUP)
         self.world.run(500)
 
+    def step_clock(self):
+        """One node's clock is wrong, and is corrected before or after a failover of its shard."""
+        primary = self.random.choice(self.primaries)
+        shard = self.system.shard_of(primary)
+        node = self.random.choices(shard, [1 if each is primary else 3 for each in shard])[0]
+        node.clock.offset_ms = self.random.choice((-1, 1)) * self.random.randrange(1500, STEP_MAX_MS)
+        self.world.run(self.random.choice((300, 2000)))
+        if self.random.random() < 0.5:
+            node.clock.offset_ms = 0
+        self.random.choice(
+            (primary.kill, primary.pause, lambda: self.world.cut([primary], self.system.others(primary)))
+        )()
+        self._outlast(primary)
+        node.clock.offset_ms = 0
+
+    def outlast_steps(self):
+        self.world.run(STEP_MAX_MS + 1000)
+        self._note_soon()
+
     def _choose_move(self, tags=TAGS):
         slot = key_slot(self.random.choice(tags).encode())
         source = next(node for node in self.primaries if node.claims(slot))
@@ -233,6 +255,18 @@ def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     assert len(run.noted) >= 5
     check_all_disks(run, tmp_path)
     check_lost_disks(run, tmp_path)
+
+
+@pytest.mark.nightly(but_first=2)
+@pytest.mark.parametrize("seed", range(24))
+def test_after_a_step_of_a_clock_a_restore_has_the_right_data_or_refuses(simulate, tmp_path, seed):
+    run = Run(simulate(SHAPES[1 + seed % 3], seed)).play(["step_clock", "outlast_steps"])
+    refusals = {}
+    with history_of(run.system.nodes, tmp_path) as history:
+        for at_ms, data in run.noted.items():
+            refusals[at_ms] = history.why_uncovered(at_ms)
+            assert refusals[at_ms] or restored_data(history, Moment(at_ms), tmp_path) == data, f"other data at {at_ms}"
+    assert refusals[max(refusals)] is None
 
 
 @pytest.mark.parametrize(

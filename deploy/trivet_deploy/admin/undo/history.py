@@ -34,6 +34,7 @@ from trivet_deploy.admin.undo.files import (
 from trivet_deploy.admin.undo.journal import CLOCK_ERROR_MS, Change, Journal, Position, Span, read_journal
 from trivet_deploy.admin.undo.shards import Source, Stretch, find_shards
 from trivet_node.cluster.slots import ALL_SLOTS, format_slots
+from trivet_wire.units import MS_PER_S
 
 _SLOTS_TEXT_MAX: Final = 80
 # A shard whose change comes later than this after the first one is cut at the time of the first one.
@@ -155,6 +156,14 @@ class History:
             for part in parts
             if not part.cut.span.state.is_primary
         ]
+        if any(part.cut.offset is None for part in parts):
+            warnings += [
+                f"The clock of the node in {part.cut.journal.directory} was set by "
+                f"{(new_ms - old_ms) / MS_PER_S:+.0f} s. If it was wrong before, the moment is off by that much."
+                for part in parts
+                for old_ms, new_ms, _ in part.cut.journal.clock_steps[-1:]
+                if moment.at_ms <= max(old_ms, new_ms)
+            ]
         for shard in self._shards:
             source = shard.source(moment.at_ms)
             if source is not None and source.span.state.is_primary:

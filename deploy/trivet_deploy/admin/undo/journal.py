@@ -29,8 +29,7 @@ from trivet_node.persistence.aux_fields import annotated_point, is_history_annot
 from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
 
 FOREVER_MS: Final = 2**62
-# The greatest error of a clock that counts as inexactness, and not as a fault.
-CLOCK_ERROR_MS: Final = 1000
+CLOCK_ERROR_MS: Final = aof_marks.CLOCK_ERROR_MS
 _PIECE_BYTES: Final = 256 * 1024
 _SAMPLE_EVERY_MS: Final = 100
 # The default of repl-timeout: a replica can take a dead link for a quiet one for this long.
@@ -93,6 +92,14 @@ class Interruption:
     until_ms: int = FOREVER_MS
 
 
+class ClockStep(NamedTuple):
+    """The clock was set from one time to another, when the journal had `span_count` spans. Either may be right."""
+
+    old_ms: int
+    new_ms: int
+    span_count: int
+
+
 class Checkpoint(NamedTuple):
     """An offset between two commands, with the time and the selected database there."""
 
@@ -111,6 +118,8 @@ class Span:
     end: int
     # Whether it begins with the promotion of a running replica.
     is_promotion: bool
+    # What the clock showed at its beginning. That is less than `from_ms` after the clock was set back.
+    clock_ms: int
     has_commands: bool = False
 
     @property
@@ -206,6 +215,7 @@ class Journal:
     # The last time at which the node is known to have run.
     until_ms: int = 0
     holes: list[Hole] = attrs.Factory(list)
+    clock_steps: list[ClockStep] = attrs.Factory(list)
     interruptions: list[Interruption] = attrs.Factory(list)
     # For each replication ID: some times with the offset that the node had reached then, always including the last.
     offsets: defaultdict[str, list[tuple[int, int]]] = attrs.Factory(lambda: defaultdict(list))
@@ -234,6 +244,8 @@ def read_journal(files: NodeFiles, progress: Progress) -> Journal:
         alive = files.alive
         if alive is not None and alive.increment == file.increment and alive.size_bytes <= file.size_bytes:
             scan.note_alive(alive.at_ms)
+            if alive.size_bytes == file.size_bytes:
+                scan.note_clock(alive.at_ms)
     return scan.finish()
 
 
@@ -306,6 +318,12 @@ class _Scan:
     def note_alive(self, at_ms: int) -> None:
         self._journal.until_ms = max(self._journal.until_ms, at_ms)
 
+    def note_clock(self, at_ms: int) -> None:
+        """A step has no mark of its own if the node was down, or of release 0.7."""
+        if at_ms < self._clock_ms - CLOCK_ERROR_MS or at_ms < self._now_ms - CLOCK_ERROR_MS <= self._clock_ms:
+            self._note_step(self._now_ms, at_ms)
+        self._clock_ms = at_ms
+
     def finish(self) -> Journal:
         self._sample()
         self.note_alive(self._now_ms)
@@ -333,6 +351,9 @@ class _Scan:
                 self._note_mark(marks.decode(words[0]), file, end)
             elif is_history_annotation(name):
                 self._note_point(words)
+            elif name.startswith(aof_marks.STEP_MARK):
+                old_ms, new_ms, within_ms = map(int, name.removeprefix(aof_marks.STEP_MARK).split(b","))
+                self._note_step(old_ms, new_ms, within_ms)
             complete = end
             if self._span is not None:
                 self._span.end = end
@@ -367,12 +388,19 @@ class _Scan:
             if mark.cause == aof_marks.SETTING:
                 self._open_hole(self._now_ms, _WAS_OFF)
 
+    def _note_step(self, old_ms: int, new_ms: int, within_ms: int = 0) -> None:
+        journal = self._journal
+        journal.clock_steps.append(ClockStep(old_ms, new_ms, len(journal.spans)))
+        if new_ms < old_ms:
+            journal.holes.append(Hole(new_ms - within_ms, old_ms, "the clock was set back, so that time came twice"))
+        else:
+            journal.holes.append(Hole(old_ms - within_ms, new_ms - 1, "the clock was set forward"))
+
     def _note_time(self, at_ms: int, offset: int) -> None:
-        if at_ms < self._clock_ms - CLOCK_ERROR_MS:
-            self._journal.holes.append(Hole(at_ms, self._now_ms, "the clock was set back, so that time came twice"))
+        self.note_clock(at_ms)
         # The new time may be that of a restart, so only the previous one shows that the process has run.
         self.note_alive(self._now_ms)
-        self._clock_ms, self._now_ms = at_ms, max(at_ms, self._now_ms)
+        self._now_ms = max(at_ms, self._now_ms)
         if self._span is not None and offset - self._span.checkpoints[-1].offset >= _PIECE_BYTES:
             self._span.checkpoints.append(Checkpoint(self._now_ms, offset, self._database))
 
@@ -396,7 +424,8 @@ class _Scan:
             self._interrupt_link(before, self._now_ms)
         if state.previous_end > 0:
             journal.ancestors[state.replication_id][state.previous_id] = state.previous_end - 1
-        self._span = Span(file, state, [Checkpoint(self._now_ms, offset, self._database)], offset, is_promotion)
+        first = Checkpoint(self._now_ms, offset, self._database)
+        self._span = Span(file, state, [first], offset, is_promotion, self._clock_ms)
         journal.spans.append(self._span)
 
     def _note_point(self, words: list[bytes]) -> None:

@@ -12,9 +12,12 @@ So each term counts from its promotion until the next one. If a primary is down,
 Directories can be missing. If replicas have followed a replication ID that no given primary has had, that ID is a term
 without files, and the replicas' files stand in. Nothing tells when such a term began. But it has continued its
 predecessor's stream up to a known offset, so it began after the predecessor wrote that offset.
+
+Only the successor's clock dates a promotion. If that clock was set, or differs from the predecessor's, the promotion
+has several possible times. Between them, nothing tells which node was the primary, so no files count.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import combinations, groupby, pairwise, takewhile
@@ -24,11 +27,13 @@ from typing import Final, NamedTuple
 import attrs
 
 from trivet_deploy.admin.undo.files import HistoryError, format_time
-from trivet_deploy.admin.undo.journal import FOREVER_MS, Hole, Journal, Span, span_at
+from trivet_deploy.admin.undo.journal import CLOCK_ERROR_MS, FOREVER_MS, Hole, Journal, Span, span_at
 from trivet_wire.lineage import PING_BYTES
 
 # A snapshot without keys is smaller.
 _EMPTY_BASE_BYTES: Final = 128
+# A replica's last offsets that show how its clock differs. Under load, they span about a minute.
+_CLOCK_SAMPLES: Final = 1000
 
 
 @attrs.define(eq=False)
@@ -99,11 +104,19 @@ class Shard:
         self._terms = terms
         self._stream_ends = stream_ends
         self._periods = _periods(terms)
+        self._unclear = [hole for term in terms if (hole := _unclear_promotion(term, terms))]
         journals = [term.journal for term in terms] + [journal for term in terms for _, journal in term.links]
         self._holes = {each: self._holes_of(each) for each in journals if each is not None}
 
     def source(self, at_ms: int) -> Source | None:
         """Return the files with the data of a time; None if it is before all of them."""
+        source = self._source_by_clock(at_ms)
+        for hole in self._unclear:
+            if source is not None and hole.from_ms <= at_ms <= hole.until_ms:
+                return source._replace(problem=hole.reason)
+        return source
+
+    def _source_by_clock(self, at_ms: int) -> Source | None:
         count = bisect_right(self._periods, at_ms, key=attrgetter("from_ms"))
         if count == 0:
             return None
@@ -139,6 +152,7 @@ class Shard:
     def turning_points(self) -> set[int]:
         """Return all times at which source() can differ from the millisecond before."""
         times = {at_ms for period in self._periods for at_ms in (period.from_ms, period.certain_until_ms + 1)}
+        times.update(at_ms for hole in self._unclear for at_ms in (hole.from_ms, hole.until_ms + 1))
         for journal, holes in self._holes.items():
             times.update([journal.until_ms + 1], [span.from_ms for span in journal.spans])
             times.update(at_ms for hole in holes for at_ms in (hole.from_ms, hole.until_ms + 1))
@@ -172,7 +186,7 @@ class Shard:
 
     def _journal_with_commands(self, at_ms: int) -> Journal | None:
         """In a hole, times are wrong or commands are missing. The commands that the primary has did still run."""
-        source = self.source(at_ms)
+        source = self._source_by_clock(at_ms)
         if source is None or not source.problem:
             return None if source is None else source.journal
         holes = self._holes_at(source.journal, at_ms)
@@ -235,6 +249,52 @@ class Shard:
             end = "on" if hole.until_ms == FOREVER_MS else f"to {format_time(hole.until_ms)}"
             return f"{journal.directory} lacks the time from {format_time(hole.from_ms)} {end}: {hole.reason}"
         return ""
+
+
+def _unclear_promotion(term: Term, terms: list[Term]) -> Hole | None:
+    """Return the times at which a term may have begun, or None if the clocks agree about that."""
+    if term.journal is None or not term.is_promoted:
+        return None
+    journal, span = term.journal, term.spans[0]
+    index = journal.spans.index(span)
+    steps = [step for step in journal.clock_steps if step.span_count <= index]
+    times = [span.from_ms, span.clock_ms]
+    times += [min(span.from_ms, step.new_ms) for step in journal.clock_steps[len(steps) :]]
+    name = span.state.previous_id
+    primary = next((each.journal for each in terms if name in each.replication_ids), None)
+    if primary is not None and (ahead_ms := _ahead_ms(journal, primary, name)) is not None:
+        times.append(span.clock_ms - ahead_ms)
+    elif steps:
+        times.append(span.clock_ms + steps[-1].old_ms - steps[-1].new_ms)
+    if max(times) - min(times) <= CLOCK_ERROR_MS:
+        return None
+    from_ms, until_ms = min(times) - CLOCK_ERROR_MS, max(times) + CLOCK_ERROR_MS
+    reason = (
+        f"the node in {journal.directory} became the primary between {format_time(from_ms)} and "
+        f"{format_time(until_ms)}, and the clocks disagree about when"
+    )
+    return Hole(from_ms, until_ms, reason)
+
+
+def _ahead_ms(replica: Journal, primary: Journal, replication_id: str) -> int | None:
+    """Return how far a replica's clock was ahead, by the write that has reached it fastest. None: no write tells."""
+    sent = _steady_offsets(primary, replication_id)
+    delays = [
+        at_ms - sent[index][0]
+        # The first offset is where the replica began, which the primary may have reached long before.
+        for at_ms, offset in _steady_offsets(replica, replication_id)[1:][-_CLOCK_SAMPLES:]
+        if 0 < (index := bisect_left(sent, offset, key=itemgetter(1))) < len(sent)
+    ]
+    return min(delays, default=None)
+
+
+def _steady_offsets(journal: Journal, replication_id: str) -> list[tuple[int, int]]:
+    """Return the times and offsets of a stream since the clock was last set during it."""
+    counts = {span.state.replication_id: count for count, span in enumerate(journal.spans, start=1)}
+    count = counts.get(replication_id, 0)
+    steps = [max(step.old_ms, step.new_ms) for step in journal.clock_steps if step.span_count <= count]
+    samples = journal.offsets.get(replication_id, [])
+    return samples[bisect_right(samples, max(steps, default=0), key=itemgetter(0)) :]
 
 
 def _caught_up_ms(term: Term, replica: Journal, replication_id: str) -> int:
@@ -324,10 +384,12 @@ def _periods(terms: list[Term]) -> list[_Period]:
     for at_ms, term, replica in sorted(events, key=itemgetter(0)):
         current = periods[-1].term if periods else None
         if replica is None:
-            takes_over = term.is_promoted or _counts_without_promotion(term, current)
+            # With a wrong clock, a term can seem to begin after its successor.
+            is_over = current is not None and current.continues(term)
+            takes_over = not is_over and (term.is_promoted or _counts_without_promotion(term, current))
         else:
             # After an aborted failover, the promoted node follows the old primary again.
-            is_back = current is not None and replica is current.journal
+            is_back = current is not None and replica is current.journal and current.demoted_ms is not None
             takes_over = is_back and at_ms >= _first_seen_ms(term)
         if takes_over and term is not current:
             if current is not None:
@@ -344,8 +406,6 @@ def _first_seen_ms(term: Term) -> int:
 
 def _counts_without_promotion(term: Term, current: Term | None) -> bool:
     """A new or emptied node starts as a primary, too, until somebody makes it a replica. Its data are nobody's."""
-    if current is not None and current.continues(term):
-        return False
     if term.links:
         return True
     if term.shard_id:

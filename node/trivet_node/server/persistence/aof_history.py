@@ -79,6 +79,18 @@ def record_state(server: Server) -> None:
         stamp(server)
 
 
+def watch_clock(server: Server, now_ms: int, monotonic_ms: int) -> None:
+    """Mark a step of the clock. The times alone do not show a step forward, or one back between two rare writes."""
+    history = server.aof.history
+    passed_ms = monotonic_ms - history.watched_monotonic_ms
+    expected_ms = history.watched_ms + passed_ms
+    if server.aof.is_timed and history.watched_ms != 0 and abs(now_ms - expected_ms) > aof_marks.CLOCK_ERROR_MS:
+        server.aof.append(aof_marks.STEP_MARK + f"{expected_ms},{now_ms},{passed_ms}\r\n".encode())
+        stamp(server)
+    history.watched_ms = now_ms
+    history.watched_monotonic_ms = monotonic_ms
+
+
 def _append_changed_state(server: Server) -> None:
     history = server.aof.history
     history.may_have_new_state = False
