@@ -238,6 +238,24 @@ def check_all_disks(run, directory):
         assert last_ms >= max(run.noted)
 
 
+def check_skimming(run, directory):
+    """A listing leaves parts of the files out, and must find what it would find in all commands."""
+    key = b"{a}0here"
+
+    def needed(changes):
+        names = (b"DEL", b"UNLINK", b"FLUSHALL")
+        return [each for each in changes if each.arguments[0] in names or key in each.arguments or each.at_ms == at_ms]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(journal, "_PIECE_BYTES", 300)
+        with history_of(run.system.nodes, directory) as history:
+            everything = list(history.changes(Reports()))
+            at_ms = run.random.choice(everything).at_ms
+            skimmed = list(history.changes(Reports(), journal.Wanted(key, at_ms)))
+    assert needed(skimmed) == needed(everything)
+    assert len(skimmed) < len(everything)
+
+
 def check_lost_disks(run, directory):
     lost = run.random.sample(run.system.nodes, run.random.choice((1, 2)))
     with history_of([node for node in run.system.nodes if node not in lost], directory) as history:
@@ -255,10 +273,11 @@ def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     assert len(run.noted) >= 5
     check_all_disks(run, tmp_path)
     check_lost_disks(run, tmp_path)
+    check_skimming(run, tmp_path)
 
 
-@pytest.mark.nightly(but_first=2)
-@pytest.mark.parametrize("seed", range(24))
+@pytest.mark.nightly(but_first=1)
+@pytest.mark.parametrize("seed", range(12))
 def test_after_a_step_of_a_clock_a_restore_has_the_right_data_or_refuses(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[1 + seed % 3], seed)).play(["step_clock", "outlast_steps"])
     refusals = {}

@@ -31,7 +31,7 @@ from trivet_deploy.admin.undo.files import (
     open_node,
     wait_until_marked,
 )
-from trivet_deploy.admin.undo.journal import CLOCK_ERROR_MS, Change, Journal, Position, Span, read_journal
+from trivet_deploy.admin.undo.journal import CLOCK_ERROR_MS, Change, Journal, Position, Span, Wanted, read_journal
 from trivet_deploy.admin.undo.shards import Source, Stretch, find_shards
 from trivet_node.cluster.slots import ALL_SLOTS, format_slots
 from trivet_wire.units import MS_PER_S
@@ -132,7 +132,7 @@ class History:
             return str(error)
         return None
 
-    def changes(self, progress: Progress) -> Iterator[Change]:
+    def changes(self, progress: Progress, wanted: Wanted | None = None) -> Iterator[Change]:
         """Yield the commands of all shards by their time, without replicas' copies and deposed primaries' writes."""
         shards = [list(shard.stretches()) for shard in self._shards]
         spans = {each.span for stretches in shards for each in stretches}
@@ -140,7 +140,8 @@ class History:
 
         def changes_in(stretches: list[Stretch]) -> Iterator[Change]:
             for span, from_ms, until_ms, start in stretches:
-                yield from (each for each in span.changes(from_ms, until_ms, progress) if each.position.offset >= start)
+                changes = span.changes(from_ms, until_ms, progress, wanted)
+                yield from (each for each in changes if each.position.offset >= start)
 
         return heapq.merge(*map(changes_in, shards), key=attrgetter("at_ms"))
 

@@ -8,10 +8,12 @@ commands keep the greatest time so far.
 """
 
 import functools
+import re
 import zlib
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import pairwise
 from operator import attrgetter, itemgetter
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -31,11 +33,17 @@ from trivet_wire.requests import ANY_BULK_LEN, ProtocolError, RequestParser
 FOREVER_MS: Final = 2**62
 CLOCK_ERROR_MS: Final = aof_marks.CLOCK_ERROR_MS
 _PIECE_BYTES: Final = 256 * 1024
+_SEARCHED_MAX_BYTES: Final = 64 * _PIECE_BYTES
 _SAMPLE_EVERY_MS: Final = 100
 # The default of repl-timeout: a replica can take a dead link for a quiet one for this long.
 _SILENCE_MAX_MS: Final = 60_000
-_FIRST_BYTES: Final = (-1, ord("*"), ord("#"))
-_NO_CHANGES: Final = frozenset((b"ping", b"cluster", b"publish", b"spublish"))
+_STAR: Final = ord("*")
+_HASH: Final = ord("#")
+_ANNOTATION: Final = re.compile(rb"(#[!-~]*)\r\n")
+_POSSIBLE_END: Final = re.compile(rb"\n(?=[*#])")
+_SKIPPED: Final = b"*"
+_DELETING: Final = frozenset((b"del", b"unlink", b"flushall", b"flushdb", b"swapdb", b"function"))
+_NO_CHANGES: Final = frozenset((_SKIPPED, b"ping", b"cluster", b"publish", b"spublish"))
 _COMMANDS: Final = {command.name.encode(): command for command in COMMANDS}
 _WAS_OFF: Final = "the history was off"
 
@@ -68,6 +76,13 @@ class Change(NamedTuple):
         if command is None or not command.accepts(self.arguments):
             return []
         return [key for key, flags in keys_with_flags(command, self.arguments) if "RO" not in flags]
+
+
+class Wanted(NamedTuple):
+    """The commands that a reader needs: all deletes, flushes and swaps, and those with this key or at this time."""
+
+    key: bytes | None = None
+    at_ms: int = -1
 
 
 class Hole(NamedTuple):
@@ -121,6 +136,8 @@ class Span:
     # What the clock showed at its beginning. That is less than `from_ms` after the clock was set back.
     clock_ms: int
     has_commands: bool = False
+    # The checkpoints after which a command of _DELETING comes before the next one.
+    deleting: set[Checkpoint] = attrs.Factory(set)
 
     @property
     def from_ms(self) -> int:
@@ -133,7 +150,7 @@ class Span:
     def offset_after(self, at_ms: int) -> int:
         """Return where the commands after a time begin. No time is inside a transaction."""
         marks = MarkDecoder()
-        for begin, _, words in _requests(self.file, self._checkpoint_before(at_ms + 1).offset, self.end):
+        for begin, _, words in _requests(self.file, self._checkpoint_before(at_ms + 1).offset, self.end, skims=True):
             mark = marks.decode(words[0]) if words[0].startswith(MARK_PREFIXES) else None
             if isinstance(mark, Time) and mark.at_ms > at_ms:
                 return begin
@@ -160,14 +177,17 @@ class Span:
                 burst.clear()
         return burst[0][0] if burst else self.end
 
-    def changes(self, from_ms: int, until_ms: int, progress: Progress | None = None) -> Iterator[Change]:
-        """Yield the commands between two times, under their original names."""
-        at_ms, start, database = self._checkpoint_before(from_ms)
+    def changes(
+        self, from_ms: int, until_ms: int, progress: Progress | None = None, wanted: Wanted | None = None
+    ) -> Iterator[Change]:
+        """Yield the commands between two times, under their original names. Unwanted ones may be missing."""
+        first = self._checkpoint_before(from_ms)
+        at_ms, _, database = first
         marks = MarkDecoder()
         flushes: list[Flush] = []
         transaction: int | None = None
         originals = aof_marks.decode_aliases(self.state.aliases)
-        for begin, _, words in _requests(self.file, start, self.end, progress):
+        for begin, _, words in self._wanted_requests(first, progress, wanted):
             name = words[0].lower()
             if name in originals:
                 name = originals[name]
@@ -187,6 +207,25 @@ class Span:
                 if at_ms >= from_ms:
                     position = Position(self.file.path, begin if transaction is None else transaction)
                     yield Change(at_ms, database, words, position, flush, self.state)
+
+    def _wanted_requests(
+        self, first: Checkpoint, progress: Progress | None, wanted: Wanted | None
+    ) -> Iterator[tuple[int, int, list[bytes]]]:
+        for one, after in pairwise(
+            [*self.checkpoints[self.checkpoints.index(first) :], Checkpoint(FOREVER_MS, self.end, 0)]
+        ):
+            size_bytes = after.offset - one.offset
+            needs_all = wanted is None or bool(self.state.aliases) or one.at_ms <= wanted.at_ms <= after.at_ms
+            if not needs_all and wanted is not None and wanted.key is not None:
+                read = self.file.reader(one.offset, after.offset)
+                needs_all = size_bytes > _SEARCHED_MAX_BYTES or b"\n%s\r" % wanted.key in read(size_bytes)
+            if needs_all or one in self.deleting:
+                # The part before may have been left out.
+                yield one.offset, one.offset, [(aof_marks.TIME_LINE % one.at_ms).rstrip()]
+                yield one.offset, one.offset, [b"select", b"%d" % one.database]
+                yield from _requests(self.file, one.offset, after.offset, progress, skims=not needs_all)
+            elif progress is not None:
+                progress.advance(size_bytes)
 
     def _checkpoint_before(self, at_ms: int) -> Checkpoint:
         return self.checkpoints[max(0, bisect_left(self.checkpoints, at_ms, key=itemgetter(0)) - 1)]
@@ -249,22 +288,59 @@ def read_journal(files: NodeFiles, progress: Progress) -> Journal:
     return scan.finish()
 
 
+def _bulk_pattern(digits: str) -> str:
+    """Match the rest of a length that begins with these digits, and that many bytes."""
+    longer = [f"{digit}{_bulk_pattern(f'{digits}{digit}')}" for digit in range(10) if digits != "0" and len(digits) < 3]
+    branches = [f"\r\n.{{{digits}}}"] * bool(digits) + longer
+    return f"(?:{'|'.join(branches)})" if longer else branches[0]
+
+
+@functools.cache
+def _plain_commands() -> re.Pattern[bytes]:
+    """Match a run of commands whose names do not matter, and whose words have less than 1000 bytes.
+
+    That is many times faster than a loop in Python. It follows the lengths, so no value can pass for a command.
+    """
+    names = b"|".join(sorted([*_DELETING, b"select", b"multi", b"exec", b"cluster"])).decode()
+    command = rf"\*\d+\r\n(?!\$\d\r\n(?i:{names})\r)(?:\${_bulk_pattern('')}\r\n)+(?=[*#])"
+    return re.compile(f"(?:{command}){{1,256}}".encode(), re.DOTALL)
+
+
 def _requests(
-    file: OpenFile, start: int, end: int, progress: Progress | None = None
+    file: OpenFile, start: int, end: int, progress: Progress | None = None, *, skims: bool = False
 ) -> Iterator[tuple[int, int, list[bytes]]]:
-    """Yield the complete commands and annotations, each after its two offsets. Raises ProtocolError."""
+    """Yield the complete commands and annotations, each after its two offsets. Raises ProtocolError.
+
+    With `skims`, a run of _plain_commands() can come as the one word _SKIPPED.
+    """
     parser = RequestParser(bulk_max=ANY_BULK_LEN)
+    skip = _plain_commands().match if skims else None
+    # `start` is the offset of the piece, and `begin` that of the request.
     begin = start
     for piece in iter(functools.partial(file.reader(start, end, progress), _PIECE_BYTES), b""):
-        parser.feed(piece)
-        while True:
-            if parser.next_byte() not in _FIRST_BYTES:
+        at, size = 0, len(piece)
+        while at < size:
+            first = piece[at] if begin == start + at else -1
+            words: list[bytes] | None
+            if first == _HASH and (found := _ANNOTATION.match(piece, at)):
+                at, words = found.end(), [found[1]]
+            elif skip and first == _STAR and (found := skip(piece, at)):
+                at, words = found.end(), [_SKIPPED]
+            elif first not in (-1, _STAR, _HASH):
                 raise ProtocolError("expected a command")
-            if (words := parser.next()) is None:
-                break
-            after = start + parser.consumed()
-            yield begin, after, words
-            begin = after
+            else:
+                found = _POSSIBLE_END.search(piece, at + max(0, parser.missing() - 1))
+                until = found.end() if found else size
+                parser.feed(piece[at:until])
+                if (words := parser.next()) is None:
+                    at = until
+                    continue
+                at = until - parser.buffered()
+                if at != until:
+                    parser = RequestParser(bulk_max=ANY_BULK_LEN)
+            yield begin, start + at, words
+            begin = start + at
+        start += size
 
 
 def _has_checksum(file: OpenFile, size_bytes: int, line: bytes) -> bool:
@@ -337,7 +413,7 @@ class _Scan:
         checksum: tuple[int, bytes] | None = None
         is_in_transaction = False
         complete = 0
-        for begin, end, words in _requests(file, 0, file.size_bytes, progress):
+        for begin, end, words in _requests(file, 0, file.size_bytes, progress, skims=True):
             name = words[0].lower()
             if not name.startswith(b"#"):
                 is_in_transaction = name == b"multi" or (is_in_transaction and name != b"exec")
@@ -370,6 +446,8 @@ class _Scan:
             self._open_hole(self._journal.until_ms + 1, _WAS_OFF)
             return
         self._span.has_commands = True
+        if name in _DELETING:
+            self._span.deleting.add(self._span.checkpoints[-1])
         self._command_ms = self._now_ms
 
     def _note_mark(self, mark: object, file: OpenFile, offset: int) -> None:
@@ -378,6 +456,8 @@ class _Scan:
             self._note_time(mark.at_ms, offset)
         elif isinstance(mark, NodeState):
             self._note_state(mark, file, offset)
+        elif isinstance(mark, Flush) and self._span is not None:
+            self._span.deleting.add(self._span.checkpoints[-1])
         elif isinstance(mark, Gap):
             self._journal.holes.append(Hole(mark.since_ms, self._now_ms, mark.reason))
         elif isinstance(mark, Begin):
