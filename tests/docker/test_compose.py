@@ -176,10 +176,10 @@ def trivet(*arguments: str | Path) -> str:
 @pytest.mark.release
 def test_the_tools_work_from_this_machine_as_from_inside(cluster: Clone, tmp_path: Path) -> None:
     check = ("cluster", "check", "--ignore", "one-host")
-    healthy = "no problems (nodes: 6, sentinels: 3)\n"
-    assert cluster.compose("exec", "-T", "node-1", "trivet", *check, "node-1:6379") == healthy
-    assert trivet(*check, "127.0.0.1:7001") == healthy
-    assert trivet(*check, "127.0.0.1:26379") == healthy
+    healthy = "no problems (nodes: 6, sentinels: 3)\nhistory ("
+    assert cluster.compose("exec", "-T", "node-1", "trivet", *check, "node-1:6379").startswith(healthy)
+    assert trivet(*check, "127.0.0.1:7001").startswith(healthy)
+    assert trivet(*check, "127.0.0.1:26379").startswith(healthy)
     assert "no answer" not in trivet("top", "--once", "127.0.0.1:7001")
     assert from_host("-c", "-p", "7001", "set", "saved", "before") == "OK"
     trivet("backup", "127.0.0.1:7001", tmp_path / "backup")

@@ -104,6 +104,8 @@ def _show(sample: FleetSample, findings: list[health.Finding]) -> None:
         begun = [each for each in sample.comparisons if each.primary is not None]
         keys, pauses = sum(each.keys for each in begun), sum(each.pauses for each in begun)
         console.print(f"data read (replicas: {len(begun)}, keys: {keys:,}, pauses of writes: {pauses:,})")
+    if reaches_s := [int(reach) for node in sample.owners if (reach := node.info.get("aof_history_reach_seconds"))]:
+        console.print(f"history (the shortest of a primary: {min(reaches_s):,} s)")
     for (rule, advice), found in groupby(findings, lambda finding: (finding.rule, finding.advice)):
         console.print()
         for finding in found:

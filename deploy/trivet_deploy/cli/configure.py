@@ -32,6 +32,9 @@ _NAME: Final = "trivet"
 _NODE_PORTS: Final = (7001, 7002)
 _SENTINEL_PORT: Final = 26379
 _PROXY_PORT: Final = 6379
+# A generation grows to twice the size of the data, so five fit. A node deletes them sooner if its disk runs short.
+_HISTORY_FACTOR: Final = 10
+_HISTORY_MIN_BYTES: Final = 10 * 2**30
 _PROXY_FILE: Final = "proxy/proxy.conf"
 _SECOND_NODE_FILE: Final = f"node-{_NODE_PORTS[1]}/node.conf"
 _SENTINEL_FILE: Final = "sentinel/sentinel.conf"
@@ -133,7 +136,7 @@ def configure(
     step = tls_step or ("require" if tls_dir else "off")
     certificates = [] if step == "off" else _certificate_lines(tls_dir, name)
     configuration = SHIPPED["trivet configure --proxy" if proxy else "trivet configure"]
-    host = _Host(name, hosts, configuration, password, cluster_secret, "".join(map(_setting_line, settings)))
+    host = _Host(name, hosts, configuration, password, cluster_secret, _further_lines(settings))
     with errors_shown():
         if (other := directory / (_SECOND_NODE_FILE if proxy else _PROXY_FILE)).exists():
             raise click.ClickException(f"this host was configured {'without' if proxy else 'with'} --proxy: {other}")
@@ -241,6 +244,14 @@ def _check_hosts(name: str, hosts: Sequence[str]) -> None:
         raise click.UsageError("name three different hosts")
     if name not in hosts:
         raise click.UsageError(f"--host must be one of {', '.join(hosts)}")
+
+
+def _further_lines(settings: Sequence[str]) -> str:
+    """Return the user's settings, after a limit for the history that suits their `maxmemory`."""
+    lines = [_setting_line(setting) for setting in settings]
+    config = load_config([f"--{line.strip()}" for line in lines if line.lower().startswith("maxmemory ")], lambda _: [])
+    limit = max(_HISTORY_FACTOR * config.maxmemory, _HISTORY_MIN_BYTES)
+    return config_lines(("aof-history-max-size", limit)) + "".join(lines)
 
 
 def _setting_line(setting: str) -> str:

@@ -511,6 +511,14 @@ def no_persistence(sample: FleetSample) -> Iterator[str]:
             yield f"primary {node.address} writes neither an append-only file nor snapshots"
 
 
+def short_history(sample: FleetSample) -> Iterator[str]:
+    for node in sample.nodes:
+        reach_s, wanted_s = _number(node, "aof_history_reach_seconds"), _number(node, "aof_history_wanted_seconds")
+        # The history of a new node is short, too, but lacks nothing.
+        if reach_s < wanted_s and _number(node, "aof_history_early_deletions"):
+            yield f"the history of {node.address} reaches back {reach_s:,} s instead of {wanted_s:,} s"
+
+
 def memory(sample: FleetSample) -> Iterator[str]:
     for node in sample.nodes:
         limits = [("the host's memory", _number(node, "used_memory_rss"), _number(node, "total_system_memory"))]
@@ -700,6 +708,13 @@ RULES: Final = (
         "`ACL SAVE`.",
     ),
     Rule("no-persistence", WARNING, no_persistence, "Set appendonly yes, unless a restart may lose all keys."),
+    Rule(
+        "short-history",
+        WARNING,
+        short_history,
+        "Raise aof-history-max-size or free the disk, as the node's log says, and the history grows again. "
+        "If a shorter one is enough, lower aof-history-seconds.",
+    ),
     Rule(
         "open-bus",
         WARNING,

@@ -34,6 +34,15 @@ def test_a_cluster_gets_private_files_with_the_password_and_further_settings(tmp
     assert [path.stat().st_mode & 0o077 for path in tmp_path.rglob("*")] == [0] * 6
 
 
+@pytest.mark.parametrize(
+    ("settings", "limit_gb"),
+    [("", 10), ("--set maxmemory=2gb", 20), ("--set aof-history-max-size=3gb --set maxmemory=2gb", 3)],
+)
+def test_the_limit_of_the_history_follows_the_memory(tmp_path, settings, limit_gb):
+    assert run(tmp_path, f"--host a a b c {settings}").exit_code == 0
+    assert node_in(tmp_path / "node-7001").aof_history_max_size == limit_gb * 2**30
+
+
 def test_a_proxy_knows_all_sentinels(tmp_path):
     assert run(tmp_path, "--proxy --host a a 10.0.0.2 fd00::3").exit_code == 0
     config = proxy.load(DISK, [str(tmp_path / "proxy/proxy.conf")])

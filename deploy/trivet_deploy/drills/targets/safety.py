@@ -16,7 +16,7 @@ from trivet_wire.addresses import Address
 # The health rules that make no fault of a drill more dangerous. Each scenario checks `no-failover` if it needs one.
 _HARMLESS_RULES: Final = (
     *("replaced-data", "no-failover", "certificate", "certificate-urgent", "memory", "settings", "no-persistence"),
-    *("users", "open-bus", "one-host", "one-zone", "voters-on-one-host"),
+    *("users", "short-history", "open-bus", "one-host", "one-zone", "voters-on-one-host"),
 )
 # Several times what the keys and connections of a drill need on one node.
 _ROOM_BYTES: Final = 16 * 2**20

@@ -29,6 +29,11 @@ def node(number: int, host: str = "", slots: str = "", flag: str = "myself", **c
     return evolve(NodeSample(address, info, cluster=cluster, slots=len(view.owned_slots()), view=view), **changes)
 
 
+def history(reach_s: int, early_deletions: int) -> dict[str, str]:
+    fields = {"reach_seconds": reach_s, "wanted_seconds": 3600, "early_deletions": early_deletions}
+    return {f"aof_history_{name}": str(value) for name, value in fields.items()}
+
+
 def dead(number: int) -> NodeSample:
     return NodeSample(node(number).address, problem="no answer")
 
@@ -139,6 +144,7 @@ FAULTS = [
     ("memory", fleet(node(0, info={"used_memory_rss": "9", "total_system_memory": "10"})), "90 % of the host"),
     ("settings", fleet(node(0, settings={"maxmemory": "9"}), node(3, settings={"maxmemory": "1"})), '"1" on b:3'),
     ("settings", fleet(node(0, settings={"save": "1 1"}), node(1, settings={"save": ""})), 'save is "" on b:1'),
+    ("short-history", fleet(node(0, info=history(8, early_deletions=1))), "8 s instead of 3,600 s"),
     ("no-persistence", fleet(node(0, settings={"appendonly": "no", "save": ""})), "a:0"),
     ("one-host", fleet(node(3, host="a")), "host a has all copies of a:0"),
     ("one-host", fleet(node(0, host="127.0.0.2"), node(3, host="::1")), "localhost"),
@@ -230,6 +236,10 @@ def test_the_advice_to_separate_copies_fits_the_nodes(rule: str, sample: FleetSa
     advice = findings_view(findings).rows[0][-1]
     assert [each for each in ("--spread", "REPLICAOF", "--ignore one-host") if each in advice] == [remedy]
     assert document(findings)["findings"][0]["advice"] == advice
+
+
+def test_a_young_history_and_one_that_has_grown_again_are_not_short():
+    assert not check(fleet(node(0, info=history(8, early_deletions=0)), node(1, info=history(3600, early_deletions=2))))
 
 
 def test_each_rule_is_tested_and_documented() -> None:
