@@ -1,15 +1,19 @@
 """`trivet restore` with --match, --missing and --dry-run."""
 
+import shlex
+
 import pytest
 import redis
 import trio
 
 from tests.support.commands import run_trivet
 from tests.support.manual import examples, run_block, with_ports
-from tests.support.processes import HOST, start_redis_server, start_trivet_node
+from tests.support.processes import HOST, start_redis_server, start_trivet_node, wait_until
 from trivet_client import Options
-from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary
+from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
+from trivet_deploy.admin.backup.outcomes import Outcomes
+from trivet_deploy.admin.backup.reporting import TemporaryError
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_wire.addresses import Address
 from trivet_wire.reply_parsing import info_fields
@@ -59,10 +63,10 @@ def test_missing_keeps_even_what_is_written_just_before_a_batch(server, monkeypa
     server.call("FUNCTION", "LOAD", LIBRARY.format("kept", 2))
     send_batch, writes = Loader.send, ["SET late new", "RPUSH queue new"]
 
-    async def write_first(loader):
+    async def write_first(loader, records):
         send(server, *writes)
         writes.clear()
-        await send_batch(loader)
+        await send_batch(loader, records)
 
     monkeypatch.setattr(Loader, "send", write_first)
     assert "Restored 2 keys and 1 function libraries. Kept 3 keys" in restore(server, file, "--missing")
@@ -73,10 +77,9 @@ def test_missing_keeps_even_what_is_written_just_before_a_batch(server, monkeypa
 def test_missing_brings_no_deleted_key_back_with_a_new_connection(server):
     async def load():
         primary = Primary(Address(HOST, server.port), ALL_SLOTS, 0, "", {})
-        loader = Loader(primary, Options(protocol=2), keeps_existing=True)
+        loader = Loader(primary, Options(protocol=2), Outcomes())
         for key in (b"first", b"second"):
-            loader.add(0, key, b"job", NO_EXPIRY)
-            await loader.send()
+            await loader.send([(0, key, b"job", NO_EXPIRY)])
             await loader.finish(0)
             loader.close()
             assert server.call("GETDEL", key) == b"job"
@@ -186,3 +189,68 @@ def test_a_missing_right_for_indexes_changes_nothing(server):
         assert f"a restore needs {command}" in restore(server, file, option, status=1)
         assert send(server, "GET key", "FT._DUMP") == [b"today", indexes]
     assert "Created 1 search indexes." in restore(server, file, "--flush")
+
+
+def test_db_chooses_databases(server):
+    with redis.Redis(HOST, server.port, 3) as client:
+        client.set("three", 3)
+        server.call("SET", "zero", 0)
+        file = save(server)
+        server.call("FLUSHALL")
+        assert "--db chooses none of the 2 keys" in restore(server, file, "--db", 1, status=1)
+        assert "leaves out" in restore(server, file, "--db", 3, "--flush", status=2)
+        restore(server, file, "--db", 3)
+        assert (client.keys(), server.call("KEYS", "*")) == ([b"three"], [])
+
+
+def test_the_warning_also_has_a_command_for_many_keys_and_for_taken_names(server):
+    def follow(output):
+        return run_trivet(*shlex.split(output.splitlines()[-1])[1:]).stdout
+
+    send(server, "MSET" + "".join(f" {number} old" for number in range(150)))
+    file = save(server)
+    assert "Warning" not in restore(server, file, "--missing")
+    send(server, "MSET old:7 taken" + "".join(f" {number} new" for number in range(150)))
+    output = restore(server, file, "--missing")
+    assert "and 140 more" in output
+    follow(follow(output))
+    assert send(server, "MGET 7 old:7 old:old:7 old:149", "DBSIZE") == [[b"new", b"taken", b"old", b"old"], 301]
+
+
+def test_the_counts_are_true_after_a_failover(tmp_path, monkeypatch):
+    confirm = Servers.confirm
+
+    async def fail_over(servers, _layout):
+        monkeypatch.setattr(Servers, "confirm", confirm)
+        send(replica, "REPLICAOF NO ONE", "DEL key:3 key:4", "SET key:5 new")
+        # As a proxy would.
+        monkeypatch.setattr(servers, "_entries", [Address(HOST, replica.port)])
+        raise TemporaryError("a primary has been replaced")
+
+    with start_redis_server(tmp_path / "one") as primary, start_redis_server(tmp_path / "two") as replica:
+        primary.call("EVAL", "for i = 1, 9000 do redis.call('SET', 'key:' .. i, 'old') end", 0)
+        file = save(primary)
+        send(primary, "FLUSHALL", "MSET key:1 old key:2 new key:3 new", "CONFIG SET repl-diskless-sync no")
+        replica.call("REPLICAOF", HOST, primary.port)
+        wait_until(lambda: b"state=online" in primary.call("INFO"), 60, "the replica follows")
+        monkeypatch.setattr(Servers, "confirm", fail_over)
+        output = restore(primary, file, "--missing")
+        assert output.startswith("Restored 8,998 keys and 0 function libraries. Kept 2 keys")
+        assert "old values: 'key:2', 'key:5'.\n1 of them were restored before a retry" in output
+        assert replica.call("DBSIZE") == 9000
+
+
+def test_keys_whose_replies_were_lost_do_not_count_as_kept(server, monkeypatch):
+    finish = Loader.finish
+
+    async def lose_replies(loader, replicas):
+        wait_until(lambda: server.call("EXISTS", "a", "b") == 2, 60, "the batch has run")
+        loader.close()
+        return await finish(loader, replicas)
+
+    send(server, "MSET a old b old c old")
+    file = save(server)
+    send(server, "FLUSHALL", "SET c new")
+    monkeypatch.setattr(Loader, "finish", lose_replies)
+    output = restore(server, file, "--missing")
+    assert output.startswith("Restored 2 keys and 0 function libraries. Kept 1 keys") and "up to 2 of" in output

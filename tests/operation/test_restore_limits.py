@@ -71,15 +71,23 @@ def test_the_estimate_uses_the_encodings_of_the_target(tmp_path, start):
 
 
 @pytest.mark.parametrize("start", [start_trivet_node, start_redis_server])
-def test_an_estimate_without_the_settings_of_the_target_says_so(tmp_path, start):
+def test_no_flush_begins_without_the_settings_that_decide(tmp_path, start):
     with start(tmp_path) as server:
         server.call("ZADD", "key", 1, "member")
         server.call("SAVE")
         server.call("CONFIG", "SET", "maxmemory", "10mb")
         assert "may not fit" not in restore(server, "--flush", "--dry-run").output
         server.call("ACL", "SETUSER", "default", "-config")
-        assert "may not fit" in restore(server, "--flush", "--dry-run").output
-        assert "Restored 1 key" in restore(server, "--flush").output
+        server.call("SET", "today", "a" * 2**20)
+        assert "may not fit" in restore(server, "--flush").output
+        assert server.call("EXISTS", "today") == 1
+        replaced = restore(server, "--replace")
+        assert "may not fit" in replaced.output and replaced.exit_code == 0
+        assert "Restored 1 key" in restore(server, "--flush", "--ignore-limits").output
+        for size, expected in ((2**20, "such as proto-max-bulk-len"), (1, "Restored 1 key")):
+            server.call("SET", "key", "a" * size)
+            server.call("SAVE")
+            assert expected in restore(server, "--flush").output
 
 
 def test_search_indexes_count(tmp_path):

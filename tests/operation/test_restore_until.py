@@ -131,7 +131,7 @@ def test_an_interrupted_restore_can_be_completed(node, temporary, monkeypatch):
     async def fail(*_):
         raise BackupError("the target is gone")
 
-    def rebuild_until_interrupted(_plan, _directory, reporter):
+    def rebuild_until_interrupted(_plan, _directory, reporter, _only):
         os.kill(os.getpid(), signal.SIGTERM)
         wait_until(lambda: reporter.advance(1), 60, "the signal ends this thread")
 

@@ -1,10 +1,11 @@
 """The command lines of `trivet backup` and `trivet restore`."""
 
 import os
+import re
 import shlex
 import shutil
 import tempfile
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
@@ -13,11 +14,13 @@ from typing import Any, Final
 import attrs
 import click
 import trio
+from click.core import ParameterSource
 from rich.filesize import decimal
 
-from trivet_deploy.admin.backup.contents import Contents, Existing, verify
+from trivet_deploy.admin.backup.contents import WILDCARD, Choice, Contents, Existing, verify
 from trivet_deploy.admin.backup.layout import Servers
-from trivet_deploy.admin.backup.reporting import BackupError, Reporter
+from trivet_deploy.admin.backup.outcomes import Outcomes, State
+from trivet_deploy.admin.backup.reporting import BackupError, Reporter, Tally
 from trivet_deploy.admin.backup.restoring import Restore, Restored, verify_sources
 from trivet_deploy.admin.backup.saving import back_up
 from trivet_deploy.admin.undo.files import HistoryError
@@ -30,6 +33,7 @@ from trivet_wire.failures import unwrap_group
 
 # The exit status of shells after SIGINT.
 _INTERRUPTED: Final = 130
+_PATTERN_MAX_BYTES: Final = 256
 _timeout_option: Final = click.option(
     "--timeout",
     default=60.0,
@@ -63,10 +67,18 @@ def backup(*, address: str, folder: Path, consistent: bool, timeout: float, **co
 @click.argument("address")
 @click.option("--until", metavar="TIME", help="Restore the data of this moment, from the history of nodes.")
 @click.option("--match", multiple=True, metavar="PATTERN", help="Restore only such keys, as in KEYS. Repeatable.")
+@click.option(
+    "--db",
+    multiple=True,
+    type=click.IntRange(min=0),
+    metavar="NUMBER",
+    help="Restore only the keys of this database. Repeatable.",
+)
+@click.option("--prefix", default="", metavar="TEXT", help="Put this text before the name of each restored key.")
 @click.option("--missing", is_flag=True, help="Add only what the target lacks. Applications may write meanwhile.")
 @click.option("--flush", is_flag=True, help="Delete all keys and functions of the target first.")
 @click.option("--replace", is_flag=True, help="Overwrite the keys and functions that the backup has. Keep the others.")
-@click.option("--ignore-limits", is_flag=True, help="Begin even if the data seem too large for the target.")
+@click.option("--ignore-limits", is_flag=True, help="Begin even if the data may be too large for the target.")
 @click.option("--dry-run", is_flag=True, help="Make all checks, and show what would change.")
 @_timeout_option
 @connection_options
@@ -76,6 +88,8 @@ def restore(
     address: str,
     until: str | None,
     match: tuple[str, ...],
+    db: tuple[int, ...],
+    prefix: str,
     missing: bool,
     flush: bool,
     replace: bool,
@@ -91,16 +105,19 @@ def restore(
 
     With --until, SOURCE is the directories of the nodes, which may run, or a directory above them. The default is that
     of the cluster of `trivet up` at ADDRESS. TIME is ISO 8601, a Unix time, "10m ago", or an entry of
-    `trivet aof --history`, which means just before it.
+    `trivet aof --history`, which means just before it. With an entry, --missing adds only what that entry has deleted.
     """
     if not sources and until is None:
         raise click.UsageError("give SOURCE and ADDRESS")
     if flush + replace + missing > 1:
         raise click.UsageError("give only one of --flush, --replace and --missing")
-    if flush and match:
-        raise click.UsageError("--flush would also delete the keys that --match leaves out; use --replace or --missing")
+    if flush and (match or db or prefix):
+        option = "--match" if match else "--db" if db else "--prefix"
+        raise click.UsageError(f"--flush would also delete what {option} leaves out; use --replace or --missing")
     existing: Existing = "flush" if flush else "replace" if replace else "missing" if missing else "refuse"
-    command = _RestoreCommand(existing, [os.fsencode(each) for each in match], not ignore_limits, dry_run, timeout)
+    choice = Choice(tuple(map(os.fsencode, match)), db, os.fsencode(prefix))
+    places = shlex.join([*(str(each.absolute()) for each in sources), address]) + _connection_text(connection)
+    command = _RestoreCommand(existing, choice, places, not ignore_limits, dry_run, timeout)
     target = address_of(address)
     servers = Servers(target, client_options(**connection))
     if until is None:
@@ -116,14 +133,16 @@ class _RestoreCommand:
     """One run of `trivet restore`. The methods return the text of the result."""
 
     existing: Existing
-    patterns: list[bytes]
+    choice: Choice
+    # The sources, the address and how to connect, for a shell.
+    places: str
     checks_limits: bool
     is_dry_run: bool
     timeout_s: float
     _is_half_done: bool = attrs.field(default=False, init=False)
 
     async def from_files(self, sources: tuple[Path, ...], servers: Servers, reporter: Reporter) -> str:
-        return await self._write(await verify_sources(sources, reporter, self.patterns), None, servers, reporter)
+        return await self._write(await verify_sources(sources, reporter, self.choice), None, servers, reporter)
 
     async def from_history(self, sources: tuple[Path, ...], until: Until, servers: Servers, reporter: Reporter) -> str:
         # Rebuilding can take minutes, after which nobody wants to learn of a wrong address or password.
@@ -131,7 +150,7 @@ class _RestoreCommand:
         directory = Path(tempfile.mkdtemp(prefix="trivet-restore-"))
         try:
             rebuilt = await run_blocking(partial(until.rebuild, sources, directory), reporter)
-            files = await verify(rebuilt, reporter, self.patterns)
+            files = await verify(rebuilt, reporter, self.choice)
             return await self._write(files, until.exact_text, servers, reporter)
         finally:
             # If the target is the source, the writes of the restore can have pushed the moment out of its history.
@@ -149,13 +168,56 @@ class _RestoreCommand:
             changes = await servers.retry(job.preview, self.timeout_s, reporter)
             return "\n".join([*changes, f"Verified {_summary(files)}. The target was not changed."])
         try:
-            return _result(await servers.retry(job.attempt, self.timeout_s, reporter))
+            done = await servers.retry(job.attempt, self.timeout_s, reporter)
         except BaseException:
             if job.has_begun:
                 self._is_half_done = True
                 how = f" with --until {until}" if until else ""
                 reporter.notify(f"The target has only a part of the data. Run the command again{how} to complete it.")
             raise
+        return "\n".join([_result(done), *self._warnings(job.outcomes, until)])
+
+    def _warnings(self, outcomes: Outcomes, until: str | None) -> Iterator[str]:
+        counts, names, choice = outcomes.counts, sorted(outcomes.differing), self.choice
+        if unanswered := counts[State.UNANSWERED]:
+            yield f"Replies were lost, so the target may already have had up to {unanswered:,} of the restored keys."
+        tally = Tally()
+        for database, key in names:
+            tally.add(key, database)
+        tally.count = counts[State.DIFFERENT] + counts[State.CHANGED]
+        if not tally.count:
+            return
+        yield f"Warning: {tally.count:,} keys stay as they are, but differ from their old values{tally.examples()}."
+        if changed := counts[State.CHANGED]:
+            yield f"{changed:,} of them were restored before a retry, so they may contain their old values already."
+        subject = "all old keys (choose fewer with --match)"
+        if len(names) == tally.count:
+            subject = "their old values"
+            patterns = dict.fromkeys(_pattern_for(key.removeprefix(choice.prefix)) for _, key in names)
+            choice = Choice(tuple(patterns), tuple({database for database, _ in names}), choice.prefix)
+        prefix = f"old:{os.fsdecode(choice.prefix)}"
+        words = [*(["--until", until] if until else []), "--missing", "--prefix", prefix]
+        words += [word for each in choice.databases for word in ("--db", str(each))]
+        words += [word for each in choice.patterns for word in ("--match", os.fsdecode(each))]
+        yield f"A queue may lack its jobs, and a counter may repeat numbers. This restores {subject} as {prefix}NAME:"
+        yield f"    trivet restore {shlex.join(words)} {self.places}"
+
+
+def _pattern_for(key: bytes) -> bytes:
+    """Return a pattern that matches the key, and that can be copied from a terminal."""
+    pattern = WILDCARD.sub(rb"\\\g<0>", key[:_PATTERN_MAX_BYTES]) + b"*" * (len(key) > _PATTERN_MAX_BYTES)
+    return pattern if os.fsdecode(pattern).isprintable() else re.sub(rb"[^ -~]", b"?", pattern)
+
+
+def _connection_text(connection: dict[str, Any]) -> str:
+    """Return the options for a shell. In place of a password, the shell asks for a variable."""
+    text = "".join(
+        f" --{name}" if value is True else f" --{name} {shlex.quote(str(value))}"
+        for name, value in connection.items()
+        if value and name != "password"
+    )
+    is_typed = click.get_current_context().get_parameter_source("password") is ParameterSource.COMMANDLINE
+    return text + ' --password "${PASSWORD?set it to the password}"' * is_typed
 
 
 def _result(done: Restored) -> str:

@@ -3,17 +3,19 @@
 import json
 import time
 from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 import click
 
 from trivet_deploy.admin.backup.reporting import Reporter
-from trivet_deploy.admin.files.entries import Entry, changes_of_key, find_entry, flushes_and_bursts, time_in_name
+from trivet_deploy.admin.files.entries import Entry, Kind, changes_of_key, find_entry, flushes_and_bursts, time_in_name
 from trivet_deploy.admin.files.times import describe_time, parse_time
 from trivet_deploy.admin.undo.files import HistoryError, format_time
 from trivet_deploy.admin.undo.history import History, Moment, open_history
-from trivet_deploy.admin.undo.rebuilding import rebuild
+from trivet_deploy.admin.undo.journal import Change
+from trivet_deploy.admin.undo.rebuilding import loss_by, rebuild
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.progress import shown_progress
 from trivet_deploy.servers.launcher.known import NotFound, find
@@ -60,24 +62,38 @@ class Until:
         """Write the data of the moment as RDB files. Return them with their slots. Raises HistoryError and OSError."""
         with open_history(list(sources), reporter, until_ms=self._at_ms) as history:
             try:
-                plan = history.plan(self._moment(history, reporter))
+                entry = self._entry(history, reporter) if self._is_entry else None
+                plan = history.plan(self._moment(entry))
             except HistoryError as error:
                 lines = [str(error), *_coverage_lines(history), "Nothing was changed."]
                 raise HistoryError("\n".join(lines)) from error
-            return rebuild(plan, directory, reporter)
+            only = loss_by(_commands_of(entry, history, reporter)) if entry and self._only_adds else None
+            return rebuild(plan, directory, reporter, only)
 
-    def _moment(self, history: History, reporter: Reporter) -> Moment:
-        if not self._is_entry:
-            return Moment(self._at_ms)
+    def _entry(self, history: History, reporter: Reporter) -> Entry:
         entry = find_entry(history.changes(reporter), self._text)
         if entry is None:
             reason = history.why_uncovered(self._at_ms) or "`trivet aof --history` lists the entries"
             raise HistoryError(f"these directories have no entry {self._text}: {reason}")
         reporter.notify(f"The entry: {printable(entry.text())}")
+        return entry
+
+    def _moment(self, entry: Entry | None) -> Moment:
+        if entry is None:
+            return Moment(self._at_ms)
         if self._only_adds:
             # The result mixes old and new data anyway. So even a shard that was hit much later gets all that it had.
             return Moment(self._at_ms, tuple(entry.firsts.values()))
         return _before(entry)
+
+
+def _commands_of(entry: Entry, history: History, reporter: Reporter) -> Iterable[Change]:
+    """A burst is read again, because the keys of all bursts of a history might not fit into the memory."""
+    if entry.kind is not Kind.DELETES:
+        return entry.firsts.values()
+    first_ms = entry.first.at_ms
+    changes = takewhile(lambda change: change.at_ms <= entry.last_ms, history.changes(reporter))
+    return (each for each in changes if each.at_ms >= first_ms and each.arguments[0].upper() in (b"DEL", b"UNLINK"))
 
 
 def show_history(sources: Sequence[Path], key: bytes | None, *, as_json: bool) -> None:

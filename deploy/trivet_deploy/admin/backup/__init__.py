@@ -8,6 +8,7 @@ capacity.py      whether the files fit into the limits of the target
 rights.py        whether the user may send the requests of a restore
 snapshots.py     receives one snapshot, as a replica does
 loading.py       sends keys to one primary
+outcomes.py      which keys --missing has written, and which the target has kept
 layout.py        which primary owns which slots; retries while that changes
 manifest.py      the file that describes a backup
 contents.py      reads an RDB file, some keys at a time

@@ -2,7 +2,7 @@
 
 The size of a file says little, because it is compressed. So each key is measured as a node of Trivet would count it,
 and added to the primary that will get it. For Redis and Valkey, the result is an estimate that is rather too high. This
-takes a further pass over the files, which a target without limits does not need.
+takes a further pass over the files, which is left out if a target has no limits, or is a node with plenty of room.
 """
 
 import contextlib
@@ -35,6 +35,10 @@ if TYPE_CHECKING:
 
 # The part of a key in the free places of a node's tables.
 _TABLE_BYTES: Final = 8
+# More than a node needs for a key, beside its name and its value.
+_KEY_MAX_BYTES: Final = 320
+_BULK_MIN_BYTES: Final = 2**20
+_COLLECTIONS: Final = (Hash, ExpiringHash, Set, SortedSet)
 # For the connections of the restore, with a batch of requests.
 _CONNECTION_BYTES: Final = 128 * 1024
 # What Redis 7.0 needs beyond Trivet. Its allocator rounds sizes up by as much as a quarter.
@@ -63,10 +67,21 @@ _ENCODING_SETTINGS: Final = (
 async def check_capacity(
     servers: Servers, layout: list[Primary], files: list[Contents], reporter: Reporter, existing: Existing
 ) -> None:
-    """Raise BackupError if the files exceed `maxmemory` or `proto-max-bulk-len` of a primary. Raises OSError, too."""
+    """Raise BackupError if the files exceed `maxmemory` or `proto-max-bulk-len` of a primary. Raises OSError, too.
+
+    Before a flush, a doubt is enough, because a failure would leave neither the old data nor the new.
+    """
     shards = [_Shard(primary, await _settings(servers, primary), files, existing) for primary in layout]
     largest_bytes = max((contents.largest_value_bytes for contents in files), default=0)
-    if not any(shard.limit_bytes or shard.may_refuse(largest_bytes) for shard in shards):
+    for shard in shards:
+        if doubt := shard.doubt(files, largest_bytes):
+            text = f"may not fit into {shard.primary.address}: {doubt}."
+            if existing == "flush":
+                raise BackupError(
+                    f"the backup {text} Nothing was changed. Add --ignore-limits if you know that it fits."
+                )
+            reporter.notify(f"The backup {text}")
+    if all(shard.surely_holds(files, largest_bytes) for shard in shards):
         return
     now_ms = await servers.now_ms(layout[0].address)
     reporter.begin("Measuring", sum(contents.size_bytes for contents in files))
@@ -81,11 +96,6 @@ async def check_capacity(
                 f"the backup does not fit: {shard.primary.address} would need about {decimal(shard.needed_bytes())}, "
                 f"but its maxmemory is {decimal(shard.limit_bytes)}. Nothing was changed. Raise maxmemory, or add "
                 "--ignore-limits if you know that this estimate is too high."
-            )
-        if shard.limit_bytes and not shard.knows_encodings:
-            reporter.notify(
-                f"{shard.primary.address} does not report its encoding limits, such as hash-max-listpack-entries. If "
-                "they are below the defaults, the backup may not fit. Allow CONFIG GET to get a better estimate."
             )
 
 
@@ -113,7 +123,7 @@ class _Shard:
         flushes = existing == "flush"
         self.primary = primary
         self.limit_bytes = self._field("maxmemory")
-        self.knows_encodings = settings.keys() >= set(_ENCODING_SETTINGS)
+        self._settings = settings
         self._bulk_max_bytes = settings.get("proto-max-bulk-len", 512 * 2**20)
         self._encodings = _changed_encodings(settings) if self.limit_bytes else None
         self._is_trivet = "trivet_version" in primary.info
@@ -134,7 +144,29 @@ class _Shard:
     def _field(self, name: str) -> int:
         return int(self.primary.info.get(name, 0))
 
-    def may_refuse(self, value_bytes: int) -> bool:
+    def doubt(self, files: list[Contents], largest_bytes: int) -> str | None:
+        """Return why the check cannot tell whether the files fit."""
+        if "maxmemory" not in self.primary.info:
+            return "its INFO does not tell its maxmemory"
+        needed = ["proto-max-bulk-len"] if 2 * largest_bytes > _BULK_MIN_BYTES else []
+        if self.limit_bytes and any(issubclass(each, _COLLECTIONS) for contents in files for each in contents.classes):
+            needed += _ENCODING_SETTINGS
+        if unknown := [name for name in needed if name not in self._settings]:
+            return f"that depends on settings such as {unknown[0]}, which it does not tell; allow CONFIG GET"
+        if self.limit_bytes and len(self._indexes) < len(merged_catalog(files).living(INDEX)):
+            return "this installation cannot measure the search indexes; install trivet[search]"
+        return None
+
+    def surely_holds(self, files: list[Contents], largest_bytes: int) -> bool:
+        """Return whether the files fit even at their worst, so that no key needs measuring."""
+        shared = [each for each in files if each.choice.prefix or each.slots & self.primary.slots]
+        worst_bytes = sum(each.data_bytes + each.keys.total() * _KEY_MAX_BYTES for each in shared)
+        worst_bytes += self.needed_bytes() + self._field("repl_backlog_size") + largest_bytes
+        is_known = self._is_trivet and self._encodings is None and not self._indexes
+        has_room = not self.limit_bytes or (is_known and worst_bytes < self.limit_bytes)
+        return has_room and not self._may_refuse(largest_bytes)
+
+    def _may_refuse(self, value_bytes: int) -> bool:
         """Return whether a value with this much memory can be too large for a request."""
         return 2 * value_bytes > self._bulk_max_bytes
 
@@ -164,7 +196,7 @@ class _Shard:
         self._peak_bytes = max(self._peak_bytes, self._used_bytes)
 
     def _check_length(self, key: bytes, value: object) -> None:
-        if not self.may_refuse(memory_bytes(value)):
+        if not self._may_refuse(memory_bytes(value)):
             return
         length = len(value if isinstance(value, bytes) else dump_value(value, EncodingLimits(), False))
         if length > self._bulk_max_bytes:
@@ -174,7 +206,7 @@ class _Shard:
             )
 
     def _key_bytes(self, key: bytes, value: object, expires: bool) -> int:
-        if self._encodings is not None and isinstance(value, Hash | ExpiringHash | Set | SortedSet):
+        if self._encodings is not None and isinstance(value, _COLLECTIONS):
             value = restore_value(dump_value(value, EncodingLimits(), False), self._encodings)
         size_bytes = int(entry_bytes(packed_entry(new_entry(key, value, self._writer), self._writer)))
         if self._is_trivet:

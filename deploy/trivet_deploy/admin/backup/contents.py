@@ -1,8 +1,9 @@
 """Reads an RDB file with the reader of the nodes. Only one batch of keys is in memory at a time."""
 
 import hashlib
+import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, Literal
 
@@ -10,14 +11,17 @@ import attrs
 import trio
 
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
-from trivet_node.cluster.slots import slot_flags, slots_in
+from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slots_in
 from trivet_node.keyspace.keyspace import Keyspace
+from trivet_node.persistence.dump import dump_value, restore_value
 from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import RdbReader, Record
 from trivet_node.search.catalog import SEARCH_MARK, Catalog, Entry, decode_entries
 from trivet_node.values.encoding_limits import EncodingLimits
+from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_node.values.sizes import memory_bytes
+from trivet_node.values.types import mix_value, type_name
 from trivet_wire.glob import glob_match
 from trivet_wire.slots import key_slot
 
@@ -25,6 +29,33 @@ from trivet_wire.slots import key_slot
 Existing = Literal["refuse", "replace", "flush", "missing"]
 # A batch ends after this many bytes of the file.
 _BATCH_BYTES: Final = 64 * 1024
+_LIMITS: Final = EncodingLimits()
+WILDCARD: Final = re.compile(rb"[*?\[\\]")
+
+
+@attrs.frozen
+class Choice:
+    """Which keys of the files a restore takes, and what it puts before their names. No patterns or databases: all."""
+
+    patterns: tuple[bytes, ...] = ()
+    databases: tuple[int, ...] = ()
+    prefix: bytes = b""
+
+    def among(self, records: list[Record]) -> list[Record]:
+        if self.databases:
+            records = [record for record in records if record[0] in self.databases]
+        # As for KEYS, `*` also stands for the empty key.
+        if self.patterns and b"*" not in self.patterns:
+            globs = set(filter(WILDCARD.search, self.patterns))
+            names = set(self.patterns) - globs
+            names.update(record[1] for pattern in globs for record in records if glob_match(pattern, record[1]))
+            records = [record for record in records if record[1] in names]
+        if self.prefix:
+            records = [(database, self.prefix + key, value, expiry) for database, key, value, expiry in records]
+        return records
+
+
+EVERYTHING: Final = Choice()
 
 
 class RdbFile:
@@ -74,13 +105,13 @@ class RdbFile:
 class Contents:
     """What a file has in `slots`. `keys` has their number for each database; `foreign_keys` are in other slots.
 
-    With `patterns`, the keys that match none of them count only in `unmatched_keys`.
+    The keys that `choice` leaves out count only in `unmatched_keys`.
     """
 
     path: Path
     slots: int
     size_bytes: int
-    patterns: Sequence[bytes] = ()
+    choice: Choice = EVERYTHING
     sha256: str = ""
     unmatched_keys: Counter[int] = attrs.Factory(Counter)
     keys: Counter[int] = attrs.Factory(Counter)
@@ -91,12 +122,8 @@ class Contents:
     # The classes of the values.
     classes: set[type] = attrs.Factory(set)
     largest_value_bytes: int = 0
-
-    def matching(self, records: list[Record]) -> list[Record]:
-        # As for KEYS, `*` also stands for the empty key.
-        if not self.patterns or b"*" in self.patterns:
-            return records
-        return [record for record in records if any(glob_match(pattern, record[1]) for pattern in self.patterns)]
+    # The names of all keys, and the memory of their values.
+    data_bytes: int = 0
 
 
 def merged_catalog(files: list[Contents]) -> Catalog:
@@ -115,23 +142,27 @@ def batches_by_owner(
     Foreign, unmatched and expired keys are left out, but each pass has the same number of batches.
     Raises BackupError and OSError.
     """
+    by_slot = {slot: number for number, slots in enumerate(owners) for slot in slots_in(slots)}
     for contents in files:
-        by_slot = {slot: number for number, slots in enumerate(owners) for slot in slots_in(slots & contents.slots)}
-        file = RdbFile(contents.path, reporter)
+        file, flags = RdbFile(contents.path, reporter), slot_flags(contents.slots)
         for batch in file.batches():
+            chosen = contents.choice.among(_in_slots(batch, flags) if contents.foreign_keys else batch)
+            living = [record for record in chosen if record[3] == NO_EXPIRY or record[3] >= now_ms]
+            if owners == [ALL_SLOTS]:
+                yield [living]
+                continue
             parts: list[list[Record]] = [[] for _ in owners]
-            for record in contents.matching(batch):
-                owner, expires_at_ms = by_slot.get(key_slot(record[1])), record[3]
-                if owner is not None and (expires_at_ms == NO_EXPIRY or expires_at_ms >= now_ms):
+            for record in living:
+                if (owner := by_slot.get(key_slot(record[1]))) is not None:
                     parts[owner].append(record)
             yield parts
         if file.sha256 != contents.sha256:
             raise BackupError(f"{contents.path} has changed since it was verified")
 
 
-async def verify(files: list[tuple[Path, int]], reporter: Reporter, patterns: Sequence[bytes] = ()) -> list[Contents]:
+async def verify(files: list[tuple[Path, int]], reporter: Reporter, choice: Choice = EVERYTHING) -> list[Contents]:
     """Decode all values of files, which come with their slots. Raises BackupError and OSError."""
-    found = [Contents(path, slots, path.stat().st_size, patterns) for path, slots in files]
+    found = [Contents(path, slots, path.stat().st_size, choice) for path, slots in files]
     reporter.begin("Verifying", sum(contents.size_bytes for contents in found))
     for contents in found:
         file = RdbFile(contents.path, reporter)
@@ -146,15 +177,38 @@ async def verify(files: list[tuple[Path, int]], reporter: Reporter, patterns: Se
     return found
 
 
+def _in_slots(records: list[Record], flags: bytes) -> list[Record]:
+    return [record for record in records if flags[key_slot(record[1])]]
+
+
 def _count(contents: Contents, batch: list[Record], flags: bytes) -> None:
-    slots = [key_slot(record[1]) for record in batch]
-    own = [record for record, slot in zip(batch, slots, strict=True) if flags[slot]]
+    slots = [slot for record in batch if flags[slot := key_slot(record[1])]]
+    own = batch if len(slots) == len(batch) else _in_slots(batch, flags)
     contents.foreign_keys += len(batch) - len(own)
-    contents.used_slots.update(slot for slot in set(slots) if flags[slot])
-    if contents.patterns:
+    contents.used_slots.update(slots)
+    if contents.choice != EVERYTHING:
         contents.unmatched_keys.update(record[0] for record in own)
-        own = contents.matching(own)
+        own = contents.choice.among(own)
         contents.unmatched_keys.subtract(record[0] for record in own)
-    contents.keys.update([record[0] for record in own])
-    contents.largest_value_bytes = max([contents.largest_value_bytes, *(memory_bytes(record[2]) for record in own)])
-    contents.classes.update({type(record[2]) for record in own})
+    if own:
+        databases, keys, values, _ = zip(*own, strict=True)
+        sizes = list(map(memory_bytes, values))
+        contents.keys.update(databases)
+        contents.largest_value_bytes = max(contents.largest_value_bytes, *sizes)
+        contents.data_bytes += sum(sizes) + sum(map(len, keys))
+        contents.classes.update(map(type, values))
+
+
+def is_same_value(value: object, payload: bytes) -> bool:
+    """Compare a value with the reply to DUMP, which can have another encoding and another order of members."""
+    try:
+        other = restore_value(payload, _LIMITS)
+    except RdbError:
+        return False
+    if other is None:
+        return False
+    if dump_value(value, _LIMITS, False) == dump_value(other, _LIMITS, False):
+        return True
+    # A digest covers neither the groups of a stream nor the expiry times of fields.
+    has_full_digest = type_name(value) in (b"list", b"set", b"zset", b"hash") and not isinstance(value, ExpiringHash)
+    return has_full_digest and mix_value(0, value) == mix_value(0, other)

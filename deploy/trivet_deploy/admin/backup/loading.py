@@ -4,30 +4,34 @@ A connection can end at any time. For example, a server with a `timeout` closes 
 read. Each new connection therefore begins with the last batch again. That brings the keys whose replies were lost, and
 gives WAIT a write to wait for.
 
-With `keeps_existing`, the server itself refuses a key that it has, so no write of an application is overwritten. An
-answered batch is not sent again then: a queue that a worker has emptied in the meantime would come back.
+With `outcomes`, the server itself refuses a key that it has, so no write of an application is overwritten. An
+answered batch is not sent again then: a queue that a worker has emptied in the meantime would come back. The
+refused keys are read, to tell the user which of them differ.
 """
 
+import itertools
 from collections.abc import Awaitable, Callable
+from operator import itemgetter
 from typing import Final, TypeVar
 
 import trio
 
 from trivet_client import Connection, Options, open_connection
+from trivet_deploy.admin.backup.contents import is_same_value
 from trivet_deploy.admin.backup.layout import TRANSFER_TIMEOUT_S, Primary
-from trivet_deploy.admin.backup.reporting import errors_of, quoted_key, refusal
+from trivet_deploy.admin.backup.outcomes import ACCEPTED, DIFFERS, REFUSED, REPLY_LOST, Event, Outcomes
+from trivet_deploy.admin.backup.reporting import errors_of, is_temporary, quoted_key, refusal
 from trivet_node.persistence.back_lengths import is_short_by_version
 from trivet_node.persistence.dump import dump_value
+from trivet_node.persistence.rdb_reader import Record
 from trivet_node.values.encoding_limits import EncodingLimits
 from trivet_node.values.expiry_times import NO_EXPIRY
-from trivet_wire.connection import ErrorReply, encode_request
+from trivet_wire.connection import ErrorReply, Reply
+from trivet_wire.replies import encode_command
 from trivet_wire.reply_reader import checked
 
 _LIMITS: Final = EncodingLimits()
 REPLICAS_TIMEOUT_MS: Final = 30_000
-_SET: Final = b"*%d\r\n$3\r\nSET\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n%b"
-_PXAT: Final = b"$4\r\nPXAT\r\n$%d\r\n%b\r\n"
-_NX: Final = b"$2\r\nNX\r\n"
 # For one batch. More would not help if the server closes the connection because of the batch.
 _CONNECTIONS_MAX: Final = 3
 
@@ -40,45 +44,38 @@ class Loader:
     After an error and close(), the caller can continue with the batch `next_batch`.
     """
 
-    def __init__(self, primary: Primary, options: Options, *, keeps_existing: bool = False) -> None:
+    def __init__(self, primary: Primary, options: Options, outcomes: Outcomes | None = None) -> None:
         self.primary = primary
         self.next_batch = 0
-        self.kept_keys = 0
-        self._keeps_existing = keeps_existing
+        self._outcomes = outcomes
+        self._set_options, self._restore_options = ([b"NX"], []) if outcomes else ([], [b"REPLACE"])
         self._options = options
         self._short_back_lengths = is_short_by_version(
             primary.info.get("valkey_version", ""), primary.info.get("redis_version", "")
         )
         self._connection: Connection | None = None
-        # The requests that are not sent yet, the key of each, and the database of the last one.
-        self._requests: list[bytes] = []
-        self._keys: list[bytes] = []
-        self._database: int | None = None
-        # The last batch that had keys.
+        # The last batch that had keys: its number, requests and keys, and the refused keys that are not compared yet.
+        self._sent_batch = 0
         self._sent = b""
-        self._sent_keys: list[bytes] = []
+        self._sent_records: list[Record] = []
+        self._refused: list[Record] = []
         self._is_answered = True
 
-    def add(self, database: int, key: bytes, value: object, expires_at_ms: int) -> None:
-        if database != self._database:
-            self._database = database
-            self._requests.append(encode_request(["SELECT", database]))
-            self._keys.append(key)
-        self._requests.append(_request(key, value, expires_at_ms, self._keeps_existing, self._short_back_lengths))
-        self._keys.append(key)
-
-    async def send(self) -> None:
-        """End the batch `next_batch`. If it has keys, check the replies to the previous one, and send it."""
-        data = b"".join(self._requests)
+    async def send(self, records: list[Record]) -> None:
+        """Take the batch `next_batch`. If it has keys, check the replies to the previous one, and send it."""
+        data = _requests(records, self._write)
 
         async def exchange(connection: Connection) -> None:
             await self._check_replies(connection)
-            await connection.send(data)
+            try:
+                await connection.send(data)
+            except BaseException:
+                self._note(REPLY_LOST, self.next_batch, records)
+                raise
 
         if data:
             await self._on_connection(exchange)
-            self._sent, self._sent_keys, self._is_answered = data, self._keys, False
-            self._requests, self._keys, self._database = [], [], None
+            self._sent_batch, self._sent, self._sent_records, self._is_answered = self.next_batch, data, records, False
         self.next_batch += 1
 
     async def finish(self, replicas: int) -> bool:
@@ -91,22 +88,35 @@ class Loader:
         return await self._on_connection(wait)
 
     def close(self) -> None:
-        """Close the connection, and drop the keys that were added since send()."""
-        self._disconnect()
-        self._requests, self._keys, self._database = [], [], None
+        self._note(REPLY_LOST, self._sent_batch, self._sent_records)
+        if self._connection is not None:
+            self._connection.close_now()
+            self._connection = None
+
+    def _note(self, event: Event, batch: int, records: list[Record]) -> None:
+        if self._outcomes and records:
+            self._outcomes.note(event, batch, self.primary.slots, records)
 
     async def _check_replies(self, connection: Connection) -> None:
-        kept_keys = 0
-        for key in [] if self._is_answered else self._sent_keys:
-            reply = await connection.receive()
-            if reply is None or (isinstance(reply, ErrorReply) and reply.code == "BUSYKEY"):
-                kept_keys += 1
-            elif isinstance(reply, ErrorReply):
-                raise refusal(f"{connection.address} refused the key {quoted_key(key)}", reply)
+        records = [] if self._is_answered else self._sent_records
+        accepted, refused = [], []
+        for record, reply in zip(records, await _replies(connection, records), strict=True):
+            if reply == b"OK":
+                accepted.append(record)
+            elif isinstance(reply, ErrorReply) and reply.code != "BUSYKEY":
+                raise refusal(f"{connection.address} refused the key {quoted_key(record[1])}", reply)
+            else:
+                refused.append(record)
         self._is_answered = True
-        if self._keeps_existing:
-            self.kept_keys += kept_keys
-            self._sent, self._sent_keys = b"", []
+        if self._outcomes and records:
+            self._note(ACCEPTED, self._sent_batch, accepted)
+            self._note(REFUSED, self._sent_batch, refused)
+            self._sent, self._sent_records, self._refused = b"", [], refused
+        if self._refused:
+            await connection.send(_requests(self._refused, _read))
+            pairs = zip(self._refused, await _replies(connection, self._refused), strict=True)
+            self._note(DIFFERS, self._sent_batch, [record for record, reply in pairs if _differs(record[2], reply)])
+            self._refused = []
 
     async def _on_connection(self, action: Callable[[Connection], Awaitable[T]]) -> T:
         """Return the result of `action`. If the connection ends, repeat it on a new one."""
@@ -115,7 +125,7 @@ class Loader:
                 try:
                     return await self._try(action)
                 except (OSError, trio.BrokenResourceError):
-                    self._disconnect()
+                    self.close()
             return await self._try(action)
 
     async def _try(self, action: Callable[[Connection], Awaitable[T]]) -> T:
@@ -126,23 +136,47 @@ class Loader:
                 await self._connection.send(self._sent)
             return await action(self._connection)
 
-    def _disconnect(self) -> None:
-        if self._connection is not None:
-            self._connection.close_now()
-            self._connection = None
+    def _write(self, record: Record) -> list[bytes]:
+        """Return a request that writes the key. Payloads have the oldest RDB version that can hold their value."""
+        _, key, value, expires_at_ms = record
+        if isinstance(value, int):
+            value = b"%d" % value
+        if not isinstance(value, bytes):
+            payload = dump_value(value, _LIMITS, False, self._short_back_lengths)
+            expiry = b"0" if expires_at_ms == NO_EXPIRY else b"%d" % expires_at_ms
+            return [b"RESTORE", key, expiry, payload, *self._restore_options, b"ABSTTL"]
+        if expires_at_ms == NO_EXPIRY:
+            return [b"SET", key, value, *self._set_options]
+        return [b"SET", key, value, *self._set_options, b"PXAT", b"%d" % expires_at_ms]
 
 
-def _request(key: bytes, value: object, expires_at_ms: int, keeps_existing: bool, short_back_lengths: bool) -> bytes:
-    """Return a request that writes the key. Payloads have the oldest RDB version that can hold their value."""
+def _requests(records: list[Record], request: Callable[[Record], list[bytes]]) -> bytes:
+    parts = []
+    for database, group in itertools.groupby(records, itemgetter(0)):
+        parts.append(encode_command([b"SELECT", b"%d" % database]))
+        parts.extend(map(encode_command, map(request, group)))
+    return b"".join(parts)
+
+
+async def _replies(connection: Connection, records: list[Record]) -> list[Reply]:
+    """Return the reply to _requests() for each key. Raises ErrorReply if the server refuses a database."""
+    replies = []
+    for _, group in itertools.groupby(records, itemgetter(0)):
+        checked(await connection.receive())
+        replies += [await connection.receive() for _ in group]
+    return replies
+
+
+def _read(record: Record) -> list[bytes]:
+    return [b"GET" if isinstance(record[2], bytes | int) else b"DUMP", record[1]]
+
+
+def _differs(value: object, reply: Reply) -> bool:
+    """A key also differs if it is gone by now, or if the user may not read it. Raises a temporary ErrorReply."""
+    if not isinstance(reply, bytes):
+        if is_temporary(reply):
+            raise reply
+        return True
     if isinstance(value, int):
         value = b"%d" % value
-    if not isinstance(value, bytes):
-        payload = dump_value(value, _LIMITS, False, short_back_lengths)
-        expiry = 0 if expires_at_ms == NO_EXPIRY else expires_at_ms
-        replace = () if keeps_existing else (b"REPLACE",)
-        return encode_request([b"RESTORE", key, expiry, payload, *replace, b"ABSTTL"])
-    words, options = (4, _NX) if keeps_existing else (3, b"")
-    if expires_at_ms != NO_EXPIRY:
-        digits = b"%d" % expires_at_ms
-        words, options = words + 2, options + _PXAT % (len(digits), digits)
-    return _SET % (words, len(key), key, len(value), value, options)
+    return reply != value if isinstance(value, bytes) else not is_same_value(value, reply)

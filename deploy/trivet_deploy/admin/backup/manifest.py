@@ -1,12 +1,11 @@
 """The manifest of a backup. It is written last, so a directory without one is not a complete backup."""
 
 import json
-from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from trivet_deploy.admin.backup.contents import Contents, verify
+from trivet_deploy.admin.backup.contents import EVERYTHING, Choice, Contents, verify
 from trivet_deploy.admin.backup.layout import has_each_slot_once
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter
 from trivet_node.cluster.slots import format_slots, parse_slots
@@ -26,7 +25,7 @@ def write_manifest(directory: Path, shards: list[Contents], taken_at: datetime, 
     replace_file(directory / MANIFEST, [json.dumps(document, indent=2).encode(), b"\n"])
 
 
-async def verify_backup(directory: Path, reporter: Reporter, patterns: Sequence[bytes] = ()) -> list[Contents]:
+async def verify_backup(directory: Path, reporter: Reporter, choice: Choice = EVERYTHING) -> list[Contents]:
     """Compare all files of a backup with its manifest. Raises BackupError and OSError."""
     path = directory / MANIFEST
     if not path.exists():
@@ -41,7 +40,7 @@ async def verify_backup(directory: Path, reporter: Reporter, patterns: Sequence[
         raise BackupError(f"{path} is damaged: {type(error).__name__}: {error}") from error
     if not has_each_slot_once(slots for _, slots in files):
         raise BackupError(f"{path} is damaged: it does not list each slot exactly once")
-    shards = await verify(files, reporter, patterns)
+    shards = await verify(files, reporter, choice)
     for entry, contents in zip(entries, shards, strict=True):
         if differing := [name for name, value in _entry(contents).items() if entry.get(name) != value]:
             raise BackupError(f"{contents.path} differs from {MANIFEST} in: {', '.join(differing)}")

@@ -7,21 +7,15 @@ from typing import Final
 
 import trio
 
-from trivet_deploy.admin.backup.contents import Contents, Existing, batches_by_owner
+from trivet_deploy.admin.backup.contents import Contents, Existing, batches_by_owner, is_same_value
 from trivet_deploy.admin.backup.definitions import Definitions
 from trivet_deploy.admin.backup.layout import Primary, Servers
 from trivet_deploy.admin.backup.reporting import Reporter, Tally
-from trivet_node.persistence.dump import dump_value, restore_value
-from trivet_node.persistence.rdb_format import RdbError
 from trivet_node.persistence.rdb_reader import Record
-from trivet_node.values.encoding_limits import EncodingLimits
-from trivet_node.values.expiring_hash import ExpiringHash
 from trivet_node.values.expiry_times import NO_EXPIRY
-from trivet_node.values.types import mix_value, type_name
 from trivet_wire.connection import Reply
 from trivet_wire.reply_parsing import as_dict
 
-_LIMITS: Final = EncodingLimits()
 # Replies of PEXPIRETIME.
 _NO_SUCH_KEY: Final = -2
 _LASTS: Final = -1
@@ -89,7 +83,7 @@ class Preview:
         if not isinstance(expiry, int) or not isinstance(payload, bytes):
             return _Change.UNKNOWN
         has_same_expiry = record[3] == (NO_EXPIRY if expiry == _LASTS else expiry)
-        return _Change.SAME if has_same_expiry and _is_same(record[2], payload) else self._if_different
+        return _Change.SAME if has_same_expiry and is_same_value(record[2], payload) else self._if_different
 
     async def _some_keys(self) -> set[tuple[int, bytes]]:
         found: set[tuple[int, bytes]] = set()
@@ -128,18 +122,3 @@ class Preview:
         names, requests = await self._servers.call_all(self._layout[0].address, [("FT._LIST",), ("FT._DUMP",)])
         known = {request[1]: request for request in requests} if isinstance(requests, list) else {}
         return {name: known.get(name) for name in names} if isinstance(names, list) else None
-
-
-def _is_same(value: object, payload: bytes) -> bool:
-    """Compare a value with the reply to DUMP, which can have another encoding and another order of members."""
-    try:
-        other = restore_value(payload, _LIMITS)
-    except RdbError:
-        return False
-    if other is None:
-        return False
-    if dump_value(value, _LIMITS, False) == dump_value(other, _LIMITS, False):
-        return True
-    # A digest covers neither the groups of a stream nor the expiry times of fields.
-    has_full_digest = type_name(value) in (b"list", b"set", b"zset", b"hash") and not isinstance(value, ExpiringHash)
-    return has_full_digest and mix_value(0, value) == mix_value(0, other)

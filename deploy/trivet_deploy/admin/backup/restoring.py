@@ -20,11 +20,12 @@ import trio
 
 from trivet_deploy.admin.backup import loading, rights
 from trivet_deploy.admin.backup.capacity import check_capacity
-from trivet_deploy.admin.backup.contents import Contents, Existing, batches_by_owner, verify
+from trivet_deploy.admin.backup.contents import EVERYTHING, Choice, Contents, Existing, batches_by_owner, verify
 from trivet_deploy.admin.backup.definitions import Definitions
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
 from trivet_deploy.admin.backup.manifest import verify_backup
+from trivet_deploy.admin.backup.outcomes import Outcomes, State
 from trivet_deploy.admin.backup.preview import Preview
 from trivet_deploy.admin.backup.reporting import BackupError, Reporter, TemporaryError
 from trivet_node.persistence.dump import dump_value
@@ -51,13 +52,13 @@ class Restored:
     kept_keys: int = 0
 
 
-async def verify_sources(sources: Sequence[Path], reporter: Reporter, patterns: Sequence[bytes] = ()) -> list[Contents]:
+async def verify_sources(sources: Sequence[Path], reporter: Reporter, choice: Choice = EVERYTHING) -> list[Contents]:
     """Verify the directory of a backup, or RDB files. Raises BackupError and OSError."""
     if len(sources) == 1 and sources[0].is_dir():
-        return await verify_backup(sources[0], reporter, patterns)
+        return await verify_backup(sources[0], reporter, choice)
     if not all(path.is_file() for path in sources):
         raise BackupError("give either one directory of a backup, or RDB files. The directories of nodes need --until")
-    files = await verify([(path, ALL_SLOTS) for path in sources], reporter, patterns)
+    files = await verify([(path, ALL_SLOTS) for path in sources], reporter, choice)
     seen: set[int] = set()
     for contents in files:
         if seen & contents.used_slots:
@@ -85,8 +86,9 @@ class Restore:
         origin: str | None = None,
     ) -> None:
         self.has_begun = False
+        self.outcomes = Outcomes()
         self._servers = servers
-        if any(contents.patterns for contents in files):
+        if any(contents.choice != EVERYTHING for contents in files):
             files = _only_keys(files, reporter)
         # Of two equal keys, that of the later file shall stay.
         self._files = files[::-1] if existing == "missing" else files
@@ -97,9 +99,12 @@ class Restore:
         # One for each primary of the latest attempt.
         self._loaders: list[Loader] = []
         digest = hashlib.sha256((origin or "".join(contents.sha256 for contents in files)).encode())
-        if existing == "missing" or any(contents.patterns for contents in files):
+        if existing == "missing" or any(contents.choice != EVERYTHING for contents in files):
             # Its marker must not permit a restore that overwrites more.
-            digest.update(repr((existing == "missing", [contents.patterns for contents in files])).encode())
+            digest.update(repr((existing == "missing", [list(each.choice.patterns) for each in files])).encode())
+            digest.update(
+                b"".join(b"%a" % each.choice for each in files if each.choice.databases or each.choice.prefix)
+            )
         self._marker = f"trivet:restoring:{digest.hexdigest()[:16]}".encode()
 
     async def check(self, layout: list[Primary]) -> None:
@@ -169,7 +174,7 @@ class Restore:
         for loader in self._loaders:
             if loader.primary == primary and loader.primary.info["master_replid"] == primary.info["master_replid"]:
                 return loader
-        return Loader(primary, self._servers.options, keeps_existing=self._existing == "missing")
+        return Loader(primary, self._servers.options, self.outcomes if self._existing == "missing" else None)
 
     async def _require(self, feature: str, address: Address, *request: Argument) -> None:
         try:
@@ -199,8 +204,11 @@ class Restore:
             is_copied = await loader.finish(replicas)
             if not is_copied or (needs_offset and not await self._wait_for_offset(primary.address, replicas)):
                 self._reporter.notify(f"A replica of {primary.address} lags. A failover now could lose restored data.")
+        counts = self.outcomes.counts
+        # Keys can have expired since an earlier attempt has counted them.
+        keys = max(keys, counts.total())
         expired_keys = sum(contents.keys.total() for contents in self._files) - keys
-        kept_keys = sum(loader.kept_keys for loader in self._loaders)
+        kept_keys = counts[State.KEPT] + counts[State.DIFFERENT]
         return Restored(keys - kept_keys, expired_keys, libraries, indexes, kept_keys)
 
     async def _wait_for_offset(self, address: Address, replicas: int) -> bool:
@@ -229,9 +237,7 @@ class Restore:
             for loader, records in zip(self._loaders, parts, strict=True):
                 keys += len(records)
                 if loader.next_batch == batch:
-                    for record in records:
-                        loader.add(*record)
-                    await loader.send()
+                    await loader.send(records)
             await trio.lowlevel.checkpoint()
         return keys
 
@@ -247,12 +253,15 @@ def _numbered(info: dict[str, str], prefix: str) -> list[dict[str, str]]:
 
 
 def _only_keys(files: list[Contents], reporter: Reporter) -> list[Contents]:
-    """Return the files without functions and indexes, for --match. Raises BackupError if no key matches."""
+    """Return the files without functions and indexes. Raises BackupError if no key is chosen."""
+    choice = files[0].choice
+    given = {"--match": choice.patterns, "--db": choice.databases, "--prefix": choice.prefix}
+    options = " with ".join(name for name, value in given.items() if value)
     if not any(contents.keys for contents in files):
         unmatched = sum(contents.unmatched_keys.total() for contents in files)
-        raise BackupError(f"--match chooses none of the {unmatched:,} keys. Nothing was changed.")
+        raise BackupError(f"{options} chooses none of the {unmatched:,} keys. Nothing was changed.")
     if any(contents.libraries or contents.search_entries for contents in files):
-        reporter.notify("With --match, the functions and search indexes of the target stay as they are.")
+        reporter.notify(f"Because of {options}, the functions and search indexes of the target stay as they are.")
     return [attrs.evolve(contents, libraries=[], search_entries=[]) for contents in files]
 
 

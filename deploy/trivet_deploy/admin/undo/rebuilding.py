@@ -7,9 +7,11 @@ absolute expiry times and the definitions.
 import gc
 import io
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
+
+import attrs
 
 from trivet_deploy.admin.undo.files import HistoryError, OpenFile, Progress
 from trivet_deploy.admin.undo.history import Cut, Part, Plan
@@ -17,6 +19,7 @@ from trivet_deploy.admin.undo.journal import CLOCK_ERROR_MS, Change
 from trivet_node.cluster.slots import ALL_SLOTS, slot_flags, slots_in
 from trivet_node.config.settings import Config
 from trivet_node.engine import Engine
+from trivet_node.keyspace.databases import flush_database
 from trivet_node.keyspace.slot_migration import adopt_slots, drop_slots, keys_in_slot
 from trivet_node.persistence.aof_marks import decode_aliases
 from trivet_node.persistence.rdb_writer import RdbWriter, WriterOptions
@@ -41,7 +44,36 @@ class _NoLog(Log):
         pass
 
 
-def rebuild(plan: Plan, directory: Path, progress: Progress) -> list[tuple[Path, int]]:
+@attrs.define
+class Loss:
+    """What some commands can have deleted: single keys, and all that `databases` had in `slots`."""
+
+    keys: set[_Key] = attrs.Factory(set)
+    databases: set[int] = attrs.Factory(set)
+    slots: int = 0
+    has_libraries: bool = False
+    has_indexes: bool = False
+
+
+def loss_by(changes: Iterable[Change]) -> Loss:
+    """Flushes among `changes` must be the same command on different shards."""
+    loss = Loss()
+    for change in changes:
+        name = change.arguments[0].upper()
+        if name in (b"FLUSHALL", b"FLUSHDB", b"SWAPDB"):
+            flushed = range(change.state.databases) if name == b"FLUSHALL" else [change.database]
+            loss.databases.update(map(int, change.arguments[1:]) if name == b"SWAPDB" else flushed)
+            loss.slots |= change.state.slots | change.state.importing if change.shard else ALL_SLOTS
+            loss.has_indexes = 0 in loss.databases
+        elif name == b"FUNCTION":
+            loss.has_libraries = True
+        else:
+            keys = change.arguments[1:] if name in (b"DEL", b"UNLINK") else change.keys()
+            loss.keys.update((change.database, key) for key in keys)
+    return loss
+
+
+def rebuild(plan: Plan, directory: Path, progress: Progress, only: Loss | None = None) -> list[tuple[Path, int]]:
     """Write RDB files, and return each with its slots. No key is in two of them. Raises HistoryError and OSError."""
     for warning in plan.warnings:
         progress.notify(warning)
@@ -54,10 +86,12 @@ def rebuild(plan: Plan, directory: Path, progress: Progress) -> list[tuple[Path,
         _keep_own_keys(server, part, unmoved)
         if plan.moment.changes:
             _undo_foreign_flushes(server)
+        if only is not None:
+            _keep_lost(server, only)
         path = directory / f"part-{number}.rdb"
         progress.begin(f"Saving {name}", None)
         try:
-            _save(server, path, progress)
+            _save(server, path, progress, with_libraries=only is None or only.has_libraries)
         except OSError as error:
             raise HistoryError(f"cannot write {path}: {error.strerror}; set TMPDIR to another directory") from error
         files.append((path, part.slots))
@@ -125,6 +159,20 @@ def _keep_own_keys(server: Server, part: Part, unmoved: set[_Key]) -> None:
         keyspace.database(index).delete_even_expired(key)
 
 
+def _keep_lost(server: Server, loss: Loss) -> None:
+    """Drop all else. If the target lacks it, it was deleted on purpose, such as a finished job."""
+    if loss.slots not in (0, ALL_SLOTS):
+        drop_slots(server.keyspace, slot_flags(ALL_SLOTS & ~loss.slots))
+    for database in server.keyspace.used_databases():
+        if loss.keys:
+            for key in [key for key, _ in database.table.items() if (database.index, key) not in loss.keys]:
+                database.delete_even_expired(key)
+        elif database.index not in loss.databases:
+            flush_database(database)
+    if not loss.has_indexes:
+        server.search.catalog.replace([])
+
+
 def _in_transit(part: Part, sender: Cut) -> list[Change]:
     """Return the arrivals of keys that have left the sender before its cut, and reach the target after its own.
 
@@ -161,10 +209,10 @@ def _undo_foreign_flushes(server: Server) -> None:
     catalog.replace([entry for entry in catalog.entries() if entry.words or not entry.origin.endswith(b"-")])
 
 
-def _save(server: Server, path: Path, progress: Progress) -> None:
+def _save(server: Server, path: Path, progress: Progress, *, with_libraries: bool) -> None:
     # The file is read at once, and then deleted. Compression would only take time.
     options = WriterOptions(compress=False)
-    libraries = server.scripts.libraries.codes()
+    libraries = server.scripts.libraries.codes() if with_libraries else []
     writer = RdbWriter(server.keyspace, server.search.aux_fields(), server.encoding_limits, options, libraries)
     with path.open("wb") as file:
         for chunk in writer.chunks():

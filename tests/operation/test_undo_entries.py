@@ -1,0 +1,89 @@
+"""`trivet restore --until ENTRY --missing` while applications work."""
+
+import pytest
+import redis
+
+from tests.support.commands import run_trivet
+from tests.support.manual import run_block
+from tests.support.processes import HOST, call, start_trivet_node
+from tests.support.undo import covered_now, entry_names
+from trivet_client.sync import ClusterClient
+from trivet_deploy import LocalCluster
+
+pytestmark = pytest.mark.long
+
+PASSWORD = "a secret"
+
+
+@pytest.fixture
+def node(tmp_path):
+    with start_trivet_node(tmp_path / "a node", "--appendonly", "yes", "--aof-history-seconds", "3600") as running:
+        yield running
+
+
+def last_entry(node, *options):
+    covered_now(node.directory)
+    return entry_names(run_trivet("aof", "--history", node.directory, *options).stdout)[-1]
+
+
+def undo(node, entry, *options):
+    done = run_trivet("restore", "--until", entry, "--missing", node.directory, f"{HOST}:{node.port}", *options)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.mark.release(but_first=2)
+@pytest.mark.parametrize("mistake", ["FLUSHDB", "DEL {}", "GETDEL 7", "SWAPDB 1 2", "FUNCTION FLUSH"])
+def test_only_what_the_entry_has_deleted_comes_back(node, mistake):
+    keys = [str(number) for number in range(150)]
+    with redis.Redis(HOST, node.port, 1) as cache:
+        cache.mset(dict.fromkeys(keys, 1))
+        node.call("RPUSH", "celery", *range(20))
+        node.call("FT.CREATE", "retired", "SCHEMA", "tag", "TAG")
+        node.call("FUNCTION", "LOAD", "#!lua name=one\nredis.register_function('one', function() return 1 end)")
+        cache.execute_command(*mistake.format(" ".join(keys)).split())
+        node.call("RPOP", "celery", 20)
+        node.call("FT.DROPINDEX", "retired")
+        node.call("FUNCTION", "DELETE", "one")
+        undo(node, last_entry(node, *(["--key", "7"] if mistake.startswith(("GETDEL", "SWAPDB")) else [])))
+        assert (cache.dbsize(), node.call("KEYS", "*"), node.call("FT._LIST")) == (150, [], [])
+        assert len(node.call("FUNCTION", "LIST")) == (mistake == "FUNCTION FLUSH")
+
+
+def test_the_printed_command_restores_the_old_values_of_kept_keys(node, tmp_path):
+    odd = [b"", b"-'$(false) [a]*\\", b"\xff\0\n\x1b", "größe".encode(), b"long" * 100]
+    with redis.Redis(HOST, node.port, 2) as client:
+        client.mset({"orders": 5000, "same": 1, "session": 1} | dict.fromkeys(odd, "old"))
+        client.rpush("jobs", *range(1000))
+        client.flushall()
+        client.mset({"orders": 1, "same": 1} | dict.fromkeys(odd, "new"))
+        client.rpush("jobs", "new")
+        client.execute_command("ACL", "SETUSER", "ann", "on", f">{PASSWORD}", "+@all", "~*")
+        output = undo(node, last_entry(node), "--user", "ann", "--password", PASSWORD)
+        assert "Kept 8 keys" in output and "Warning: 7 keys" in output and "'orders' (database 2)" in output
+        assert "'same'" not in output and PASSWORD not in output
+        client.delete("jobs", "session")
+        assert "Restored 7 keys" in run_block(output.splitlines()[-1], tmp_path, PASSWORD=PASSWORD)
+        assert client.mget("orders", "old:orders", "session", "jobs") == [b"1", b"5000", None, None]
+        assert (client.llen("old:jobs"), client.mget([b"old:" + key for key in odd])) == (1000, [b"old"] * 5)
+
+
+@pytest.mark.release
+def test_the_flush_of_one_shard_brings_nothing_back_on_another(tmp_path):
+    settings = {"appendonly": "yes", "aof-history-seconds": 3600}
+    with LocalCluster(2, 0, down_after_ms=60_000, settings=settings) as cluster:
+        port = cluster.primary_of("a").port
+        assert cluster.primary_of("b").port != port
+        directories = [call(each.port, "CONFIG", "GET", "dir")[1].decode() for each in cluster.nodes]
+        keys = [key for key in map(str, range(0, 900, 37)) if cluster.primary_of(key).port == port]
+        with ClusterClient([(HOST, port)], retry_timeout_s=60) as client:
+            client.mset_nonatomic(dict.fromkeys(["a", "b", *keys], "old"))
+            call(port, "FLUSHALL")
+            covered_now(*directories)
+            client.delete("b")
+            client.mset_nonatomic(dict.fromkeys(keys, "new"))
+            [entry] = entry_names(run_trivet("aof", "--history", *directories).stdout)
+            output = run_trivet("restore", "--until", entry, "--missing", *directories, f"{HOST}:{port}").stdout
+            assert client.mget("a", "b") == [b"old", None]
+            run_block(output.splitlines()[-1], tmp_path)
+            assert {client.get(f"old:{key}") for key in keys} == {b"old"}
