@@ -34,6 +34,8 @@ from trivet_wire.failures import unwrap_group
 # The exit status of shells after SIGINT.
 _INTERRUPTED: Final = 130
 _PATTERN_MAX_BYTES: Final = 256
+# It means the same in a regular expression and in a pattern of KEYS.
+_UNPRINTABLE: Final = b"[^ -~]"
 _timeout_option: Final = click.option(
     "--timeout",
     default=60.0,
@@ -206,7 +208,7 @@ class _RestoreCommand:
 def _pattern_for(key: bytes) -> bytes:
     """Return a pattern that matches the key, and that can be copied from a terminal."""
     pattern = WILDCARD.sub(rb"\\\g<0>", key[:_PATTERN_MAX_BYTES]) + b"*" * (len(key) > _PATTERN_MAX_BYTES)
-    return pattern if os.fsdecode(pattern).isprintable() else re.sub(rb"[^ -~]", b"?", pattern)
+    return pattern if os.fsdecode(pattern).isprintable() else re.sub(_UNPRINTABLE, _UNPRINTABLE, pattern)
 
 
 def _connection_text(connection: dict[str, Any]) -> str:
