@@ -15,6 +15,7 @@ from tests.support.kubernetes import running_kubernetes
 from tests.support.kubernetes_machines import NEXT_IMAGE, ZONES
 from tests.support.manual import examples
 from tests.support.tools import ROOT
+from tests.support.undo import entry_names
 from trivet_wire.reply_parsing import info_fields
 
 pytestmark = [pytest.mark.release, pytest.mark.alone]
@@ -23,6 +24,7 @@ PASSWORD = "two 'words"
 TIMEOUT_S = 180
 INSTALL, CHECK = examples("docs/kubernetes.md", "sh", "Install")
 [BACK_UP] = examples("docs/kubernetes.md", "sh", "Back up and monitor")
+START_TOOLS, RESTORE, LIST_HISTORY, UNDO, DELETE_TOOLS = examples("docs/kubernetes.md", "sh", "Restore and undo")
 DRAIN, UNCORDON = examples("docs/kubernetes.md", "sh", "Maintain a host")
 RELEASE_PODS, DELETE_VOLUMES, REMOVE_TAINT = examples("docs/kubernetes.md", "sh", "Replace a host")
 ON_EACH_HOST = {"cluster": {"node": 2, "sentinel": 1}, "proxy": {"node": 1, "sentinel": 1, "proxy": 1}}
@@ -234,6 +236,32 @@ def test_an_installation_has_a_password_a_history_metrics_and_backups(trivet, tm
     trivet.follow(f"cd {shlex.quote(str(tmp_path))}\n{BACK_UP}")
     with tarfile.open(tmp_path / "backup.tar") as backup:
         assert sum(b"saved-key" in backup.extractfile(each).read() for each in backup if each.isfile()) == 1
+
+
+@pytest.mark.nightly(but_first=1)
+def test_a_backup_is_restored_and_its_flush_is_undone(trivet, tmp_path):
+    def send(*command):
+        return trivet.run_on("host-a", "redis-cli", "-c", "-h", "trivet", *command).strip()
+
+    def last_flush():
+        output = trivet.follow(LIST_HISTORY)
+        assert "FLUSHALL" in output and "Cannot be undone" not in output, output
+        # The restore has also flushed the functions.
+        return entry_names(output.rpartition("FLUSHALL")[0])[-1]
+
+    enter = f"cd {shlex.quote(str(tmp_path))}\n"
+    assert send("set", "earlier", "1") == "OK"
+    trivet.follow(enter + BACK_UP)
+    assert [send("set", key, "2") for key in ("earlier", "later")] == ["OK", "OK"]
+    trivet.follow(START_TOOLS)
+    try:
+        trivet.follow(enter + RESTORE)
+        assert [send("get", key) for key in ("earlier", "later")] == ["1", ""]
+        advice = trivet.follow(UNDO, ENTRY=eventually(last_flush)).splitlines()[-1]
+        trivet.follow(f"kubectl exec trivet-tools -- {advice}")
+        assert [send("get", key) for key in ("earlier", "later", "old:earlier")] == ["1", "2", "2"]
+    finally:
+        trivet.follow(DELETE_TOOLS)
 
 
 @pytest.mark.nightly(but_first=1)

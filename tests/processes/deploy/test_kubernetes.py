@@ -57,6 +57,13 @@ def test_the_further_servers_of_the_overlays_admit_the_same_clients(name: str) -
     assert policy["spec"]["ingress"] == [{"ports": [{"port": port["containerPort"]}], "from": clients}]
 
 
+def test_the_pod_for_restores_has_the_password_of_the_nodes() -> None:
+    pod = yaml.safe_load((FOLDER / "tools.yaml").read_text())
+    kubernetes_validate.validate(pod, "1.28", strict=True)
+    (password,) = pod["spec"]["containers"][0]["env"]
+    assert password in resource("StatefulSet", "trivet")["spec"]["template"]["spec"]["containers"][0]["env"]
+
+
 def test_the_schemas_find_a_wrong_field() -> None:
     wrong = {**resource("StatefulSet", "trivet"), "spec": {"replica": 6}}
     with pytest.raises(kubernetes_validate.ValidationError):
