@@ -14,7 +14,7 @@ from trivet_deploy.admin.files.entries import Entry, Kind, changes_of_key, find_
 from trivet_deploy.admin.files.times import describe_time, parse_time
 from trivet_deploy.admin.undo.files import HistoryError, format_time
 from trivet_deploy.admin.undo.history import History, Moment, open_history
-from trivet_deploy.admin.undo.journal import Change
+from trivet_deploy.admin.undo.journal import Change, Wanted
 from trivet_deploy.admin.undo.rebuilding import loss_by, rebuild
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.progress import shown_progress
@@ -71,7 +71,7 @@ class Until:
             return rebuild(plan, directory, reporter, only)
 
     def _entry(self, history: History, reporter: Reporter) -> Entry:
-        entry = find_entry(history.changes(reporter), self._text)
+        entry = find_entry(history.changes(reporter, Wanted(at_ms=self._at_ms)), self._text)
         if entry is None:
             reason = history.why_uncovered(self._at_ms) or "`trivet aof --history` lists the entries"
             raise HistoryError(f"these directories have no entry {self._text}: {reason}")
@@ -92,7 +92,7 @@ def _commands_of(entry: Entry, history: History, reporter: Reporter) -> Iterable
     if entry.kind is not Kind.DELETES:
         return entry.firsts.values()
     first_ms = entry.first.at_ms
-    changes = takewhile(lambda change: change.at_ms <= entry.last_ms, history.changes(reporter))
+    changes = takewhile(lambda change: change.at_ms <= entry.last_ms, history.changes(reporter, Wanted()))
     return (each for each in changes if each.at_ms >= first_ms and each.arguments[0].upper() in (b"DEL", b"UNLINK"))
 
 
@@ -104,7 +104,7 @@ def show_history(sources: Sequence[Path], key: bytes | None, *, as_json: bool) -
             shown_progress(is_brief=True) as reporter,
             open_history(list(sources), reporter, until_ms=_now_ms()) as history,
         ):
-            changes = history.changes(reporter)
+            changes = history.changes(reporter, Wanted(key))
             entries = flushes_and_bursts(changes) if key is None else changes_of_key(changes, key)
             rows = [_row(entry, history) for entry in entries]
             spans = [{"from": format_time(first), "until": format_time(last)} for first, last in history.coverage()]
