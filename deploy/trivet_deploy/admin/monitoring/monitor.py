@@ -26,6 +26,7 @@ from trivet_deploy.model.info import (
 )
 from trivet_deploy.model.sample import NO_ANSWER, FleetSample, NodeSample, Sample
 from trivet_wire.addresses import Address
+from trivet_wire.client_tls import for_connection
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import info_fields
 
@@ -158,7 +159,8 @@ async def ask_by_handshake(address: Address, context: ssl.SSLContext) -> dict[st
     """
     with suppress(*UNREACHABLE), trio.fail_after(_HANDSHAKE_TIMEOUT_S):
         stream = await trio.open_tcp_stream(address.host, address.port)
-        async with trio.SSLStream(stream, context, server_hostname=address.host) as secured:
+        context, name = for_connection(context, address)
+        async with trio.SSLStream(stream, context, server_hostname=name) as secured:
             await secured.do_handshake()
             if end := (secured.getpeercert() or {}).get("notAfter"):
                 left_s = max(0, int(ssl.cert_time_to_seconds(end) - time.time()))

@@ -46,7 +46,7 @@ _NODE_REQUESTS: Final = (
     ("CLUSTER", "NODES"),
     ("LATENCY", "HISTOGRAM"),
     ("CONFIG", "GET", *SETTINGS),
-    ("CONFIG", "GET", "requirepass", "masterauth", "cluster-secret*", "tls-cluster"),
+    ("CONFIG", "GET", "requirepass", "masterauth", "cluster-secret*", "tls-cluster", "tls-allow-plain"),
     ("ACL", "LIST"),
 )
 # The fields of INFO that tables, metrics and rules need of each node.
@@ -199,7 +199,8 @@ def _has_open_bus(settings: dict[bytes, bytes]) -> bool:
     has_password = bool(settings.get(b"requirepass") or settings.get(b"masterauth"))
     has_secret = settings.get(b"cluster-secret") or settings.get(b"cluster-secret-previous")
     needs_secret = has_secret and settings.get(b"cluster-secret-required") == b"yes"
-    return has_password and not needs_secret and settings.get(b"tls-cluster") != b"yes"
+    needs_tls = settings.get(b"tls-cluster") == b"yes" and settings.get(b"tls-allow-plain") != b"yes"
+    return has_password and not needs_secret and not needs_tls
 
 
 async def _cluster_failovers(server: ServerConnection, known: Sequence[NodeView]) -> list[Failover]:
