@@ -248,6 +248,7 @@ def check_skimming(run, directory):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(journal, "_PIECE_BYTES", 300)
+        patch.setattr(journal, "_PARSED_BYTES", 0)
         with history_of(run.system.nodes, directory) as history:
             everything = list(history.changes(Reports()))
             at_ms = run.random.choice(everything).at_ms

@@ -37,12 +37,12 @@ _SEARCHED_MAX_BYTES: Final = 64 * _PIECE_BYTES
 _SAMPLE_EVERY_MS: Final = 100
 # The default of repl-timeout: a replica can take a dead link for a quiet one for this long.
 _SILENCE_MAX_MS: Final = 60_000
-_STAR: Final = ord("*")
-_HASH: Final = ord("#")
-_ANNOTATION: Final = re.compile(rb"(#[!-~]*)\r\n")
+_FIRST_BYTES: Final = (-1, ord("*"), ord("#"))
+_PARSED_BYTES: Final = 8192
 _POSSIBLE_END: Final = re.compile(rb"\n(?=[*#])")
 _SKIPPED: Final = b"*"
 _DELETING: Final = frozenset((b"del", b"unlink", b"flushall", b"flushdb", b"swapdb", b"function"))
+_NOTABLE: Final = _DELETING | {b"select", b"multi", b"exec", b"cluster"}
 _NO_CHANGES: Final = frozenset((_SKIPPED, b"ping", b"cluster", b"publish", b"spublish"))
 _COMMANDS: Final = {command.name.encode(): command for command in COMMANDS}
 _WAS_OFF: Final = "the history was off"
@@ -223,7 +223,9 @@ class Span:
                 # The part before may have been left out.
                 yield one.offset, one.offset, [(aof_marks.TIME_LINE % one.at_ms).rstrip()]
                 yield one.offset, one.offset, [b"select", b"%d" % one.database]
-                yield from _requests(self.file, one.offset, after.offset, progress, skims=not needs_all)
+                for request in _requests(self.file, one.offset, after.offset, progress, skims=not needs_all):
+                    if needs_all or (name := request[2][0].lower()) in _NOTABLE or name.startswith(b"#"):
+                        yield request
             elif progress is not None:
                 progress.advance(size_bytes)
 
@@ -297,13 +299,13 @@ def _bulk_pattern(digits: str) -> str:
 
 @functools.cache
 def _plain_commands() -> re.Pattern[bytes]:
-    """Match a run of commands whose names do not matter, and whose words have less than 1000 bytes.
+    """Match an annotation, or a run of commands whose names do not matter and whose words are below 1000 bytes.
 
     That is many times faster than a loop in Python. It follows the lengths, so no value can pass for a command.
     """
-    names = b"|".join(sorted([*_DELETING, b"select", b"multi", b"exec", b"cluster"])).decode()
+    names = b"|".join(sorted(_NOTABLE)).decode()
     command = rf"\*\d+\r\n(?!\$\d\r\n(?i:{names})\r)(?:\${_bulk_pattern('')}\r\n)+(?=[*#])"
-    return re.compile(f"(?:{command}){{1,256}}".encode(), re.DOTALL)
+    return re.compile(f"(#[!-~]*)\r\n|(?:{command}){{1,256}}".encode(), re.DOTALL)
 
 
 def _requests(
@@ -320,26 +322,25 @@ def _requests(
     for piece in iter(functools.partial(file.reader(start, end, progress), _PIECE_BYTES), b""):
         at, size = 0, len(piece)
         while at < size:
-            first = piece[at] if begin == start + at else -1
-            words: list[bytes] | None
-            if first == _HASH and (found := _ANNOTATION.match(piece, at)):
-                at, words = found.end(), [found[1]]
-            elif skip and first == _STAR and (found := skip(piece, at)):
-                at, words = found.end(), [_SKIPPED]
-            elif first not in (-1, _STAR, _HASH):
-                raise ProtocolError("expected a command")
-            else:
-                found = _POSSIBLE_END.search(piece, at + max(0, parser.missing() - 1))
-                until = found.end() if found else size
-                parser.feed(piece[at:until])
+            found = skip(piece, at) if skip and begin == start + at else None
+            if found:
+                at = found.end()
+                yield begin, start + at, [found[1] or _SKIPPED]
+                begin = start + at
+                continue
+            # Where one command needs the parser, the next ones often do, and each switch takes time.
+            found = _POSSIBLE_END.search(piece, at + parser.missing() + _PARSED_BYTES) if skip else None
+            until = found.end() if found else size
+            parser.feed(piece[at:until])
+            at = until
+            while True:
+                if parser.next_byte() not in _FIRST_BYTES:
+                    raise ProtocolError("expected a command")
                 if (words := parser.next()) is None:
-                    at = until
-                    continue
-                at = until - parser.buffered()
-                if at != until:
-                    parser = RequestParser(bulk_max=ANY_BULK_LEN)
-            yield begin, start + at, words
-            begin = start + at
+                    break
+                after = start + at - parser.buffered()
+                yield begin, after, words
+                begin = after
         start += size
 
 
