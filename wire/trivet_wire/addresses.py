@@ -43,6 +43,24 @@ def is_loopback(host: str) -> bool:
     return host.startswith("127.") or host in ("::1", "")
 
 
+def is_local_only(host: str) -> bool:
+    """Return whether `host` means another machine on each machine. A machine's own name does not."""
+    return is_loopback(host) or host.lower() == "localhost"
+
+
+def can_pass_on(address: Address, receiver: Address) -> bool:
+    """Return whether `address` means the same for the server at `receiver` as for us.
+
+    The result of a lookup may not: Debian maps a machine's own name to 127.0.1.1.
+    """
+    return is_local_only(receiver.host) or not is_local_only(address.host)
+
+
+def host_as_heard(host: str, speaker: str) -> str:
+    """Return the host that a server on `speaker` means by `host`: a loopback address is that server's machine."""
+    return speaker if host and is_loopback(host) and not is_local_only(speaker) else host
+
+
 def host_for_client(host: str, client_address: str, local_address: str, gateway: str) -> str:
     """Return the host at which a client can reach a server that we know as `host`.
 

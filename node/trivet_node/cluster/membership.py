@@ -25,6 +25,7 @@ from trivet_node.cluster.nodes import (
     new_id,
 )
 from trivet_node.cluster.state import ANNOUNCE, ANNOUNCE_SOON, SAVE, SAVE_DURABLY, SCHEDULE_CHECKS, ClusterState, Link
+from trivet_wire.addresses import host_as_heard
 from trivet_wire.units import MS_PER_S
 
 HANDSHAKE_TIMEOUT_MIN_MS: Final = 1000
@@ -48,13 +49,13 @@ def start_handshake(state: ClusterState, host: str, port: int, bus_port: int, gr
     connect(state, node)
 
 
-def add_gossiped_node(state: ClusterState, record: NodeRecord) -> ClusterNode:
+def add_gossiped_node(state: ClusterState, record: NodeRecord, sender_host: str) -> ClusterNode:
     """Add a node that another node knows. Its ID is known, so this node cannot join another cluster by mistake.
 
     Gossip usually tells that node of this one, too. If not, introductions.py does.
     """
     node = ClusterNode(record.id, record.flags & _CLAIMED_FLAGS)
-    node.host = record.host
+    node.host = host_as_heard(record.host, sender_host)
     node.port = record.port
     node.bus_port = record.bus_port
     node.shard_id = record.shard_id
@@ -131,7 +132,10 @@ def update_details(state: ClusterState, node: ClusterNode, record: NodeRecord) -
 
 def update_address(state: ClusterState, node: ClusterNode, seen_host: str, sender: NodeRecord) -> None:
     """Update a node's address and reconnect, if it has changed. `seen_host` is the address its message came from."""
-    host = sender.host or seen_host
+    _move(state, node, sender.host or seen_host, sender)
+
+
+def _move(state: ClusterState, node: ClusterNode, host: str, sender: NodeRecord) -> None:
     if not host or (node.host, node.port, node.bus_port) == (host, sender.port, sender.bus_port):
         return
     state.log("notice", f"Node {node.id} has a new address: {host}:{sender.port}")
@@ -240,10 +244,10 @@ def is_forgotten(state: ClusterState, node_id: str) -> bool:
     return until_ms is not None and state.now_ms < until_ms
 
 
-def replace_failing_address(state: ClusterState, node: ClusterNode, record: NodeRecord) -> None:
+def replace_failing_address(state: ClusterState, node: ClusterNode, record: NodeRecord, sender_host: str) -> None:
     """Update the address of a failing node from the record of a node that still reaches it."""
     if node.is_failing() and record.flags & (PFAIL | FAIL | NO_ADDRESS) == 0 and record.host:
-        update_address(state, node, record.host, record)
+        _move(state, node, host_as_heard(record.host, sender_host), record)
 
 
 def _save_nodes(state: ClusterState, changed: ClusterNode) -> None:

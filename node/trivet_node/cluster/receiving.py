@@ -207,7 +207,7 @@ def _handle_heartbeat(
         copy_from_primary(state, record.migrating, record.importing)
     collisions.resolve(state, sender, record)
     search_transport.compare_digest(state, sender, record.search_digest)
-    _handle_gossip(state, sender, message)
+    _handle_gossip(state, sender, message, event.peer_host)
     if link.number == sender.link:
         introductions.meet_if_due(state, sender)
     if sender.kinds is None and link.number == sender.link:
@@ -225,7 +225,7 @@ def _send_pong(state: ClusterState, link: Link, sender: ClusterNode | None, mess
     if message.kind == messages.MEET and sender is None and message.sender.id != state.myself.id:
         start_handshake(state, host, message.sender.port, message.sender.bus_port, 0)
         for record in message.records:
-            _meet_gossiped_node(state, record)
+            _meet_gossiped_node(state, record, event.peer_host)
     sending.send(state, link.number, messages.PONG, sending.encode_heartbeat(state, messages.PONG, about))
 
 
@@ -286,22 +286,22 @@ def _update_slots(state: ClusterState, link: Link, sender: ClusterNode, record: 
         )
 
 
-def _handle_gossip(state: ClusterState, sender: ClusterNode, message: Message) -> None:
+def _handle_gossip(state: ClusterState, sender: ClusterNode, message: Message, sender_host: str) -> None:
     for record in message.records:
         node = state.nodes.get(record.id)
         if node is None:
-            node = _meet_gossiped_node(state, record)
+            node = _meet_gossiped_node(state, record, sender_host)
         elif node is not state.myself and node is not sender:
             if sender.is_primary():
                 record_report(state, node, sender, record.flags & (PFAIL | FAIL) != 0)
                 if record.idle_at or node.idle_reports:
                     node.idle_reports[sender.id] = record.idle_at
-            replace_failing_address(state, node, record)
+            replace_failing_address(state, node, record, sender_host)
         if node is not None and node.introduction is Introduction.NOT_VOUCHED:
             introductions.vouch(state, node, sender)
 
 
-def _meet_gossiped_node(state: ClusterState, record: NodeRecord) -> ClusterNode | None:
+def _meet_gossiped_node(state: ClusterState, record: NodeRecord, sender_host: str) -> ClusterNode | None:
     """Add a node of another node's gossip, and return it. Return None if it is known, or must not be added."""
     if record.id in state.nodes or record.flags & NO_ADDRESS != 0 or is_forgotten(state, record.id):
         return None
@@ -309,7 +309,7 @@ def _meet_gossiped_node(state: ClusterState, record: NodeRecord) -> ClusterNode 
     # A failed node of another shard appears in gossip again when it is back.
     if not record.host or not record.bus_port or (has_failed and not introductions.learns_failed_node(state, record)):
         return None
-    node = add_gossiped_node(state, record)
+    node = add_gossiped_node(state, record, sender_host)
     if has_failed:
         mark_failed(state, node)
     return node

@@ -19,7 +19,7 @@ from trivet_sentinel.machine import election, groups, isolation, links, record
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.shards import belongs_elsewhere
 from trivet_sentinel.machine.state import Cluster, Group, Link, Node, Sentinel, Settings
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, host_as_heard
 from trivet_wire.cluster_shards import Shard, ShardNode, parse_shards
 from trivet_wire.reply_parsing import as_dict, info_fields
 from trivet_wire.slots import SLOT_COUNT
@@ -131,6 +131,16 @@ def _handle_shard_ids(cluster: Cluster, reply: Reply) -> None:
         cluster.shard_ids = {node.decode(): shard.decode() for node, shard in as_dict(reply).items()}
 
 
+def _shards_as_heard(reply: Reply, link: Link) -> list[Shard]:
+    """Nodes of one machine can know each other by loopback addresses, which other sentinels cannot use."""
+
+    def as_heard(node: ShardNode) -> ShardNode:
+        host = host_as_heard(node.address.host, link.address.host)
+        return node if host == node.address.host else attrs.evolve(node, address=Address(host, node.address.port))
+
+    return [Shard(each.slots, tuple(map(as_heard, each.nodes)), each.id) for each in parse_shards(reply, link.address)]
+
+
 def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Reply) -> None:
     if sentinel.clusters.get(cluster.name) is not cluster:
         return
@@ -139,7 +149,7 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
         _handle_refusal(sentinel, cluster, link, str(cluster.loading_error or reply))
         return
     cluster.refusal = ""
-    shards = _monitored_shards(sentinel, cluster, parse_shards(reply, link.address)) if isinstance(reply, list) else []
+    shards = _monitored_shards(sentinel, cluster, _shards_as_heard(reply, link)) if isinstance(reply, list) else []
     member = _link_to_member(sentinel, cluster, link, shards)
     if member is not None:
         _use_link(sentinel, cluster, member)

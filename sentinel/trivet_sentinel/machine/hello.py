@@ -16,7 +16,7 @@ from trivet_sentinel.machine import discovery, election, groups, handover, links
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import Group, Instance, Peer, Sentinel
 from trivet_wire import sentinel_endpoints
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, host_as_heard
 from trivet_wire.pushes import CHANGE_PREFIX, HANDOVER_PREFIX, HELLO_CHANNEL, WRITE_PREFIX
 
 # The same messages come again and again, and over several nodes. So this many short ones are kept decoded.
@@ -84,7 +84,7 @@ def _publish(sentinel: Sentinel, group: Group, instance: Instance) -> bool:
         # While Redis pauses writes, PUBLISH would block the link.
         return False
     primary = group.current_primary().address
-    host = sentinel.options.announce_ip or instance.link.local_host
+    host = sentinel.options.announce_ip or host_as_heard(instance.link.local_host, sentinel.ip(instance.address.host))
     message = Hello(
         Address(host, sentinel.options.announce_port or sentinel.options.port),
         sentinel.my_id,

@@ -14,7 +14,7 @@ from typing import Final
 
 from trivet_sentinel.machine.events import CloseLink, OpenLink, Reply, Transmit
 from trivet_sentinel.machine.state import Credentials, Group, Instance, Link, Node, OnReply, Sentinel, Settings
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.pushes import BUSY_PONG_PREFIX, HELLO_CHANNEL
 
 PING_PERIOD_MIN_MS: Final = 100
@@ -230,6 +230,10 @@ def opened(sentinel: Sentinel, link_id: int, local_host: str, peer_host: str) ->
     link.is_open, link.is_opening = True, False
     link.opened_ms = link.activity_ms = sentinel.now_ms
     link.local_host = local_host
+    # A machine with several addresses keeps the first one while it is in use.
+    in_use = (each.local_host for each in sentinel.links_by_id.values() if each.is_open)
+    if not is_loopback(local_host) and sentinel.outward_ip not in in_use:
+        sentinel.outward_ip = local_host
     link.ping_sent_ms = None
     if link.credentials.password:
         user = (link.credentials.user,) if link.credentials.user else ()

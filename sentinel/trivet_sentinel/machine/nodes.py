@@ -29,7 +29,7 @@ from trivet_sentinel.machine import (
 )
 from trivet_sentinel.machine.events import Reply
 from trivet_sentinel.machine.state import FailoverState, Group, Node, Reconfiguration, Sentinel
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, host_as_heard
 from trivet_wire.promotion import Copy
 from trivet_wire.record.messages import Member
 from trivet_wire.reply_parsing import entry_fields, info_fields
@@ -321,7 +321,10 @@ def _discover_replicas(sentinel: Sentinel, group: Group, fields: dict[str, str])
         replica = entry_fields(fields.get(f"slave{index}", ""))
         address = Address(replica.get("ip", ""), _number(replica.get("port")))
         if address.host and address.port:
-            node = sentinel.find_node(group, address) or groups.add_replica(sentinel, group, address)
+            meant = Address(host_as_heard(address.host, group.primary.address.host), address.port)
+            # Earlier releases have saved the replicas of a group on one machine by their loopback addresses.
+            node = sentinel.find_node(group, meant) or sentinel.find_node(group, address)
+            node = node or groups.add_replica(sentinel, group, meant)
             node.listed_ms = sentinel.now_ms
             node.listed_as = address
 

@@ -22,7 +22,7 @@ import attrs
 from trivet_sentinel.machine.events import Announce, Crash, Effect, LogLine, Reach, Reply, SaveState
 from trivet_sentinel.machine.timeline import Timeline
 from trivet_sentinel.machine.timing import Timing
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, is_local_only, is_loopback
 from trivet_wire.lineage import Lineage, Position
 from trivet_wire.promotion import OUTDATED_DELAY_MS, Copy, Wait
 from trivet_wire.record.messages import Member, Report, Vote
@@ -511,6 +511,8 @@ class Sentinel:
     links_by_id: dict[int, Link] = attrs.field(factory=dict)
     orders: list[Order] = attrs.field(factory=list)
     resolved: dict[str, str] = attrs.field(factory=dict)
+    # Our end of the links to other machines. Empty until there is such a link.
+    outward_ip: str = ""
     # From a node's own address to the one for clients outside its network, as CLUSTER SHARDS gives them.
     external_endpoints: dict[Address, Address] = attrs.field(factory=dict)
     now_ms: int = 0
@@ -600,8 +602,12 @@ class Sentinel:
         self.effects.append(LogLine(text))
 
     def ip(self, host: str) -> str:
-        """Return the IP address of the latest connection to `host`, or `host` itself if there was none."""
-        return self.resolved.get(host, host)
+        """Return the IP address of the latest connection to `host`, or `host` itself if there was none.
+
+        Debian maps a machine's own name to 127.0.1.1. That name gets the address by which other machines know it.
+        """
+        ip = self.resolved.get(host, host)
+        return self.outward_ip if self.outward_ip and is_loopback(ip) and not is_local_only(host) else ip
 
     def announced_address(self, address: Address) -> Address:
         """Return `address` as other processes are told it: by IP address, or by name with announce-hostnames."""

@@ -38,7 +38,7 @@ from trivet_deploy.admin.queries.sampling import (
 )
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, can_pass_on, is_local_only
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
 from trivet_wire.places import place_of
@@ -193,13 +193,16 @@ async def _introduce(nodes: Sequence[ServerConnection], present: Sequence[NodeVi
     Those of the first wave meet each other directly: the gossip of Redis would need seconds for a small cluster.
     """
     addresses = await steps.ask("nodes have told their address", nodes, internal_address)
-    targets = list(zip(addresses, present, strict=True))
+    # Later nodes meet earlier ones, and no node of another machine can meet one at `localhost`.
+    order = sorted(range(len(nodes)), key=lambda at: is_local_only(addresses[at].host))
+    nodes, targets = [nodes[at] for at in order], [(addresses[at], present[at]) for at in order]
     for first in range(0, len(nodes), _WAVE):
         wave = nodes[first : first + _WAVE]
         count = first + len(wave)
         await steps.run("", [(node, partial(_meet, targets[: 1 if first else at])) for at, node in enumerate(wave)])
         # The handshake in the other direction can time out, too.
-        await steps.run("", [(nodes[0], partial(_meet, targets[first:count]))])
+        back = [each for each in targets[first:count] if can_pass_on(each[0], targets[0][0])]
+        await steps.run("", [(nodes[0], partial(_meet, back))])
         if count < len(nodes):
             await steps.run("", [(node, partial(_ask_links, count)) for node in wave])
         steps.progress.report("nodes have joined", count, len(nodes))
@@ -376,13 +379,17 @@ async def _introduce_moved(
 ) -> None:
     """Tell the nodes the new addresses of members. They find a moved node only if it can reach one of them."""
     for moved, itself in zip(nodes, map(own_view, views), strict=True):
-        unaware = [
-            node
+        unaware = {
+            node: own_view(view)
             for node, view in zip(nodes, views, strict=True)
             if node is not moved and any(_has_moved(entry, moved.address, itself) for entry in view)
-        ]
+        }
         if unaware:
             [addresses] = await steps.ask("", [moved], meeting_addresses)
+            for node in [each for each in unaware if not can_pass_on(addresses[0], each.address)]:
+                [theirs] = await steps.ask("", [node], meeting_addresses)
+                if not can_pass_on(addresses[0], theirs[0]):
+                    await steps.run("", [(moved, partial(_meet_again, theirs, unaware.pop(node)))])
             meet = partial(_meet_again, addresses, itself)
             await steps.run(f"nodes reach {moved.name}", [(node, meet) for node in unaware])
             notify(f"node {itself.id[:8]} is at {moved.address} now")

@@ -11,8 +11,8 @@ from trivet_deploy.admin.cluster.atomic import MoveFailed
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
-from trivet_deploy.admin.queries.sampling import internal_address
-from trivet_wire.addresses import Address
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, internal_address
+from trivet_wire.addresses import Address, can_pass_on
 from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import checked
@@ -26,6 +26,11 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
     done = 0
     try:
         address = await internal_address(target)
+        if not can_pass_on(address, source.address):
+            hosts = {node.id: node.address.host for node in await ask_cluster_nodes(source)}
+            if move.target not in hosts:
+                raise MoveFailed(f"{source.address} does not know {target.address}")
+            address = Address(hosts[move.target], address.port)
         counts = await _call_all(source, [("CLUSTER", "COUNTKEYSINSLOT", slot) for slot in move.slots])
         for slots in _groups(move.slots, counts, cluster.keys_at_once):
             await _set_slots(target, slots, "IMPORTING", move.source)

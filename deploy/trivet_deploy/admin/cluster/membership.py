@@ -11,7 +11,7 @@ from trivet_deploy.admin.queries.connection import UNREACHABLE
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_info, ask_places, meeting_addresses
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
-from trivet_wire.addresses import Address, parse_address
+from trivet_wire.addresses import Address, can_pass_on, parse_address
 from trivet_wire.connection import ErrorReply
 from trivet_wire.places import Place
 from trivet_wire.reply_parsing import info_fields
@@ -50,8 +50,14 @@ async def join(
     member = next((node for node in view.primaries if node.id != node_id), view.primaries[0])
 
     async def meet() -> None:
-        target, *_ = await meeting_addresses(cluster.connection(member.address))
-        await server.call("CLUSTER", "MEET", target.host, target.port, member.bus_port)
+        other = cluster.connection(member.address)
+        theirs, *_ = await meeting_addresses(other)
+        own = address if can_pass_on(theirs, address) else (await meeting_addresses(server))[0]
+        if not can_pass_on(theirs, own):
+            # The newcomer sees where the connection comes from.
+            await other.call("CLUSTER", "MEET", *own, own_view(await ask_cluster_nodes(server)).bus_port)
+        else:
+            await server.call("CLUSTER", "MEET", *theirs, member.bus_port)
 
     knows_members = any(node.id in view.nodes and not node.is_myself for node in await ask_cluster_nodes(server))
     if not (knows_members and node_id in view.nodes):

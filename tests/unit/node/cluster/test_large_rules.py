@@ -117,7 +117,7 @@ def test_a_replica_that_gossip_introduces_is_saved_at_once_by_its_primary(cluste
     primary, replica = cluster.nodes[0], ClusterNode("f" * 40, REPLICA)
     replica.host, replica.port, replica.bus_port = "10.9.9.9", 7000, 17000
     replica.primary_id, replica.shard_id = primary.state.myself.id, primary.state.myself.shard_id
-    membership.add_gossiped_node(primary.state, messages.decode_record(messages.encode_gossip(replica)))
+    membership.add_gossiped_node(primary.state, messages.decode_record(messages.encode_gossip(replica)), "10.0.0.9")
     assert isinstance(primary.machine.take_effects()[0], effects.SaveConfig)
 
 
