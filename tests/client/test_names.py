@@ -19,11 +19,12 @@ def name(monkeypatch):
     record, resolve = {"delay_s": 0}, socket.getaddrinfo
 
     def look_up(host, port, *arguments, **options):
-        if host == NAME:
+        if host == NAME and not options.get("flags"):
             time.sleep(record["delay_s"])
             host, port = HOST, record["port"]
         return resolve(host, port, *arguments, **options)
 
+    monkeypatch.setattr("trivet_wire.resolving._NAMES", {})
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
     return record
 

@@ -5,10 +5,10 @@ import tempfile
 
 import pytest
 
-from tests.support.namespaces import TRIVET, two_hosts
+from tests.support.namespaces import ADDRESSES, TRIVET, set_zone, two_hosts
 from tests.support.processes import wait_until
 
-pytestmark = pytest.mark.needs("unshare", "nsenter", "mount", "ip", "redis-server")
+pytestmark = pytest.mark.needs("unshare", "nsenter", "mount", "ip", "timeout", "redis-server")
 
 NODE, REDIS = (sys.executable, "-m", "trivet_node"), ("redis-server",)
 CLUSTER = ("--cluster-enabled", "yes")
@@ -89,3 +89,40 @@ def test_sentinels_with_default_settings_fail_over_within_a_host(hosts):
     primary.kill()
     wait_until(lambda: a.call(7002, "SET", "k", "v") == "OK", 60, "the replica takes over")
     wait_until(lambda: b.call(7002, "GET", "k") == "v", 30, "the other host follows it")
+
+
+# Each line of input makes a new client count once.
+APPLICATION = """
+import sys
+from trivet_client.sync import Client
+while True:
+    with Client("redis://host-a:7001") as client:
+        print(client.incr("by-client"), flush=True)
+    sys.stdin.readline()
+"""
+
+
+@pytest.mark.release(but_first=1)
+@pytest.mark.parametrize("failure", ["silent", "failing"])
+def test_all_connect_while_the_name_server_fails(hosts, tmp_path, failure):
+    a, b = hosts
+    start_node(a, 7001)
+    start_node(b, 7001, "--replicaof", "host-a", 7001)
+    start_sentinel(b, "announce-hostnames yes", "monitor m host-a 7001 1")
+    (b.directory / "proxy.conf").write_text("port 6379\nsentinels host-b:26379\nprimary-name m\n")
+    b.start(sys.executable, "-m", "trivet_proxy", "proxy.conf")
+    application = b.start_and_wait(sys.executable, "-c", APPLICATION)
+    wait_until(lambda: b.call(6379, "GET", "by-client") == b.call(7001, "GET", "by-client") == "1", 60, "all serve")
+
+    set_zone(tmp_path, failure)
+    for kind in ("normal", "pubsub", "replica"):
+        a.call(7001, "CLIENT", "KILL", "TYPE", kind)
+    assert b.call(6379, "INCR", "by-proxy") == "1"
+    print(file=application.stdin, flush=True)
+    assert application.stdout.readline() == "2\n"
+    wait_until(lambda: b.call(7001, "GET", "by-client") == "2", 30, "the replica is back")
+    wait_until(lambda: a.call(7001, "CLIENT", "LIST").count("name=sentinel") == 2, 30, "the sentinel is back")
+
+    a.run("ip", "address", "add", "192.0.2.9/24", "dev", "eth0")
+    set_zone(tmp_path, ADDRESSES | {"host-a": "192.0.2.9"})
+    wait_until(lambda: "laddr=192.0.2.9:" in b.call(6379, "CLIENT", "LIST"), 30, "the proxy follows the name")

@@ -29,7 +29,9 @@ newer_options    the options in the files of newer servers
 addresses        host and port, parsed and written
 places           the host and the zone of a node
 sentinel_endpoints  the message with a sentinel's external endpoint
-resolving        one kind of error for malformed addresses
+resolving        looks host names up, and keeps their addresses while the name server fails
+client_tls       renewed certificates and names of servers, for clients and tools
+tcp              connects to those addresses in trio
 memory_sizes     amounts of memory as text
 units            units of time
 version          the version of Redis that Trivet is compatible with

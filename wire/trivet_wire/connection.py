@@ -19,6 +19,7 @@ from trivet_wire.host.streams import Stream
 from trivet_wire.replies import encode_command
 from trivet_wire.reply_reader import INCOMPLETE, ConnectionClosed, ErrorReply, Reply, reply_reader
 from trivet_wire.resolving import resolving
+from trivet_wire.tcp import open_tcp
 
 __all__ = [
     "Argument",
@@ -132,7 +133,7 @@ async def _connect_to_host(host: str, port: int, timeout_s: float) -> Connection
 
 async def _connect(address: Address, timeout_s: float, tls: ssl.SSLContext | None = None) -> Connection:
     with trio.fail_after(timeout_s), resolving(address.host):
-        stream = await trio.open_tcp_stream(address.host, address.port)
+        stream = await open_tcp(address)
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is None:
             return Connection(stream)

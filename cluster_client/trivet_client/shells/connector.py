@@ -9,6 +9,7 @@ from trivet_client.options import Options
 from trivet_client.topology import NOWHERE
 from trivet_wire.addresses import Address
 from trivet_wire.client_tls import for_connection
+from trivet_wire.resolving import look_up_blocking, note_failure
 
 # Keep-alive probes find a blocked connection that a firewall has forgotten.
 # The first two are the names of one option on Linux and on macOS.
@@ -20,13 +21,12 @@ Targets = list[tuple[int, str | tuple[object, ...]]]
 
 
 def look_up(address: Address) -> Targets:
-    """Raises OSError, or ValueError for an impossible name."""
+    """Raises OSError."""
     if address == NOWHERE:
         raise ConnectionError("the cluster knows no address of this node")
     if address.port == 0:
         return [(socket.AF_UNIX, address.host)]
-    found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
-    return [(family, target) for family, _, _, _, target in found]
+    return list(look_up_blocking(*address))
 
 
 def open_socket(address: Address, targets: Targets, options: Options) -> socket.socket:
@@ -69,6 +69,7 @@ def _connect(address: Address, targets: Targets, timeout_s: float) -> socket.soc
             return sock
         except OSError as error:
             failure = error
+            note_failure(address.host, str(target[0]), error)
             if sock is not None:
                 sock.close()
     raise type(failure)(f"all attempts to connect to {address} failed: {failure.strerror or failure}")

@@ -67,8 +67,8 @@ async def test_a_source_address_of_another_family_is_not_used() -> None:
 async def test_a_silent_name_server_does_not_delay_the_disk(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = threading.Event()
 
-    def look_up(*arguments: Any) -> None:
-        if not arguments[-1] & socket.AI_NUMERICHOST:
+    def look_up(*_: Any, **options: Any) -> None:
+        if not options["flags"] & socket.AI_NUMERICHOST:
             answer.wait()
         raise socket.gaierror(socket.EAI_NONAME, "unknown")
 
@@ -76,8 +76,8 @@ async def test_a_silent_name_server_does_not_delay_the_disk(monkeypatch: pytest.
     threads = trio.to_thread.current_default_thread_limiter()
     try:
         with trio.fail_after(60):
-            # Each attempt gives up, but its thread goes on.
-            while threads.available_tokens:
+            # Each attempt gives up, but its lookup goes on.
+            for _ in range(int(threads.total_tokens)):
                 with trio.move_on_after(0.005):
                     await HOST.connect("node.invalid", 6379, None)
             assert await HOST.wait_for_disk(lambda: "saved") == "saved"

@@ -6,21 +6,20 @@ import os
 import select
 import socket
 import ssl
-import threading
 import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import Future, wait
+from collections.abc import Callable
+from concurrent.futures import wait
 from typing import Any, Final
 
 import attrs
 import trio
 
-from trivet_wire.resolving import resolving
+from trivet_wire.addresses import Address
+from trivet_wire.resolving import Lookup, Targets, resolving, start_lookup
+from trivet_wire.tcp import attempts, open_tcp
 from trivet_wire.units import MS_PER_S
 
 _WAIT_MS: Final = 50
-
-_AddressInfo = tuple[int, int, int, str, Any]
 
 
 @attrs.frozen
@@ -50,7 +49,7 @@ async def connect(host: str, port: int, tls: ssl.SSLContext | None, source_addre
         try:
             stream = await _open_tcp(host, port, source_address)
         except OSError as error:
-            if all(isinstance(each, ConnectionRefusedError) for each in _attempts(error)):
+            if all(isinstance(each, ConnectionRefusedError) for each in attempts(error)):
                 raise ConnectionRefusedError(*error.args) from error
             raise
     sock = socket.socket(fileno=stream.socket.detach())
@@ -61,19 +60,14 @@ async def connect(host: str, port: int, tls: ssl.SSLContext | None, source_addre
 
 async def _open_tcp(host: str, port: int, source_address: str) -> trio.SocketStream:
     try:
-        return await trio.open_tcp_stream(host, port, local_address=source_address or None)
+        return await open_tcp(Address(host, port), source_address)
     except OSError as error:
         # Then no attempt has left this host. Trio's error has no number if the source is no address of this host, or of
         # another family than the server's. EINVAL means that a loopback address cannot reach the server.
-        is_unusable = all(isinstance(each, OSError) and each.errno in (None, errno.EINVAL) for each in _attempts(error))
+        is_unusable = all(isinstance(each, OSError) and each.errno in (None, errno.EINVAL) for each in attempts(error))
         if not source_address or not is_unusable:
             raise
-    return await trio.open_tcp_stream(host, port)
-
-
-def _attempts(error: OSError) -> Sequence[BaseException]:
-    """Return the error of each address that was tried. Trio reports them as the cause."""
-    return error.__cause__.exceptions if isinstance(error.__cause__, BaseExceptionGroup) else [error]
+    return await open_tcp(Address(host, port))
 
 
 async def _begin_tls(sock: socket.socket, tls: ssl.SSLContext) -> ssl.SSLSocket:
@@ -95,34 +89,25 @@ async def _begin_tls(sock: socket.socket, tls: ssl.SSLContext) -> ssl.SSLSocket:
 
 def connect_blocking(address: tuple[str, int], tls: ssl.SSLContext | None, patience: Patience) -> socket.socket:
     """Return a connection without blocking mode. Raises OSError."""
-    with resolving(address[0]):
-        *others, last = _resolve(address, patience)
+    *others, last = _resolve(address, patience)
     for found in others:
         with contextlib.suppress(OSError):
             return _connect_to(found, patience, tls)
     return _connect_to(last, patience, tls)
 
 
-def _resolve(address: tuple[str, int], patience: Patience) -> Sequence[_AddressInfo]:
+def _resolve(address: tuple[str, int], patience: Patience) -> Targets:
     """Look a host up in a thread: a name server can be silent for so long that other nodes replace this one."""
-    with contextlib.suppress(socket.gaierror):
-        return socket.getaddrinfo(*address, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-    result: Future[Sequence[_AddressInfo]] = Future()
-
-    def look_up() -> None:
-        try:
-            result.set_result(socket.getaddrinfo(*address, type=socket.SOCK_STREAM))
-        except OSError as error:
-            result.set_exception(error)
-
-    threading.Thread(target=look_up, daemon=True).start()
-    patience.wait_until(lambda: wait([result], _WAIT_MS / MS_PER_S).done)
-    return result.result()
+    found = start_lookup(*address)
+    if not isinstance(found, Lookup):
+        return found
+    patience.wait_until(lambda: found.patience_s() == 0 or wait([found.answer], _WAIT_MS / MS_PER_S).done)
+    return found.targets()
 
 
-def _connect_to(found: _AddressInfo, patience: Patience, tls: ssl.SSLContext | None) -> socket.socket:
-    family, kind, protocol, _, target = found
-    connection = socket.socket(family, kind, protocol)
+def _connect_to(found: tuple[int, Any], patience: Patience, tls: ssl.SSLContext | None) -> socket.socket:
+    family, target = found
+    connection = socket.socket(family, socket.SOCK_STREAM)
     try:
         connection.setblocking(False)
         error = connection.connect_ex(target)

@@ -29,6 +29,7 @@ from trivet_wire.addresses import Address
 from trivet_wire.client_tls import for_connection
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import info_fields
+from trivet_wire.tcp import open_tcp
 
 # How often to look for new servers.
 _SEARCH_INTERVAL_S: Final = 10.0
@@ -158,7 +159,7 @@ async def ask_by_handshake(address: Address, context: ssl.SSLContext) -> dict[st
     The result is empty if the handshake fails, or if `context` verifies no certificates.
     """
     with suppress(*UNREACHABLE), trio.fail_after(_HANDSHAKE_TIMEOUT_S):
-        stream = await trio.open_tcp_stream(address.host, address.port)
+        stream = await open_tcp(address)
         context, name = for_connection(context, address)
         async with trio.SSLStream(stream, context, server_hostname=name) as secured:
             await secured.do_handshake()
@@ -177,7 +178,7 @@ async def _out_of_reach(sample: FleetSample, pool: ConnectionPool) -> set[Addres
 
     async def acquit_if_listening(address: Address) -> None:
         with suppress(OSError), trio.move_on_after(_CONNECT_TIMEOUT_S):
-            async with await trio.open_tcp_stream(address.host, address.port):
+            async with await open_tcp(address):
                 suspects.discard(address)
 
     async with trio.open_nursery() as nursery:

@@ -15,6 +15,7 @@ from trivet_client import Connection, Options, open_connection
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply, connect, encode_request
 from trivet_wire.host.tasks import CancelScope, Nursery
+from trivet_wire.tcp import look_up
 
 Request = Sequence[Argument]
 
@@ -99,8 +100,7 @@ class _TrioRuntime(Runtime):
         return trio.open_nursery()
 
     async def resolve(self, address: Address) -> list[Address]:
-        found = await trio.socket.getaddrinfo(address.host, address.port, type=trio.socket.SOCK_STREAM)
-        return [Address(str(each[0]), address.port) for *_, each in found]
+        return await look_up(address)
 
     async def connect(self, address: Address, options: Options) -> Link:
         return _ClientLink(await open_connection(options.remap(address), options))

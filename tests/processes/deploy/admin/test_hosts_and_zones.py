@@ -157,7 +157,7 @@ def test_wrong_options_are_named(arguments: list[str], text: str) -> None:
 
 
 def test_form_goes_on_if_the_common_name_has_no_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trio.socket, "getaddrinfo", partial(resolve_only_loopback, trio.socket.getaddrinfo))
+    monkeypatch.setattr(socket, "getaddrinfo", partial(resolve_only_loopback, socket.getaddrinfo))
     with nodes_on(tmp_path, "a") as [node]:
         said: list[str] = []
         layout = Layout((Member("only", Address(HOST, node.port)),), ())
@@ -165,10 +165,10 @@ def test_form_goes_on_if_the_common_name_has_no_address(tmp_path: Path, monkeypa
     assert said[0].startswith("a cluster of 1 nodes, 1 of them primaries, is ready; added nodes were not checked")
 
 
-async def resolve_only_loopback(resolve, host: str, *arguments, **options):
+def resolve_only_loopback(resolve, host: str, *arguments, **options):
     if host != HOST:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-    return await resolve(host, *arguments, **options)
+    return resolve(host, *arguments, **options)
 
 
 def test_form_refuses_two_names_of_one_node(tmp_path: Path) -> None:

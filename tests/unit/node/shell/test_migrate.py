@@ -112,6 +112,7 @@ def resolve_names_with(monkeypatch, look_up):
             raise socket.gaierror
         return [found for each in look_up() for found in real(HOST, each, **options)]
 
+    monkeypatch.setattr("trivet_wire.resolving._NAMES", {})
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
 
 
