@@ -107,9 +107,7 @@ class Lookup:
 
 
 def start_lookup(host: str, port: int) -> Lookup | Targets:
-    """Return the targets at once if they need no name server. Raises OSError."""
-    if host == "localhost":
-        return _ask(host, port)
+    """Return the targets at once if `host` is an IP address. Raises OSError."""
     with suppress(socket.gaierror):
         return _ask(host, port, socket.AI_NUMERICHOST)
     if host not in _NAMES and len(_NAMES) >= _NAMES_MAX:
@@ -125,7 +123,7 @@ def start_lookup(host: str, port: int) -> Lookup | Targets:
 
 def look_up_blocking(host: str, port: int) -> Targets:
     """Raises OSError."""
-    found = start_lookup(host, port)
+    found = _ask(host, port) if host == "localhost" else start_lookup(host, port)
     if not isinstance(found, Lookup):
         return found
     wait([found.answer], found.patience_s())
