@@ -10,7 +10,7 @@ from trivet_wire import errors
 OK: Final = b"+OK\r\n"
 INVALIDATE_ALL: Final = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
 HOLD_TIMEOUT: Final = b"MASTERDOWN The proxy has found no primary within hold-timeout. The request has not run."
-TOO_MANY_BREAKS: Final = b"ERR The primary closes the connection at this request. The request has not run."
+TOO_MANY_BREAKS: Final = b"ERR The primary closes the connection at this request. The request has changed nothing."
 TOO_LONG: Final = b"ERR The primary was replaced while this request kept it busy. The request has no effect."
 CLIENT_LEFT: Final = b"ERR The client has closed its side while the proxy held the request. The request has not run."
 REQUESTS_TOO_LARGE: Final = b"ERR The requests exceed client-query-buffer-limit of the proxy. The request has not run."

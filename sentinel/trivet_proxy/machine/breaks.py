@@ -15,6 +15,8 @@ from trivet_proxy.machine.state import TunnelState
 
 # A request can be the cause of a break, for example by exceeding a limit of the node.
 BREAKS_MAX: Final = 16
+# A write is sent again only if it has not run. A read may run each time, and its reply may be huge.
+READ_BREAKS_MAX: Final = 5
 NO_BOOKMARKS: Final = "the primary is Redis, Valkey or an older Trivet"
 
 
@@ -120,7 +122,8 @@ def _repeat(tunnel: TunnelState, has_receipts: bool) -> None:
         tunnel.kept_bytes -= len(answered.data)
         if transaction.is_open:
             transaction.add(answered)
-    is_hopeless = tunnel.breaks >= BREAKS_MAX and not may_block(in_doubt)
+    breaks_max = BREAKS_MAX if tunnel.may_have_run(has_receipts=False) else READ_BREAKS_MAX
+    is_hopeless = tunnel.breaks >= breaks_max and not may_block(in_doubt)
     tunnel.proxy.repeated_requests += sum([batch.count for batch in in_doubt])
     tunnel.unsent.extendleft(reversed(in_doubt))
     in_doubt.clear()
@@ -129,5 +132,5 @@ def _repeat(tunnel: TunnelState, has_receipts: bool) -> None:
         tunnel.warn("its request has kept the primary busy until the link broke, and is not sent again")
         tunnel.fail(answers.TOO_LONG)
     elif is_hopeless:
-        tunnel.warn(f"the primary has closed the connection {BREAKS_MAX} times at the same request")
+        tunnel.warn(f"the primary has closed the connection {breaks_max} times at the same request")
         tunnel.fail(answers.TOO_MANY_BREAKS)

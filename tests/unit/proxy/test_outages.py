@@ -50,3 +50,17 @@ def test_held_clients_share_their_attempts_and_return_together():
     scene.wait(100)
     scene.wait(20)
     assert sorted(client.read() for client in clients) == [[number] for number in range(1, 51)]
+
+
+@pytest.mark.parametrize("errors", [{}, NO_RECEIPTS])
+@pytest.mark.parametrize("breaks", [4, 5])
+def test_a_read_that_breaks_its_link_gets_five_attempts(errors, breaks):
+    scene = Scene(errors=errors)
+    client = scene.connect()
+    client.write("EXISTS n")
+    for _ in range(breaks):
+        while not client.tunnel.has_request_in_flight():
+            client.exchange()
+        scene.break_links()
+    error = "ERR The primary closes the connection at this request. The request has changed nothing."
+    assert client.read() == [error if breaks == 5 else 0]
