@@ -149,7 +149,8 @@ class Options:
                               one. Further calls raise ClusterUnavailable at once.
     connect_timeout_s         the time to connect to a node, and again for each step of the login. The lookup of a host
                               name can take 15 seconds more.
-    response_timeout_s        a connection counts as broken if the server is silent for this long while a reply is due
+    response_timeout_s        a connection counts as broken if the server is silent for this long while a reply is
+                              due. A read keeps waiting for a primary that is only busy, so that it does not run twice.
     max_connections_per_node  the most connections for commands to one node. Blocking commands, searches, WATCH and WAIT
                               need one each, and wait at this limit. All other calls share one, which is always
                               available.

@@ -18,7 +18,7 @@ recover() treats the remaining parts as lost, and the usual rules decide what is
 
 import copy
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -94,6 +94,13 @@ class Batch(Job):
 
     def is_endless(self) -> bool:
         return self._block_s == math.inf
+
+    def calls_on(self, link: Link) -> Iterator[tuple[Call, bool]]:
+        repeats = self._options.retry_timeout_s > 0 and self._options.retry_lost != "never"
+        for exchange, (its_link, calls) in self._parts.items():
+            for call in calls if its_link is link and exchange.is_sent else ():
+                is_read = call.info.reads_only and call.may_be_retried and not exchange.block_s
+                yield call, repeats and is_read and self._is_sent_again_over(call, link)
 
     def search_ended(self, has_changed: bool) -> None:
         discovery = self.machine.discovery
@@ -340,8 +347,6 @@ class Batch(Job):
             if call.busy_node not in (None, address):
                 reason = f"it or another command of its connection has kept {call.busy_node} busy"
                 _reject(call, ServerError(f"ERR {call.name} is not repeated, because {reason}"))
-            elif has_broken_here and call.has_timed_out and call.is_long_read:
-                order.give_up(call, "is not repeated, because the node lives and took longer than response_timeout_s")
             elif has_broken_here and call.breaks >= _BREAKS_MAX:
                 advice = "its reply may exceed the server's client-output-buffer-limit"
                 order.give_up(call, f"is not repeated, because its connection has broken {call.breaks} times: {advice}")
@@ -377,8 +382,11 @@ class Batch(Job):
                 call.outcome = replies[index]
                 call.decision = _RETURN
         elif isinstance(exchange, CoveredExchange) and resumption.resume(self.machine, exchange):
+            slot = calls[0].slot if self.machine.clustered else 0
             if exchange.block_s:
                 self._block_ended(exchange, link, calls)
+            elif slot is not None and exchange.session is not None and not calls[0].asking_at:
+                self.machine.shards.note_unsettled(exchange.session.resumption, slot)
             return
         else:
             self._read_part(exchange, link, calls)

@@ -119,11 +119,6 @@ class Call:
         return self.name in _LONG_COMMANDS
 
     @property
-    def is_long_read(self) -> bool:
-        """Scripts and transactions do not count, because most of them are short."""
-        return self.info.reads_only and self.may_run_long and not self.name.startswith(("EVAL", "FCALL", "MULTI"))
-
-    @property
     def may_be_retried(self) -> bool:
         return self.node is None or (
             self.waits_for_cluster and not self.may_have_run and "CLUSTERDOWN" in self.last_cause

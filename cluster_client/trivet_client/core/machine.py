@@ -10,11 +10,12 @@ sockets and calls recover(). That trusts no callback: it discards all links, and
 import copy
 import math
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
+from trivet_client.core.calls import Call
 from trivet_client.core.discovery import Discovery
-from trivet_client.core.link import TICK_S, Host
+from trivet_client.core.link import TICK_S, Host, Link
 from trivet_client.core.near_cache import ReplyCache
 from trivet_client.core.nodes import Nodes
 from trivet_client.core.router import Router
@@ -29,6 +30,7 @@ from trivet_wire.addresses import Address
 CLOSED: Final = "the client was closed"
 # Jobs whose times are closer than this share a tick.
 _SHORTEST_TICK_S: Final = 0.004
+_LAST_REPLIES_S: Final = 1.0
 
 
 class Job:
@@ -49,6 +51,10 @@ class Job:
     def tick(self, now: float) -> float:
         """Do what is due. Return the time of the next tick."""
         return math.inf
+
+    def calls_on(self, link: Link) -> Iterable[tuple[Call, bool]]:
+        """Return the calls whose replies the link owes, and for each whether it is a read that the node would rerun."""
+        return ()
 
     def search_ended(self, has_changed: bool) -> None:
         """React to the end of a search for the topology."""
@@ -84,7 +90,8 @@ class Machine:
         self.parked: dict[Job, None] = {}
         self.router = Router(EMPTY, options, rng, source.clustered)
         self.cache = None if options.near_cache is None else ReplyCache(options.near_cache)
-        self.nodes = Nodes(host, options, None if self.cache is None else self.cache.track, self._distrust_cache)
+        track = None if self.cache is None else self.cache.track
+        self.nodes = Nodes(host, options, track, self._distrust_cache, self._wants_late_replies)
         self._all_nodes = [self.nodes] if source.options is None else [self.nodes, Nodes(host, source.options)]
         self.discovery = Discovery(host, source, options, nodes=self._all_nodes[-1], rng=rng, on_end=self._search_ended)
         self.shards = Shards(host, self.router, self.nodes, self.discovery, source.clustered)
@@ -148,6 +155,13 @@ class Machine:
         if self.cache is not None:
             self.cache.clear()
 
+    def _wants_late_replies(self, link: Link) -> bool:
+        """Other calls keep their `response_timeout_s`, unless a read such as KEYS would stop the node once more."""
+        owed = [each for job in self.jobs for each in job.calls_on(link)]
+        reads = [call for call, would_rerun in owed if would_rerun]
+        is_wanted = 0 < len(reads) == len(owed) or any(call.may_run_long for call in reads)
+        return is_wanted and link.address in self.router.live_primaries
+
     def _distrust_cache(self) -> None:
         if self.cache is not None:
             self.cache.clear()
@@ -172,6 +186,10 @@ class Machine:
         jobs = [*self.jobs, *(self.parked if is_rejected else ())]
         # Calls may wait for a node that only a redirection had named.
         has_lost_moves = any(self.router.primary_of[slot] != address for slot, address in moves.items())
+        for address, slot in {address: slot for slot, address in primaries if address and has_changed}.items():
+            link = None if address in topology.primaries else self.nodes.owing_link(address)
+            if link is not None and link.session is not None:
+                LastReplies(link, slot).start(self)
         if has_changed or has_moved or has_lost_moves:
             self.shards.topology_changed(has_lost_moves or primaries != _primaries(self.router.fetched))
         for job in jobs:
@@ -181,6 +199,25 @@ class Machine:
 
 def _primaries(topology: Topology) -> list[tuple[int, Address | None]]:
     return [(first, None if shard is None else shard.primary) for first, shard in topology.ranges]
+
+
+class LastReplies(Job):
+    """Holds a shard's new calls for a moment, until its former primary has redirected earlier ones or has failed."""
+
+    def __init__(self, link: Link, slot: int) -> None:
+        self._link = link
+        self._slot = slot
+
+    def start(self, machine: Machine) -> None:
+        self._deadline = machine.host.now() + _LAST_REPLIES_S
+        super().start(machine)
+        machine.shards.note_unsettled(self, self._slot)
+
+    def tick(self, now: float) -> float:
+        if now >= self._deadline or not self._link.expects_replies:
+            self.machine.shards.note_settled(self)
+            self.finish()
+        return now + TICK_S
 
 
 class Refresh(Job):

@@ -81,7 +81,7 @@ class Nodes:
     """All links that use the same options.
 
     `track` gets each new link on which the near cache reads. `on_refusal` runs when a node refuses a heartbeat that
-    names a key.
+    names a key. `wants_late_replies` says whether a link may outlast its response timeout while its node is busy.
     """
 
     def __init__(
@@ -90,12 +90,14 @@ class Nodes:
         options: Options,
         track: Callable[[Link], None] | None = None,
         on_refusal: Callable[[], None] = lambda: None,
+        wants_late_replies: Callable[[Link], bool] = lambda _: False,
     ) -> None:
         self.options = options
         self.login = Login(host, options, self.retire)
         self._host = host
         self._track = track
         self._on_refusal = on_refusal
+        self._wants_late_replies = wants_late_replies
         self._nodes: dict[Address, Node] = {}
 
     def shared(self, address: Address, replica_reads: bool = False) -> Link:
@@ -197,6 +199,10 @@ class Nodes:
         link = self._node(address).shared.get(False)
         return link is not None and link.is_ready
 
+    def owing_link(self, address: Address) -> Link | None:
+        link = self._node(address).shared.get(False)
+        return link if link is not None and link.expects_replies else None
+
     def silent_links(self, now: float) -> list[Link]:
         return [link for node in self._nodes.values() if (link := node.shared.get(False)) and link.is_silent(now)]
 
@@ -217,7 +223,7 @@ class Nodes:
         pause_s = math.inf
         for node in list(self._nodes.values()):
             for link in list(node.links):
-                link.check_timeout(now)
+                self._check_timeout(link, now)
             self._drop_unused(node, now)
             if self._needs_heartbeat(node):
                 self.send_heartbeat(node.address, now)
@@ -277,6 +283,14 @@ class Nodes:
         if link.failure is not None or not node.links:
             node.sessions.are_refused = False
         self._open_waiting(node)
+
+    def _check_timeout(self, link: Link, now: float) -> None:
+        """A read cannot be repeated before the node answers a new link. By then, a busy node has answered the old."""
+        if link.is_ready and link.overdue_s(now) >= link.response_timeout_s and self._wants_late_replies(link):
+            self.retire(link)
+            if not self.shared(link.address).is_ready:
+                return
+        link.check_timeout(now)
 
     def _drop_unused(self, node: Node, now: float) -> None:
         if now - node.left_at >= _LEAVING_S:

@@ -6,9 +6,10 @@ suspect   the primary has owed a reply for 0.5 s   wait unsent     any bytes arr
 down      the client has lost the primary          wait unsent     the probe has opened a link
 down      the primary refuses, as with LOADING     wait if their   the probe gets another answer
                                                    kind is refused
+down      a link with a session has broken         wait unsent     its receipts have come, and then the probe's link
 
-A new primary ends each state. The calls then leave in the order in which they began. A waiting call costs nothing: no
-tick visits it before its deadline. A long queue leaves in portions, so that other shards are served in between.
+A new primary ends each state but the last. The calls then leave in the order in which they began. No tick visits a
+waiting call before its deadline. A long queue leaves in portions, so that other shards are served in between.
 
 A call can also be refused by a shard that is well, as with TRYAGAIN for the keys of a moving slot. Such calls must not
 stop others, so they share one further queue, which they leave together after a pause.
@@ -110,13 +111,16 @@ class Shards:
         self._pausing = ShardState(NOWHERE, 0.0)
         self._backlog: list[Waiter] = []
         self._is_resuming = False
+        # For each job that waits for the outcomes of sent calls, a slot of its shard.
+        self._unsettled: dict[object, int] = {}
         self._deadlines: list[tuple[float, int, Waiter]] = []
 
     def primary_of(self, call: Call) -> Address:
         """Return the primary of the call's shard, also if it has failed."""
         slot = call.slot if self._clustered else 0
-        if slot is None:
-            return NOWHERE
+        return NOWHERE if slot is None else self._primary_at(slot)
+
+    def _primary_at(self, slot: int) -> Address:
         shard = self._router.fetched.owners[slot]
         return self._router.moves.get(slot, NOWHERE if shard is None else shard.primary)
 
@@ -172,6 +176,20 @@ class Shards:
         shard.cause = call.last_cause
         return shard
 
+    def note_unsettled(self, job: object, slot: int) -> None:
+        """Keep a shard down until note_settled(). Later calls would otherwise overtake those that are sent again."""
+        shard = self.state_of(self._primary_at(self._unsettled.setdefault(job, slot)))
+        shard.stop_probe()
+        shard.state, shard.refusal, shard.refused = State.DOWN, None, set()
+        shard.cause = shard.cause or "no primary has told the outcome of earlier calls"
+
+    def note_settled(self, job: object) -> None:
+        self._unsettled.pop(job, None)
+        self._host.tick_by(self._host.now())
+
+    def _may_probe(self, shard: ShardState) -> bool:
+        return not shard.has_backlog and shard.primary not in map(self._primary_at, self._unsettled.values())
+
     # The queues.
 
     def join(self, waiter: Waiter, calls: Sequence[Call], deadline: float) -> bool:
@@ -211,6 +229,8 @@ class Shards:
             if has_new_primaries and shard.primary not in self._router.fetched.primaries:
                 self._forget(shard)
         if has_new_primaries:
+            for job, slot in self._unsettled.items():
+                self.note_unsettled(job, slot)
             self._release(self.awaited)
         else:
             self._resume(self._pausing.queue)
@@ -258,7 +278,7 @@ class Shards:
         if self._backlog:
             self._resume_portion()
         for shard in list(self.troubled.values()):
-            if not shard.has_backlog and self._is_over(shard, now):
+            if self._may_probe(shard) and self._is_over(shard, now):
                 self._forget(shard)
                 self._release(shard.queue)
             else:
@@ -271,7 +291,7 @@ class Shards:
                 heapq.heappush(self._deadlines, (deadline, number, waiter))
         if self._backlog:
             return now
-        times = [shard.probe_at for shard in self.troubled.values() if shard.link is None]
+        times = [shard.probe_at for shard in self.troubled.values() if shard.link is None and self._may_probe(shard)]
         times.append(self._pausing.probe_at if self._pausing.queue else math.inf)
         return min(*times, self._deadlines[0][0] if self._deadlines else math.inf)
 

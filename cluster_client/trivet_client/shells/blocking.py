@@ -30,8 +30,9 @@ from trivet_client.shells.shell import Channel, MachineMaker, Shell, T, Ts
 _LONGEST_POLL_S: Final = 1.0
 # Parked callers look at the poller this often. One that finds its tick overdue twice replaces it.
 _LOOK_EVERY_S: Final = 0.2
-# The limit for all of them together. Thousands of threads would otherwise keep a core busy with looking.
-_LOOKS_PER_S: Final = 200
+# In a long wait only this many keep looking, or hundreds of threads would load a core. One may be stuck in a handler.
+_WATCHDOGS: Final = 2
+_LONGEST_PARKING_S: Final = 60.0
 
 # What a caller does next: poll for so many milliseconds, or acquire a lock. None means that its job is done.
 _Wait: TypeAlias = "tuple[Callable[[float], list[tuple[int, int]]], float] | threading.Lock | None"
@@ -45,6 +46,7 @@ class BlockingShell(Shell):
         self._parked: dict[Job, threading.Lock] = {}
         # The parked jobs that have found the present poller late once.
         self._doubters: set[Job] = set()
+        self._watchdogs: set[Job] = set()
         self._posted: deque[Callable[[], object]] = deque()
         self._events: list[Event] = []
         self._watched: dict[int, Channel] = {}
@@ -63,7 +65,8 @@ class BlockingShell(Shell):
                 if isinstance(wait, tuple):
                     wait = self.apply(self._serve, job, wait[0](wait[1]))
                 else:
-                    wait.acquire(timeout=max(_LOOK_EVERY_S, len(self._parked) / _LOOKS_PER_S))
+                    looks = len(self._watchdogs) < _WATCHDOGS or job in self._watchdogs
+                    wait.acquire(timeout=_LOOK_EVERY_S if looks else _LONGEST_PARKING_S)
                     wait = self.apply(self._unpark, job)
         except BaseException:
             self.apply_soon(self._cancel, job)
@@ -178,6 +181,8 @@ class BlockingShell(Shell):
 
     def _unpark(self, job: Job) -> _Wait:
         has_timed_out = self._parked.pop(job, None) is not None
+        if has_timed_out and len(self._watchdogs) < _WATCHDOGS:
+            self._watchdogs.add(job)
         if has_timed_out and self._poller is not None and self.now() > self._tick_at:
             if job in self._doubters:
                 self._replace_poller()
@@ -192,7 +197,7 @@ class BlockingShell(Shell):
         if self._unflushed:
             self._flush()
         if job.is_done or self._events:
-            self._hand_over()
+            self._hand_over(job)
             # An open lock lets the caller report the events and come back.
             return None if job.is_done else threading.Lock()
         job.waiter = job
@@ -201,6 +206,8 @@ class BlockingShell(Shell):
             self._replace_poller()
         if self._poller is None:
             self._doubters.clear()
+            if job in self._watchdogs:
+                self._replace_watchdog(job)
             self._poller, self._polling_thread = job, thread
             return self._poll.poll, 1000 * max(0.0, min(self._tick_at - self.now(), _LONGEST_POLL_S))
         gate = self._parked[job] = threading.Lock()
@@ -213,9 +220,18 @@ class BlockingShell(Shell):
         self._parked.pop(job, None)
         if self.machine.has(job):
             job.cancel()
-        self._hand_over()
+        self._hand_over(job)
 
-    def _hand_over(self) -> None:
+    def _replace_watchdog(self, job: Job) -> None:
+        successor = next((each for each in self._parked if each not in self._watchdogs), None)
+        if successor is not None:
+            self._watchdogs.add(successor)
+            self.wake(successor)
+        self._watchdogs.remove(job)
+
+    def _hand_over(self, job: Job) -> None:
+        if job in self._watchdogs:
+            self._replace_watchdog(job)
         if self._parked and self._poller is None:
             self._parked.popitem()[1].release()
 

@@ -9,6 +9,7 @@ import pytest
 from tests.simulation.client.applications import connect, machine_of, together
 from trivet_client import ClientError, ClusterUnavailable, ConnectionLost, Retry
 from trivet_client.core.batch import Batch
+from trivet_client.slots import key_slot
 
 # Each seed runs another form of the client.
 pytestmark = [pytest.mark.long, pytest.mark.trivet_seeds(3)]
@@ -112,6 +113,60 @@ async def test_a_busy_node_causes_no_errors(shell, trivet_server):
         outcomes = await together(partial(lasting, trivet_server.paused(), 3), pop, *increments(client, 8, 0.3))
         assert outcomes == [None, None, *range(1, 9)]
         assert monotonic() - started_at == pytest.approx(5, abs=0.15)
+
+
+@pytest.mark.parametrize("commands", [["KEYS *"], ["SMEMBERS s"], ["INCR a", "SUNION s t"]], ids=str)
+async def test_a_read_behind_a_stall_neither_fails_nor_runs_twice(shell, trivet_server, commands):
+    events = []
+    async with connect(shell, trivet_server, response_timeout_s=0.2, on_event=events.append) as client:
+        await client.set("a", 0)
+        calls = [partial(after, 0.1, client.execute, *command.split()) for command in commands]
+        outcomes = await together(partial(lasting, trivet_server.paused(), 7), *calls)
+    assert not any(isinstance(each, (ClientError, Retry)) for each in outcomes + events)
+
+
+async def test_a_write_behind_a_short_read_keeps_its_response_timeout(shell, trivet_server):
+    async with connect(shell, trivet_server, response_timeout_s=0.2) as client:
+        await client.set("a", 0)
+        calls = partial(after, 0.1, client.exists, "a"), partial(after, 0.15, client.incr, "a")
+        _, count, error = await together(partial(lasting, trivet_server.paused(), 1), *calls)
+    assert (count, type(error)) == (1, ConnectionLost)
+
+
+@pytest.mark.trivet_sentinels(sync=True, down_after_ms=1000)
+async def test_calls_that_are_sent_again_after_receipts_go_first(shell, trivet_sentinels):
+    async with connect(shell, trivet_sentinels, retry_timeout_s=30) as client:
+        await client.set("a", 0)
+        trivet_sentinels.pause(trivet_sentinels.primary)
+        assert await together(*increments(client, 8, 0.2)) == list(range(1, 9))
+
+
+@pytest.mark.trivet_seeds(1)
+@pytest.mark.trivet_cluster(sync=True, down_after_ms=1000)
+async def test_the_order_holds_on_a_successor_that_was_down_when_the_session_began(shell, trivet_cluster):
+    async with connect(shell, trivet_cluster, retry_timeout_s=30) as client:
+        trivet_cluster.kill(trivet_cluster.primary_of("a"))
+        await client.set("a", 0)
+        trivet_cluster.restore()
+        trivet_cluster.pause(trivet_cluster.primary_of("a"))
+        assert await together(*increments(client, 8, 0.2)) == list(range(1, 9))
+
+
+@pytest.mark.parametrize("delay_ms", [100, 900])
+@pytest.mark.trivet_seeds(1)
+@pytest.mark.trivet_cluster(sync=True)
+async def test_new_calls_wait_a_moment_for_the_redirections_of_a_replaced_primary(shell, trivet_cluster, delay_ms):
+    async def later():
+        while former in client.topology.primaries:
+            await client.refresh_topology()
+        return await client.incr("a")
+
+    async with connect(shell, trivet_cluster, connect_timeout_s=9) as client:
+        await client.set("a", 0)
+        primary, former = trivet_cluster.primary_of("a"), client.topology.owners[key_slot("a")].primary
+        trivet_cluster.failover("a")
+        async with trivet_cluster.clients_slow(delay_ms, [primary]):
+            assert await together(partial(client.incr, "a"), later) == ([1, 2] if delay_ms == 100 else [2, 1])
 
 
 async def test_reads_pass_the_writes_that_a_node_refuses(shell, trivet_server):

@@ -94,6 +94,7 @@ class Resumption(Job):
         for link, exchange in asked.values():
             link.withdraw(exchange)
             link.close()
+        self.machine.shards.note_settled(self)
         super().finish()
 
     def _candidates(self) -> list[Address]:
