@@ -29,7 +29,7 @@ def last_entry(node, *options):
 def undo(node, entry, *options):
     done = run_trivet("restore", "--until", entry, "--missing", node.directory, f"{HOST}:{node.port}", *options)
     assert done.returncode == 0, done.stderr
-    return done.stdout
+    return done.stderr + done.stdout
 
 
 @pytest.mark.release(but_first=2)
@@ -48,6 +48,24 @@ def test_only_what_the_entry_has_deleted_comes_back(node, mistake):
         undo(node, last_entry(node, *(["--key", "7"] if mistake.startswith(("GETDEL", "SWAPDB")) else [])))
         assert (cache.dbsize(), node.call("KEYS", "*"), node.call("FT._LIST")) == (150, [], [])
         assert len(node.call("FUNCTION", "LIST")) == (mistake == "FUNCTION FLUSH")
+
+
+def test_a_burst_is_undone_with_the_writes_during_it_and_without_other_databases(node):
+    keys = [str(number) for number in range(150)]
+    with redis.Redis(HOST, node.port, 1) as client, client.pipeline(transaction=False) as burst:
+        client.mset(dict.fromkeys(keys, 1))
+        client.rpush("list", *range(1000))
+        client.hset("hash", "a", 1)
+        node.call("SET", "job", 1)
+        burst.delete(*keys[1:]).incr("0").rpush("list", "last").hset("hash", "b", 2).pexpireat("hash", 2**42)
+        burst.set("lock", 1).select(0).delete("job").select(1).unlink("0", "list", "hash", "lock")
+        burst.incr("0").delete("0").execute()
+        entry = last_entry(node)
+        output = undo(node, entry)
+        assert (client.mget("0", "1", "lock"), client.llen("list")) == ([b"2", b"1", None], 1001)
+        assert (client.hlen("hash"), client.pexpiretime("hash"), node.call("EXISTS", "job")) == (2, 2**42, 0)
+        assert "burst: 'lock' (database 1)." in output and "need --db 0" in output and "has stopped" not in output
+        assert "Restored 1 keys" in undo(node, entry, "--db", 0)
 
 
 def test_the_printed_command_restores_the_old_values_of_kept_keys(node, tmp_path):

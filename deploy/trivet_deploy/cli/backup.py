@@ -125,7 +125,7 @@ def restore(
     if until is None:
         _run(partial(command.from_files, sources), servers)
     else:
-        moment = Until(until, only_adds=missing)
+        moment = Until(until, only_adds=missing, databases=db)
         echo(moment.reading())
         _run(partial(command.from_history, sources or (local_directory(target),), moment), servers)
 
@@ -183,9 +183,7 @@ class _RestoreCommand:
         counts, names, choice = outcomes.counts, sorted(outcomes.differing), self.choice
         if unanswered := counts[State.UNANSWERED]:
             yield f"Replies were lost, so the target may already have had up to {unanswered:,} of the restored keys."
-        tally = Tally()
-        for database, key in names:
-            tally.add(key, database)
+        tally = Tally.of(names)
         tally.count = counts[State.DIFFERENT] + counts[State.CHANGED]
         if not tally.count:
             return

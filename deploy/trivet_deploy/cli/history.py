@@ -2,26 +2,30 @@
 
 import json
 import time
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import click
 
-from trivet_deploy.admin.backup.reporting import Reporter
+from trivet_deploy.admin.backup.reporting import Reporter, Tally
 from trivet_deploy.admin.files.entries import Entry, Kind, changes_of_key, find_entry, flushes_and_bursts, time_in_name
 from trivet_deploy.admin.files.times import describe_time, parse_time
 from trivet_deploy.admin.undo.files import HistoryError, format_time
 from trivet_deploy.admin.undo.history import History, Moment, open_history
-from trivet_deploy.admin.undo.journal import Change, Wanted
-from trivet_deploy.admin.undo.rebuilding import loss_by, rebuild
+from trivet_deploy.admin.undo.journal import Wanted
+from trivet_deploy.admin.undo.rebuilding import Loss, loss_by, rebuild
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.progress import shown_progress
 from trivet_deploy.servers.launcher.known import NotFound, find
 from trivet_deploy.tables import echo, printable
 from trivet_wire.addresses import Address, is_loopback
 from trivet_wire.units import MS_PER_S
+
+# A database belongs to a burst if it has lost at least this part of what the worst hit one has lost.
+_BURST_SHARE_MIN: Final = 0.1
 
 
 def local_directory(target: Address | None = None) -> Path:
@@ -43,7 +47,8 @@ def local_directory(target: Address | None = None) -> Path:
 class Until:
     """The TIME of a restore. `exact_text` means the same moment at any later time. Raises BadParameter."""
 
-    def __init__(self, text: str, *, only_adds: bool) -> None:
+    def __init__(self, text: str, *, only_adds: bool, databases: Sequence[int] = ()) -> None:
+        self._databases = databases
         self._only_adds = only_adds
         self._text = text
         entry_ms = time_in_name(text)
@@ -67,8 +72,28 @@ class Until:
             except HistoryError as error:
                 lines = [str(error), *_coverage_lines(history), "Nothing was changed."]
                 raise HistoryError("\n".join(lines)) from error
-            only = loss_by(_commands_of(entry, history, reporter)) if entry and self._only_adds else None
-            return rebuild(plan, directory, reporter, only)
+            only = self._loss(entry, history, reporter) if entry and self._only_adds else None
+            files = rebuild(plan, directory, reporter, only)
+        if only and only.newer_keys:
+            newer = Tally.of(only.newer_keys)
+            reporter.notify(
+                f"Warning: {newer.count:,} keys are left out, because they were both created and deleted during the "
+                f"burst{newer.examples()}. To undo the delete of one, find it with `trivet aof --history --key`."
+            )
+        return files
+
+    def _loss(self, entry: Entry, history: History, reporter: Reporter) -> Loss:
+        """A burst is read again, because the keys of all bursts of a history might not fit into the memory."""
+        if entry.kind is not Kind.DELETES:
+            return loss_by(entry.firsts.values())
+        changes = takewhile(lambda change: change.at_ms <= entry.last_ms, history.changes(reporter, Wanted()))
+        deletes = (each for each in changes if each.arguments[0].upper() in (b"DEL", b"UNLINK"))
+        keys = loss_by(each for each in deletes if each.at_ms >= entry.first.at_ms).keys
+        counts = Counter(database for database, _ in keys)
+        hit = self._databases or [each for each in counts if counts[each] >= _BURST_SHARE_MIN * max(counts.values())]
+        for each in sorted(counts.keys() - hit):
+            reporter.notify(f"The {counts[each]:,} deletes in database {each} are not undone. They need --db {each}.")
+        return Loss({name for name in keys if name[0] in hit}, until_ms=entry.last_ms)
 
     def _entry(self, history: History, reporter: Reporter) -> Entry:
         entry = find_entry(history.changes(reporter, Wanted(at_ms=self._at_ms)), self._text)
@@ -85,15 +110,6 @@ class Until:
             # The result mixes old and new data anyway. So even a shard that was hit much later gets all that it had.
             return Moment(self._at_ms, tuple(entry.firsts.values()))
         return _before(entry)
-
-
-def _commands_of(entry: Entry, history: History, reporter: Reporter) -> Iterable[Change]:
-    """A burst is read again, because the keys of all bursts of a history might not fit into the memory."""
-    if entry.kind is not Kind.DELETES:
-        return entry.firsts.values()
-    first_ms = entry.first.at_ms
-    changes = takewhile(lambda change: change.at_ms <= entry.last_ms, history.changes(reporter, Wanted()))
-    return (each for each in changes if each.at_ms >= first_ms and each.arguments[0].upper() in (b"DEL", b"UNLINK"))
 
 
 def show_history(sources: Sequence[Path], key: bytes | None, *, as_json: bool) -> None:

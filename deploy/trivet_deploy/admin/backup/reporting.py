@@ -1,8 +1,8 @@
 """How a backup or a restore reports its progress and its errors."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Final, Protocol
+from typing import Final, Protocol, Self
 
 import attrs
 
@@ -56,6 +56,14 @@ class Tally:
 
     count: int = 0
     _names: list[str] = attrs.field(factory=list, init=False)
+
+    @classmethod
+    def of(cls, keys: Iterable[tuple[int, bytes]]) -> Self:
+        """Count keys, each of which comes after its database."""
+        tally = cls()
+        for database, key in sorted(keys):
+            tally.add(key, database)
+        return tally
 
     def add(self, key: bytes, database: int = 0) -> None:
         self.count += 1

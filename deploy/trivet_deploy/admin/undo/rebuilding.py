@@ -27,6 +27,7 @@ from trivet_node.server.checks import set_check
 from trivet_node.server.drivers import Drivers, Log
 from trivet_node.server.persistence.aof_loading import AofError, AofLoader
 from trivet_node.server.state import CHECK_LOADING, Server
+from trivet_node.values.expiry_times import NO_EXPIRY
 from trivet_wire.replies import encode_command
 from trivet_wire.slots import key_slot
 
@@ -53,6 +54,9 @@ class Loss:
     slots: int = 0
     has_libraries: bool = False
     has_indexes: bool = False
+    # For a burst of deletes: its end. rebuild() adds the keys that it leaves out because they were created meanwhile.
+    until_ms: int | None = None
+    newer_keys: set[_Key] = attrs.Factory(set)
 
 
 def loss_by(changes: Iterable[Change]) -> Loss:
@@ -83,6 +87,8 @@ def rebuild(plan: Plan, directory: Path, progress: Progress, only: Loss | None =
     for number, part in enumerate(plan.parts, start=1):
         name = f"part {number} of {len(plan.parts)}"
         server = _replay(part.cut, f"Replaying {name}", progress)
+        if only is not None and only.until_ms is not None and part.sender is None:
+            _follow_burst(server, part.cut, only, only.until_ms, progress)
         _keep_own_keys(server, part, unmoved)
         if plan.moment.changes:
             _undo_foreign_flushes(server)
@@ -138,6 +144,46 @@ def _load(server: Server, path: Path, read: Callable[[int], bytes], *, has_omiss
     return loader.has_omissions()
 
 
+def _apply(server: Server, change: Change) -> None:
+    commands = encode_command([b"SELECT", b"%d" % change.database]) + encode_command(change.arguments)
+    _load(server, change.position.path, io.BytesIO(commands).read)
+
+
+def _follow_burst(server: Server, cut: Cut, loss: Loss, until_ms: int, progress: Progress) -> None:
+    """Give each lost key the value that it had at its first delete. A burst can take minutes, while clients write.
+
+    Keys that were created meanwhile stay away. Most are locks and jobs, which their owners have deleted.
+    """
+    database = server.keyspace.database
+    older = {name for name in loss.keys if database(name[0]).table.seek(name[1])}
+    for span in cut.journal.spans[cut.journal.spans.index(cut.span) :]:
+        is_same = (span.slots, span.state.replication_id) == (cut.span.slots, cut.span.state.replication_id)
+        if not is_same and span.from_ms <= until_ms:
+            until_ms = span.from_ms - 1
+    if min(until_ms, cut.journal.until_ms) != loss.until_ms:
+        progress.notify(
+            f"Warning: the node in {cut.journal.directory} has stopped, or changed its role or its slots, during the "
+            "burst. Its keys lack the writes since then."
+        )
+    saved: dict[_Key, tuple[object, int]] = {}
+    for change in _changes_after(cut, until_ms - cut.at_ms):
+        if change.arguments[0].upper() not in (b"DEL", b"UNLINK"):
+            _apply(server, change)
+            continue
+        keys = database(change.database)
+        for key in change.arguments[1:]:
+            if (name := (change.database, key)) in loss.keys and (value := keys.find_raw(key)) is not None:
+                saved.setdefault(name, (value, keys.expires_at_ms(key)))
+            keys.delete_even_expired(key, True)
+    for index, key in loss.keys - older:
+        database(index).delete_even_expired(key)
+    for name, (value, expires_at_ms) in saved.items():
+        if name in older:
+            database(name[0]).put(name[1], value, expires_at_ms)
+        elif expires_at_ms == NO_EXPIRY or expires_at_ms > until_ms:
+            loss.newer_keys.add(name)
+
+
 def _keep_own_keys(server: Server, part: Part, unmoved: set[_Key]) -> None:
     keyspace = server.keyspace
     for importing in server.slot_imports:
@@ -153,8 +199,7 @@ def _keep_own_keys(server: Server, part: Part, unmoved: set[_Key]) -> None:
         return
     for change in _in_transit(part, part.sender):
         keyspace.database(change.database).delete_even_expired(change.arguments[1])
-        commands = encode_command([b"SELECT", b"%d" % change.database]) + encode_command(change.arguments)
-        _load(server, change.position.path, io.BytesIO(commands).read)
+        _apply(server, change)
     for index, key in unmoved:
         keyspace.database(index).delete_even_expired(key)
 
