@@ -106,9 +106,11 @@ class HistoryFiles:
         config = server.config
         while history.is_oldest_expired(config.aof_history_seconds * MS_PER_S, int(server.keyspace.now_ms)):
             self._delete_oldest("")
-        # The newest generation stays, or a rewrite just after a mistake would make it final.
-        kept = 1 if config.aof_history_max_size else 0
-        while len(history.generations) > kept and history.size_bytes() > config.aof_history_max_size:
+        while history.size_bytes() > config.aof_history_max_size:
+            # One generation can be nearly the whole history. After a FLUSHALL the next ones are small and come fast,
+            # so keeping only the newest would make the mistake final.
+            if 2 * (history.size_bytes() - sum(history.generations[0].sizes)) < config.aof_history_max_size:
+                break
             self._delete_oldest("the history exceeds aof-history-max-size")
         lacking = 0
         with contextlib.suppress(OSError):

@@ -266,6 +266,16 @@ def test_a_rewrite_ends_the_history_only_if_the_disk_demands_it(world):
     assert (keys(node), field(node, "reach_seconds")) == ("", 1)
 
 
+def test_a_large_generation_stays_until_later_ones_fill_half_of_the_limit(world):
+    node = with_generations(world, aof_history_max_size=10_000)
+    for key, size, kept in (("d", 1, "cd"), ("e", 1, "cde"), ("f", 5000, "def")):
+        node.run(f"SET {key} {'x' * size}")
+        rewrite(node)
+        assert keys(node) == kept
+    node.run("CONFIG SET aof-history-max-size 0")
+    assert field(node, "generations") == 0
+
+
 def test_the_history_gives_way_before_the_disk_is_full(world):
     node = with_generations(world)
     for capacity, kept in ((80_000, "abc"), (66_000, "bc")):
