@@ -363,6 +363,25 @@ def test_a_promotion_by_a_wrong_clock_gives_no_wrong_data(simulate, tmp_path, ah
             assert_restores(history, tmp_path, early, before)
 
 
+def test_a_successor_whose_clock_is_behind_hides_no_entry(simulate, tmp_path):
+    system = simulate(PAIR)
+    old, new = system.nodes
+    write(system, old)
+    new.clock.offset_ms = -30_000
+    _, first = write(system, old)
+    system.call(old, "FLUSHALL")
+    system.world.run(500)
+    system.call(new, "REPLICAOF", "NO", "ONE")
+    system.call(old, "SET", "deposed", 1)
+    _, second = write(system, new)
+    system.call(new, "FLUSHALL")
+    with history_of(system.nodes, tmp_path) as history:
+        changes = list(history.changes(Reports()))
+        assert [each.arguments[0] for each in changes] == b"INCR INCR FLUSHALL INCR FLUSHALL".split()
+        assert changes == sorted(changes, key=lambda each: each.at_ms)
+        assert [restored_data(history, Moment.before([each]), tmp_path) for each in changes[2::2]] == [first, second]
+
+
 @pytest.mark.parametrize("ahead_ms", [-5000, 5000])
 def test_a_step_between_rare_writes_is_noticed(simulate, tmp_path, ahead_ms):
     system = simulate(SINGLE)

@@ -15,7 +15,7 @@ import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import reduce
-from itertools import combinations, pairwise
+from itertools import combinations, groupby, pairwise
 from operator import attrgetter, or_
 from pathlib import Path
 from textwrap import shorten
@@ -139,9 +139,15 @@ class History:
         progress.begin("Reading the commands", sum(span.end - span.checkpoints[0].offset for span in spans))
 
         def changes_in(stretches: list[Stretch]) -> Iterator[Change]:
-            for span, from_ms, until_ms, start in stretches:
-                changes = span.changes(from_ms, until_ms, progress, wanted)
-                yield from (each for each in changes if each.position.offset >= start)
+            earliest_ms = 0
+            for (from_ms, until_ms), group in groupby(stretches, attrgetter("from_ms", "until_ms")):
+                # As within one node, times never fall, even if a successor's clock is behind.
+                is_redated = wanted is not None and from_ms < wanted.at_ms == earliest_ms
+                for span, _, _, start in group:
+                    for each in span.changes(from_ms, until_ms, progress, None if is_redated else wanted):
+                        if each.position.offset >= start:
+                            yield each if each.at_ms >= earliest_ms else each._replace(at_ms=earliest_ms)
+                earliest_ms = max(earliest_ms, until_ms)
 
         return heapq.merge(*map(changes_in, shards), key=attrgetter("at_ms"))
 

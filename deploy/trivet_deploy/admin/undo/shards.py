@@ -175,6 +175,7 @@ class Shard:
             from_ms, next_ms = joined[0][0], joined[-1][1]
             # The last millisecond of the files can be incomplete, but only a primary's files name who has flushed.
             until_ms = next_ms if next_ms == journal.until_ms else next_ms - 1
+            until_ms = max(until_ms, self._inherited_until_ms(journal, next_ms))
             for span in journal.spans_between(from_ms, until_ms):
                 if span.has_commands and span.state.shard_id == self.id:
                     start = 0
@@ -183,6 +184,17 @@ class Shard:
                         start = span.offset_beyond(previous.offset_at(span.state.replication_id, previous_ms), from_ms)
                     yield Stretch(span, from_ms, until_ms, start)
             previous, previous_ms = journal, until_ms
+
+    def _inherited_until_ms(self, journal: Journal, promoted_ms: int) -> int:
+        """Return the time of a primary's last write that its successor has, if their clocks disagree. Otherwise 0.
+
+        A clock that is behind dates the promotion before that write.
+        """
+        for before, after in pairwise(self._periods):
+            is_meant = before.term.journal is journal and after.from_ms == promoted_ms
+            if is_meant and (hole := _unclear_promotion(after.term, self._terms)):
+                return min(_shared_until_ms(journal, before.term, after.term), hole.until_ms)
+        return 0
 
     def _journal_with_commands(self, at_ms: int) -> Journal | None:
         """In a hole, times are wrong or commands are missing. The commands that the primary has did still run."""
@@ -424,10 +436,15 @@ def _certain_until_ms(term: Term, successor: Term, seen_ms: int) -> int:
         return seen_ms
     if not successor.continues(term):
         return term.served_until_ms()
+    return _shared_until_ms(term.journal, term, successor)
+
+
+def _shared_until_ms(journal: Journal, term: Term, successor: Term) -> int:
+    """Return until when the successor has all writes of a term, by the clock of that term's `journal`."""
     shared = [
         at_ms
         for name in term.replication_ids
-        for at_ms, offset in term.journal.offsets.get(name, [])
+        for at_ms, offset in journal.offsets.get(name, [])
         if offset <= successor.ancestors.get(name, -1)
     ]
     return min(max(shared, default=term.spans[0].from_ms - 1), term.until_ms)
