@@ -1,5 +1,7 @@
 """Tools and the client with certificates that have only a host name, and that are renewed."""
 
+import itertools
+import time
 from datetime import UTC, datetime
 
 import pytest
@@ -12,6 +14,7 @@ from tests.support.manual import run_block
 from tests.support.processes import HOST, free_port, start_trivet_node, wait_until
 from trivet_client.sync import Client
 from trivet_deploy.admin.queries.connection import server_connections
+from trivet_deploy.cli.configure import _certificate_lines, _step_lines
 from trivet_deploy.cli.connecting import client_options
 from trivet_wire.addresses import Address
 
@@ -113,3 +116,37 @@ def test_the_port_accepts_plain_connections_only_while_that_is_allowed(node):
     node.set("tls-allow-plain", "no")
     with redis.Redis(HOST, node.port, retry=None) as plain, pytest.raises(redis.RedisError):
         plain.ping()
+
+
+@pytest.mark.release
+def test_the_bus_and_replication_work_between_nodes_that_are_one_step_apart(tmp_path):
+    install(tmp_path, trustme.CA())
+    options = ("--cluster-enabled", "yes", "--cluster-secret", "secret", "--cluster-secret-required", "yes")
+    options += ("--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes")
+    with start_trivet_node(tmp_path, *options) as first, start_trivet_node(tmp_path, *options) as second:
+        urls = {node: f"redis://localhost:{node.port}" for node in (first, second)}
+
+        def call(node, *request):
+            with Client.from_url(urls[node], protocol=2) as client:
+                return client.execute(*request)
+
+        def are_linked(since_ms=0):
+            lines = [line for node in urls for line in call(node, "CLUSTER", "NODES").splitlines()]
+            pongs_ms = [int(line.split()[5]) for line in lines if b"myself" not in line]
+            return len(pongs_ms) == 2 and min(pongs_ms) > since_ms
+
+        first.call("CLUSTER", "MEET", *second.address)
+        wait_until(are_linked, 30, "the nodes have met")
+        second.call("CLUSTER", "REPLICATE", first.call("CLUSTER", "MYID"))
+        for step, node in itertools.product(("accept", "use", "require"), urls):
+            lines = [*_certificate_lines(tmp_path, "localhost"), *_step_lines(7001, step, is_cluster=True)]
+            settings = {"tls-allow-plain": "no"} | {
+                name: node.port if value == 7001 else value for name, value in lines
+            }
+            call(node, "CONFIG", "SET", *itertools.chain(*settings.items()))
+            urls[node] = f"rediss://localhost:{node.port}?ssl_ca_certs={tmp_path}/ca.crt"
+            call(first, "DEBUG", "CLUSTERLINK", "KILL", "ALL", call(second, "CLUSTER", "MYID"))
+            since_ms = time.time() * 1000
+            call(second, "CLIENT", "KILL", "TYPE", "master")
+            wait_until(lambda since_ms=since_ms: are_linked(since_ms), 30, f"the bus at the step {step}")
+            wait_until(lambda: call(second, "ROLE")[3] == b"connected", 30, f"replication at the step {step}")
