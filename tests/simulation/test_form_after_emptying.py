@@ -48,6 +48,24 @@ def test_form_leaves_the_promotion_to_the_failover(simulate, shape):
     assert_whole(system)
 
 
+def test_form_continues_if_its_time_has_ended_after_half_a_handshake(simulate):
+    system = simulate(Deployment(shards=2, mode="async", sentinels=0), is_formed=False)
+    (first, _), (second, _) = system.shards
+    for node in system.nodes:
+        node.start()
+    system.world.run(1000)
+    system.call(first, "CLUSTER", "ADDSLOTSRANGE", 0, 8191)
+    system.call(second, "CLUSTER", "ADDSLOTSRANGE", 8192, 16383)
+    system.call(second, "CLUSTER", "MEET", first.address, first.port)
+    system.world.run(3000)
+    # Only the second node knows the other, as after a handshake that has timed out in one direction.
+    system.call(first, "CLUSTER", "RESET")
+    system.call(first, "CLUSTER", "ADDSLOTSRANGE", 0, 8191)
+    system.operator.complete(Tools(system.operator).form(system.shards))
+    system.wait_until_whole()
+    assert [node.is_primary for node in system.nodes] == [True, False, True, False]
+
+
 def test_form_promotes_if_the_vote_has_no_majority(simulate):
     system, tools, promotions = start(simulate, Deployment(shards=2, mode="async", sentinels=0))
     empty(system.nodes[0])

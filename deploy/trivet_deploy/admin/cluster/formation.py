@@ -132,7 +132,7 @@ async def form(layout: Layout, timeout_s: float, notify: Callable[[str], None] =
         views = await steps.ask("nodes have listed their cluster", nodes, ask_cluster_nodes)
         present = [own_view(view) for view in views]
         _check_distinct(nodes, present)
-        if (member := _find_member(views)) is None:
+        if (member := _find_member(views)) is None or _is_half_introduced(layout, views):
             _check_new(views)
             count = len(layout.members)
             await _form_new(layout, nodes[:count], present[:count], steps)
@@ -361,6 +361,18 @@ async def _loaded_bytes(server: ServerConnection) -> int:
         return int(info_fields(await server.call("INFO", "persistence")).get("loading_loaded_bytes", 0))
     except (ErrorReply, ConnectionRejected, *UNREACHABLE):
         return 0
+
+
+def _is_half_introduced(layout: Layout, views: Sequence[Sequence[NodeView]]) -> bool:
+    """Return whether the forming was interrupted while a primary did not know all others. Gossip may never tell it."""
+    owners = [view for view in views if own_view(view).slots]
+    ids = {own_view(view).id for view in owners}
+    return (
+        not any(node.is_replica for view in views for node in view)
+        and any(ids - {node.id for node in view} for view in owners)
+        and len(owners) == len(layout.primaries)
+        and sorted(each for view in owners for each in own_view(view).ranges) == placement.slot_ranges(len(owners))
+    )
 
 
 def _find_member(views: Sequence[Sequence[NodeView]]) -> NodeView | None:
