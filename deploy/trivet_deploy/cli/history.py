@@ -26,6 +26,8 @@ from trivet_wire.units import MS_PER_S
 
 # A database belongs to a burst if it has lost at least this part of what the worst hit one has lost.
 _BURST_SHARE_MIN: Final = 0.1
+# A pause of the deleting program ends a burst, and its other deletes can be too few for an entry of their own.
+_NEARBY_MS: Final = 60_000
 
 
 def local_directory(target: Address | None = None) -> Path:
@@ -86,13 +88,26 @@ class Until:
         """A burst is read again, because the keys of all bursts of a history might not fit into the memory."""
         if entry.kind is not Kind.DELETES:
             return loss_by(entry.firsts.values())
-        changes = takewhile(lambda change: change.at_ms <= entry.last_ms, history.changes(reporter, Wanted()))
-        deletes = (each for each in changes if each.arguments[0].upper() in (b"DEL", b"UNLINK"))
-        keys = loss_by(each for each in deletes if each.at_ms >= entry.first.at_ms).keys
+        keys: set[tuple[int, bytes]] = set()
+        nearby: dict[tuple[int, bytes], int] = {}
+        changes = history.changes(reporter, Wanted())
+        for change in takewhile(lambda each: each.at_ms <= entry.last_ms + _NEARBY_MS, changes):
+            if change.arguments[0].upper() in (b"DEL", b"UNLINK") and change.at_ms >= entry.first.at_ms - _NEARBY_MS:
+                names = [(change.database, key) for key in change.arguments[1:]]
+                if entry.first.at_ms <= change.at_ms <= entry.last_ms:
+                    keys.update(names)
+                else:
+                    nearby.update(dict.fromkeys(names, change.at_ms))
         counts = Counter(database for database, _ in keys)
         hit = self._databases or [each for each in counts if counts[each] >= _BURST_SHARE_MIN * max(counts.values())]
         for each in sorted(counts.keys() - hit):
             reporter.notify(f"The {counts[each]:,} deletes in database {each} are not undone. They need --db {each}.")
+        if left := {name: at_ms for name, at_ms in nearby.items() if name[0] in hit and name not in keys}:
+            reporter.notify(
+                f"{len(left):,} further keys were deleted or have expired within a minute of the burst, and do not "
+                f"come back{Tally.of(left).examples()}. If they belong to the mistake, restore them afterwards with "
+                f"--until {format_time(min(left.values()) - 1)} --missing, and choose them with --db and --match."
+            )
         return Loss({name for name in keys if name[0] in hit}, until_ms=entry.last_ms)
 
     def _entry(self, history: History, reporter: Reporter) -> Entry:
