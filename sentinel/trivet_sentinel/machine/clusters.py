@@ -86,9 +86,15 @@ def _poll_period_ms(sentinel: Sentinel, cluster: Cluster) -> int:
 
 def _choose_link(sentinel: Sentinel, cluster: Cluster) -> Link:
     """Return a link to a node that answers: the latest one, else one of the known nodes, else the seed."""
-    if cluster.link is not None and _is_responsive(sentinel, cluster.link):
+    if cluster.heard_primaries and not cluster.known_addresses:
+        # The seed has lost its files too, and cannot rejoin before a failover that may need this sentinel.
+        addresses = [cluster.seed, *cluster.heard_primaries.values()]
+        address = addresses[sentinel.now_ms // SILENCE_MS % len(addresses)]
+        link = links.link_to(sentinel, address, cluster.settings.credentials)
+    elif cluster.link is not None and _is_responsive(sentinel, cluster.link):
         return cluster.link
-    link = _next_link(sentinel, cluster) or links.link_to(sentinel, cluster.seed, cluster.settings.credentials)
+    else:
+        link = _next_link(sentinel, cluster) or links.link_to(sentinel, cluster.seed, cluster.settings.credentials)
     _use_link(sentinel, cluster, link)
     return link
 
@@ -165,10 +171,19 @@ def _handle_shards(sentinel: Sentinel, cluster: Cluster, link: Link, reply: Repl
     for shard in shards:
         if shard.primary is not None:
             isolation.check(sentinel, _update_group(sentinel, cluster, shard, shard.primary), shard, link)
+        elif shard.nodes and _needs_first_group(sentinel, cluster, shard):
+            _update_group(sentinel, cluster, shard, shard.nodes[0])
     if sum(last + 1 - first for shard in shards for first, last in shard.slots) == SLOT_COUNT:
         _remove_missing_shards(sentinel, cluster, {_shard_id(sentinel, cluster, shard) for shard in shards})
     if cluster.is_cut_off or any(_is_only_witness(group, link) for group in groups_of(sentinel, cluster)):
         _ask_another_later(sentinel, cluster, link)
+
+
+def _needs_first_group(sentinel: Sentinel, cluster: Cluster, shard: Shard) -> bool:
+    """A primary that has lost its files is not listed. Its synchronous replica needs the votes of new sentinels."""
+    ours = groups_of(sentinel, cluster)
+    is_known = _shard_id(sentinel, cluster, shard) in {group.shard_id for group in ours}
+    return not is_known and any(record.active(sentinel, group) is not None for group in ours)
 
 
 def _is_only_witness(group: Group, link: Link) -> bool:

@@ -129,6 +129,9 @@ def receive(sentinel: Sentinel, payload: bytes) -> None:
         return
     group = sentinel.groups.get(message.group)
     if group is None:
+        cluster = sentinel.clusters.get(message.group.rpartition("-")[0])
+        if cluster is not None and cluster.answered_ms is not None and not cluster.known_addresses:
+            cluster.heard_primaries[message.group] = message.primary
         return
     peer = _find_or_add_peer(sentinel, group, message)
     election.raise_epoch(sentinel, max(message.current_epoch, message.config_epoch), group)

@@ -442,6 +442,8 @@ class Cluster:
     # Its reply to CLUSTER INFO, if that was LOADING. Its shards may then be those from before its restart.
     loading_error: Exception | None = None
     missing_polls: dict[str, int] = attrs.field(factory=dict)
+    # The primaries that other sentinels have named while this one knew no node, by the names of their groups.
+    heard_primaries: dict[str, Address] = attrs.field(factory=dict)
 
 
 @attrs.define(eq=False)
