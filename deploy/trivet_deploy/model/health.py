@@ -585,14 +585,59 @@ def _number(node: NodeSample, field: str) -> int:
 
 
 def _advise_on_missing_primary(sample: FleetSample) -> str:
+    if all(len(node.known) == 1 and not node.slots for node in sample.nodes):
+        return "This node has not joined a cluster. `trivet form` joins it, or says why not. Also check another node."
     if any(waits_for_data(sample)):
         return "Follow the advice of the rule waits-for-data."
+    if any(member_count(node.info) for node in sample.nodes):
+        return (
+            "A member takes over as soon as most sentinels run. Start the missing servers. If their hosts are gone for "
+            f"good, replace these, and check again.{_how_to_give_up(sample)}"
+        )
     return (
         "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, or REPLICAOF NO ONE. "
         "If its log says `Busy for`, wait, or send SENTINEL FAILOVER or CLUSTER FAILOVER. "
-        "If a synchronous shard has lost all members: FAILOVER ACCEPT-LOSS. "
         "If no node of the shard is left: `trivet cluster give-up-shard`."
     )
+
+
+def _advise_on_wait(sample: FleetSample) -> str:
+    text = (
+        "Start the missing node with its files, and no write is lost. Accept the loss only if they are gone for good."
+    )
+    if any(member_count(node.info) and not node.cluster for node in sample.nodes):
+        # A sentinel finds a replica that is no member only through a primary that serves.
+        text += (
+            " Most sentinels must know the node that accepts it. If SENTINEL REPLICAS of a new one lacks that node, "
+            "stop the sentinel, add `sentinel known-replica NAME HOST PORT` to its file, and start it."
+        )
+    return text + _how_to_give_up(sample)
+
+
+def _how_to_give_up(sample: FleetSample) -> str:
+    """Return a further sentence if no node of some shard of a cluster answers."""
+    entry = next((node for node in sample.owners if node.view), None)
+    if entry is None:
+        return ""
+    copied = {each for node in sample.nodes if node.view for each in (node.view.id, node.view.primary_id)}
+    lost = next((node for node in entry.known if node.slots and node.id not in copied), None)
+    if lost is None:
+        return ""
+    return (
+        f" No node with the slots {slots_text(lost.owned_slots())} answers. If all their files are lost, "
+        f"`trivet cluster give-up-shard {lost.id[:8]} {shlex.quote(str(entry.address))}` gives these slots, empty, to "
+        "the other primaries. To keep the number of shards, add `--to` for each new node, as `trivet form` prints it."
+    )
+
+
+def _advise_on_silent_server(sample: FleetSample) -> str:
+    text = "Read its log, and start it."
+    if any(node.cluster for node in sample.nodes):
+        text += " `trivet cluster remove-node` removes a lost node, once the others regard it as failed."
+    # After a reset, a sentinel finds the replicas only through their primary.
+    if sample.sentinels and not any(no_primary(sample)) and not any(no_quorum(sample)):
+        text += " If no server will replace it, send SENTINEL RESET NAME to one sentinel after the other."
+    return text
 
 
 _RENEW: Final = (
@@ -602,12 +647,7 @@ _RENEW: Final = (
 
 RULES: Final = (
     Rule("lost-majority", CRITICAL, lost_majority, lost_majority_advice),
-    Rule(
-        "waits-for-data",
-        CRITICAL,
-        waits_for_data,
-        "Start the missing node with its files, and no write is lost. Accept the loss only if they are gone for good.",
-    ),
+    Rule("waits-for-data", CRITICAL, waits_for_data, _advise_on_wait),
     Rule("no-primary", CRITICAL, no_primary, _advise_on_missing_primary, needs_all_nodes=True),
     Rule(
         "cluster-down",
@@ -641,12 +681,7 @@ RULES: Final = (
     Rule("copies-differ", CRITICAL, differ, differ_advice),
     Rule("certificate-urgent", CRITICAL, certificate_urgent, _RENEW),
     Rule("replaced-data", WARNING, replaced_data, SET_ASIDE_ADVICE),
-    Rule(
-        "server-down",
-        WARNING,
-        server_down,
-        "Read its log, and start it. `trivet cluster remove-node` removes a lost node.",
-    ),
+    Rule("server-down", WARNING, server_down, _advise_on_silent_server),
     Rule("loading", WARNING, loading, "Wait, because a restart would begin anew. Until then, clients get LOADING."),
     Rule(
         "no-replica",

@@ -140,7 +140,8 @@ async def _hear_sentinel(node: ServerConnection, options: Options, is_outside: b
     _, subscribers = await node.call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
     if not subscribers:
         return []
-    connection = await open_connection(node.address, options)
+    # A synchronous primary that waits for its members holds all messages back, except hellos to a RESP2 subscriber.
+    connection = await open_connection(node.address, attrs.evolve(options, protocol=2))
     try:
         await connection.call("SUBSCRIBE", HELLO_CHANNEL)
         heard: set[Address] = set()
