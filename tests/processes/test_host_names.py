@@ -96,7 +96,7 @@ APPLICATION = """
 import sys
 from trivet_client.sync import Client
 while True:
-    with Client("redis://host-a:7001") as client:
+    with Client("host-a", 7001) as client:
         print(client.incr("by-client"), flush=True)
     sys.stdin.readline()
 """
