@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from trivet_wire.addresses import Address
-from trivet_wire.resolving import Lookup, note_failure, start_lookup
+from trivet_wire.resolving import Lookup, note_failure, resolving, start_lookup
 
 # An address that drops packets delays the next one by this time. (RFC 8305, "Happy Eyeballs".)
 _HEAD_START_S: Final = 0.25
@@ -16,6 +16,11 @@ _HEAD_START_S: Final = 0.25
 
 async def look_up(address: Address) -> list[Address]:
     """Return the IP addresses of a server. Raises OSError."""
+    if not address.host.isascii():
+        # Trio knows the current rules for such names, and refuses a pasted quotation mark. Python does neither.
+        with resolving(address.host):
+            infos = await trio.socket.getaddrinfo(*address, type=trio.socket.SOCK_STREAM)
+        return [Address(str(target[0]), address.port) for *_, target in infos]
     found = start_lookup(*address)
     if isinstance(found, Lookup):
         answered, token, patience_s = trio.Event(), trio.lowlevel.current_trio_token(), found.patience_s()
