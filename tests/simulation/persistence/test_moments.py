@@ -363,11 +363,13 @@ def test_a_promotion_by_a_wrong_clock_gives_no_wrong_data(simulate, tmp_path, ah
             assert_restores(history, tmp_path, early, before)
 
 
-def test_a_successor_whose_clock_is_behind_hides_no_entry(simulate, tmp_path):
+@pytest.mark.parametrize("lasted_ms", [0, 10_000])
+def test_a_successor_whose_clock_is_behind_hides_no_entry(simulate, tmp_path, lasted_ms):
     system = simulate(PAIR)
     old, new = system.nodes
     write(system, old)
-    new.clock.offset_ms = -30_000
+    new.clock.offset_ms = -5000
+    system.world.run(lasted_ms)
     _, first = write(system, old)
     system.call(old, "FLUSHALL")
     system.world.run(500)
@@ -378,6 +380,7 @@ def test_a_successor_whose_clock_is_behind_hides_no_entry(simulate, tmp_path):
     with history_of(system.nodes, tmp_path) as history:
         changes = list(history.changes(Reports()))
         assert [each.arguments[0] for each in changes] == b"INCR INCR FLUSHALL INCR FLUSHALL".split()
+        assert [each.flush.user for each in changes[2::2]] == ["default"] * 2
         assert changes == sorted(changes, key=lambda each: each.at_ms)
         assert [restored_data(history, Moment.before([each]), tmp_path) for each in changes[2::2]] == [first, second]
 
