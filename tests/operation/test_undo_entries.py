@@ -1,14 +1,17 @@
 """`trivet restore --until ENTRY --missing` while applications work."""
 
+import re
+
 import pytest
 import redis
 
 from tests.support.commands import run_trivet
 from tests.support.manual import run_block
-from tests.support.processes import HOST, call, start_trivet_node
+from tests.support.processes import HOST, call, start_trivet_node, wait_until
 from tests.support.undo import covered_now, entry_names
 from trivet_client.sync import ClusterClient
 from trivet_deploy import LocalCluster
+from trivet_wire.reply_parsing import info_fields
 
 pytestmark = pytest.mark.long
 
@@ -105,3 +108,14 @@ def test_the_flush_of_one_shard_brings_nothing_back_on_another(tmp_path):
             assert client.mget("a", "b") == [b"old", None]
             run_block(output.splitlines()[-1], tmp_path)
             assert {client.get(f"old:{key}") for key in keys} == {b"old"}
+
+
+def test_the_check_tells_how_far_the_history_reaches(node):
+    def reach_s():
+        return int(info_fields(node.call("INFO", "persistence"))["aof_history_reach_seconds"])
+
+    wait_until(reach_s, 30, "a second of history")
+    before_s = reach_s()
+    report = run_trivet("cluster", "check", f"{HOST}:{node.port}").stdout
+    assert before_s <= int(re.search(r"history \(the shortest of a primary: (\d+) s\)", report)[1]) <= reach_s()
+    assert "short-history" not in report
