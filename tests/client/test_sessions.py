@@ -34,7 +34,10 @@ def node(**answers):
 
 
 def sent(server):
-    requests = (each for each in server.requests if each[0] not in (b"HELLO", b"COMMAND", b"CLUSTER", b"PING"))
+    requests = [each for each in server.requests if each[0] not in (b"HELLO", b"COMMAND", b"CLUSTER", b"PING")]
+    # An ACK always precedes a request. So a final one belongs to a fetch of the topology, which can come at any time.
+    while requests and b"ACK" in requests[-1]:
+        requests.pop()
     return [b" ".join(each).replace(ID, b"id").decode().removeprefix("RECEIPTS ") for each in requests]
 
 
