@@ -1,11 +1,14 @@
 """A restore refuses before any change what would fail halfway, and accepts what fits."""
 
+import sys
+
 import pytest
 import redis
 from click.testing import CliRunner
 
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, start_redis_server, start_trivet_node
+from tests.support.tcp_proxy import TcpProxy
 from tests.support.verdicts import server_of
 from trivet_deploy import LocalCluster
 from trivet_deploy.cli.group import trivet
@@ -88,6 +91,43 @@ def test_no_flush_begins_without_the_settings_that_decide(tmp_path, start):
             server.call("SET", "key", "a" * size)
             server.call("SAVE")
             assert expected in restore(server, "--flush").output
+
+
+def assert_flush_needs_consent(server, port, doubt):
+    """The server has one key, and answers at `port`."""
+    server.call("SAVE")
+    server.call("SET", "today", 1)
+    command = ("restore", server.directory / "dump.rdb", f"{HOST}:{port}")
+    refused = run_trivet(*command, "--flush")
+    assert (refused.returncode, server.call("DBSIZE")) == (1, 2)
+    assert doubt in refused.stderr and "--ignore-limits" in refused.stderr
+    warned = run_trivet(*command, "--replace")
+    assert warned.returncode == 0 and doubt in warned.stdout + warned.stderr
+    assert "Restored 1 key" in run_trivet(*command, "--flush", "--ignore-limits").stdout
+    assert server.call("EXISTS", "today") == 0
+
+
+def test_no_flush_begins_if_the_server_hides_its_maxmemory(tmp_path):
+    def hide(replies):
+        return replies.replace(b"\nmaxmemory:", b"\nsomething:")
+
+    with start_redis_server(tmp_path) as server, TcpProxy(server.port, lambda _: (bytes, hide)) as proxy:
+        server.call("SET", "key", 1)
+        assert_flush_needs_consent(server, proxy.port, "does not tell its maxmemory")
+
+
+def test_no_flush_begins_if_the_indexes_cannot_be_measured(tmp_path, monkeypatch):
+    with start_trivet_node(tmp_path, "--maxmemory", "100mb") as node:
+        node.call("HSET", "page", "text", "word")
+        node.call("FT.CREATE", "pages", "SCHEMA", "text", "TEXT")
+        node.call("SAVE")
+        assert restore(node, "--flush", "--dry-run").exit_code == 0
+        # Without the extra "search", this import fails.
+        monkeypatch.setitem(sys.modules, "trivet_node.search.index", None)
+        assert_flush_needs_consent(node, node.port, "install trivet[search]")
+        node.call("CONFIG", "SET", "maxmemory", 0)
+        assert "Restored 1 key" in restore(node, "--flush").output
+        assert node.call("FT.SEARCH", "pages", "word", "NOCONTENT") == [1, b"page"]
 
 
 def test_search_indexes_count(tmp_path):
