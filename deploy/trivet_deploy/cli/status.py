@@ -63,7 +63,7 @@ def status(port: int | None, folder: Path | None, as_json: bool) -> None:
     else:
         Terminal().print(status_table(rows, str(cluster.folder)))
         for wait in distinct(wait for row in rows for wait in row.waits):
-            echo(str(wait))
+            echo(str(wait) if wait.command else f"{wait}. `trivet cluster check` says what to do")
         if sentences := [sentence for row in rows for sentence in row.set_aside]:
             for sentence in (*sentences, SET_ASIDE_ADVICE):
                 echo(sentence)

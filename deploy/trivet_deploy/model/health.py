@@ -30,7 +30,7 @@ from trivet_deploy.model.info import (
     set_aside_warnings,
     sync_state,
 )
-from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, SETTINGS, FleetSample, NodeSample, Sample
+from trivet_deploy.model.sample import CLOCK_TOLERANCE_S, NO_ANSWER, SETTINGS, FleetSample, NodeSample, Sample
 from trivet_deploy.tables import key_text
 from trivet_wire.addresses import Address
 from trivet_wire.slots import SLOT_COUNT
@@ -195,25 +195,53 @@ def lost_voter_advice(sample: FleetSample) -> str:
 
 
 def lost_majority(sample: FleetSample) -> Iterator[str]:
-    for name in _without_majority(sample):
+    for name in sorted({*_without_majority(sample), *_unknown_shards(sample)}):
         yield f"too few voters of {name} are left, and the new sentinels have no vote"
 
 
 def lost_majority_advice(sample: FleetSample) -> str:
     steps = [f"`SENTINEL VOTERS {shlex.quote(name)} RESET` to {to}" for name, to in _without_majority(sample).items()]
+    if not steps:
+        return (
+            "Start the former sentinels with their files. If they are gone for good, the new ones must find these "
+            "shards. If they have not after ten seconds, stop each new sentinel, add "
+            f"`{'` and `'.join(_unknown_shards(sample).values())}` to its file, start it, and check again."
+        )
     return (
         "Start the former sentinels with their files. If they are gone for good, start all nodes that still have data, "
         f"send {', and '.join(steps)}, and check again. Writes that only the lost hosts had are then lost."
     )
 
 
+def _has_majority(record: Mapping[str, str]) -> bool:
+    return len(record["usable-voters"].split()) > len(record["missing-voters"].split())
+
+
 def _without_majority(sample: FleetSample) -> dict[str, Address]:
     """Return the groups whose voters need a reset and can get one, each with the sentinel to ask."""
     found = {}
     for name, (address, record) in _best_records(sample).items():
-        usable, missing, new = (len(record[f"{kind}-voters"].split()) for kind in ("usable", "missing", "non"))
-        if usable <= missing and new and usable + new >= SENTINELS_MIN:
+        usable, new = (len(record[f"{kind}-voters"].split()) for kind in ("usable", "non"))
+        if not _has_majority(record) and new and usable + new >= SENTINELS_MIN:
             found[name] = address
+    return found
+
+
+def _unknown_shards(sample: FleetSample) -> dict[str, str]:
+    """Return the groups with data that need the votes of sentinels which lack them, each with its directive.
+
+    New sentinels find a cluster only through a primary, and cannot become voters before that.
+    """
+    nodes = sorted((node for node in sample.nodes if "shard_id" in node.info), key=lambda node: node.is_primary)
+    by_record = {node.info["sync_record_id"]: node for node in nodes if "sync_record_id" in node.info}
+    asked = [each for each in sample.sentinels if not (each.problem or each.refused)]
+    found = {}
+    for name, (_, record) in _best_records(sample).items():
+        node = by_record.get(record["id"])
+        is_unknown = any(name not in {group["name"] for group in each.groups} for each in asked)
+        if node and is_unknown and not _has_majority(record) and len(asked) >= SENTINELS_MIN:
+            shard = f"{name.rpartition('-')[0]} {node.info['shard_id']}"
+            found[name] = f"sentinel cluster-shard {shard} {node.address.host} {node.address.port}"
     return found
 
 
@@ -595,9 +623,9 @@ def _advise_on_missing_primary(sample: FleetSample) -> str:
             f"good, replace these, and check again.{_how_to_give_up(sample)}"
         )
     return (
-        "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, or REPLICAOF NO ONE. "
-        "If its log says `Busy for`, wait, or send SENTINEL FAILOVER or CLUSTER FAILOVER. "
-        "If no node of the shard is left: `trivet cluster give-up-shard`."
+        "Start the primary. If it is lost, promote a replica: CLUSTER FAILOVER FORCE, CLUSTER FAILOVER TAKEOVER if "
+        "half of the primaries are lost, or REPLICAOF NO ONE without a cluster. "
+        f"If its log says `Busy for`, wait, or send SENTINEL FAILOVER or CLUSTER FAILOVER.{_how_to_give_up(sample)}"
     )
 
 
@@ -614,13 +642,30 @@ def _advise_on_wait(sample: FleetSample) -> str:
     return text + _how_to_give_up(sample)
 
 
+def _may_recover_data(sample: FleetSample) -> bool:
+    """Return whether a node runs that may have data which are not served yet."""
+    primaries = {node.view.id for node in sample.nodes if node.view and node.is_primary}
+    for node in (node for node in sample.nodes if node.problem != NO_ANSWER):
+        if node.view is None or node.info.get("loading") == "1":
+            return True
+        if not node.is_primary and node.view.primary_id not in primaries:
+            return True
+    # An idle primary does not notice that its voters are gone.
+    decidable = {record["id"] for _, record in _best_records(sample).values() if _has_majority(record)}
+    needed = {node.info.get("sync_record_id") for node in sample.owners if member_count(node.info)}
+    return any(waiting(sample)) or not needed <= decidable
+
+
 def _how_to_give_up(sample: FleetSample) -> str:
-    """Return a further sentence if no node of some shard of a cluster answers."""
+    """Return a further sentence if no node of some shard of a cluster answers, and all other shards are repaired."""
     entry = next((node for node in sample.owners if node.view), None)
-    if entry is None:
+    if entry is None or _may_recover_data(sample):
         return ""
-    copied = {each for node in sample.nodes if node.view for each in (node.view.id, node.view.primary_id)}
-    lost = next((node for node in entry.known if node.slots and node.id not in copied), None)
+    # The entry may not have heard of a failover yet, so the owners' own claims decide.
+    claimed = _claims(sample).keys()
+    reached = {node.primary_id or node.id for node in entry.known if node.is_usable and "fail?" not in node.flags}
+    silent = (node for node in entry.known if node.slots and node.id not in reached)
+    lost = next((node for node in silent if claimed.isdisjoint(node.owned_slots())), None)
     if lost is None:
         return ""
     return (
@@ -754,7 +799,7 @@ RULES: Final = (
         "open-bus",
         WARNING,
         open_bus,
-        "Require a cluster-secret (docs/security.md has the steps), or set tls-cluster yes.",
+        "Require a cluster-secret (docs/security.md has the steps), or set tls-cluster yes and tls-allow-plain no.",
     ),
     Rule("one-host", WARNING, one_host, one_host_advice, needs_all_nodes=True),
     Rule("one-zone", WARNING, one_zone, one_zone_advice, needs_all_nodes=True),

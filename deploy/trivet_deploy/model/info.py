@@ -83,11 +83,8 @@ class ReportedWait:
     receiver: str
 
     def __str__(self) -> str:
-        text = f"a shard waits for {self.missing}: {self.reason.rstrip('.')}. "
-        if self.command:
-            return f"{text}To accept the loss, send `{self.command}` to {self.receiver}"
-        command = "trivet cluster give-up-shard LOST_NODE WORKING_NODE"
-        return f"{text}If all nodes of a cluster's shard are lost, `{command}` accepts that"
+        text = f"a shard waits for {self.missing}: {self.reason.rstrip('.')}"
+        return f"{text}. To accept the loss, send `{self.command}` to {self.receiver}" if self.command else text
 
 
 def distinct(waits: Iterable[ReportedWait]) -> list[ReportedWait]:

@@ -1,39 +1,24 @@
 """Each test causes a problem, does what `trivet cluster check` advises, and sees the problem end.
 
-test_three_hosts.py does that for the loss of hosts and voters.
+test_three_hosts.py does that for the loss of hosts and voters, and tests/simulation/test_advice.py for other faults.
 """
 
-import json
 import shutil
-from contextlib import ExitStack, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
 
 import pytest
+import trustme
 
+from tests.support.advice import address, advice_of, advised
+from tests.support.certificates import install
 from tests.support.cluster_processes import start_node
 from tests.support.forked_commands import run_forked
-from tests.support.processes import HOST, start_sentinel, start_trivet_node, wait_until
+from tests.support.processes import HOST, free_port, start_sentinel, start_trivet_node, wait_until
 from trivet_wire.connection import ErrorReply
 
 pytestmark = pytest.mark.nightly
-
-
-def address(node):
-    return f"{HOST}:{node.port}"
-
-
-def advice_of(node, rule):
-    done = run_forked("cluster", "check", address(node), "--json")
-    assert done.returncode < 3, done.stderr
-    return next((each["advice"] for each in json.loads(done.stdout)["findings"] if each["rule"] == rule), None)
-
-
-@contextmanager
-def advised(node, rule, *phrases):
-    """Wait for an advice that has `phrases`, and provide their words. The block must end the problem."""
-    advice = wait_until(lambda: advice_of(node, rule), 60, f"the check finds {rule}")
-    assert [each for each in phrases if each not in advice] == []
-    yield " ".join(phrases).split()
-    wait_until(lambda: advice_of(node, rule) is None, 60, f"{rule} ends")
 
 
 def send(node, *request):
@@ -44,6 +29,7 @@ def send(node, *request):
 def run(_trivet, *arguments):
     done = run_forked(*arguments)
     assert done.returncode == 0, done.stderr
+    return done.stdout
 
 
 @pytest.fixture
@@ -116,6 +102,63 @@ def test_disks_and_copies(pair):
     primary.kill()
     with advised(replica, "no-primary", "REPLICAOF NO ONE") as command:
         send(replica, *command)
+
+
+def test_replaced_data(pair):
+    primary, replica = pair
+    send(replica, "CONFIG", "SET", "save", "3600 1")
+    send(primary, "SET", "shared", 1)
+    wait_until(lambda: replica.call("DBSIZE"), 60, "it has the key")
+    send(replica, "REPLICAOF", "NO", "ONE")
+    send(replica, "SET", "rescued", 1)
+    send(replica, "REPLICAOF", *primary.address)
+    with advised(primary, "replaced-data", "trivet restore FILE ADDRESS --missing --dry-run", "delete it"):
+        (path,) = replica.directory.glob("replaced-*.rdb")
+        command = ("trivet", "restore", path, address(primary), "--missing")
+        assert "rescued" in run(*command, "--dry-run")
+        run(*command)
+        path.unlink()
+    assert primary.call("GET", "rescued") == b"1"
+
+
+def test_loading(tmp_path):
+    with start_trivet_node(tmp_path, "--key-load-delay", "10000") as node, ThreadPoolExecutor() as pool:
+        send(node, "MSET", *range(2000))
+        send(node, "SAVE")
+        node.stop()
+        start = pool.submit(node.start)
+        wait_until(lambda: node.call("PING"), 60, "it listens")
+        with advised(node, "loading", "Wait"):
+            start.result()
+        assert node.call("DBSIZE") == 1000
+
+
+def tls_options(directory):
+    files = {"cert": "tls.crt", "key": "tls.key", "ca-cert": "ca.crt"}
+    options = [word for kind, name in files.items() for word in (f"--tls-{kind}-file", str(directory / name))]
+    return ["--tls-port", str(free_port()), *options]
+
+
+def test_certificates(tmp_path):
+    authority, now = trustme.CA(), datetime.now(UTC)
+    install(tmp_path, authority, not_after=now + timedelta(minutes=30))
+    with start_trivet_node(tmp_path, *tls_options(tmp_path)) as node:
+        with advised(node, "certificate-urgent", "Replace its files"):
+            install(tmp_path, authority, not_after=now + timedelta(days=3))
+        send(node, "CONFIG", "SET", "tls-auto-reload-interval", 0)
+        with advised(node, "certificate", "CONFIG SET tls-cert-file") as command:
+            install(tmp_path, authority)
+            send(node, *command, str(tmp_path / "tls.crt"))
+
+
+def test_a_bus_that_is_open_during_the_switch_to_tls(tmp_path):
+    install(tmp_path, trustme.CA(), HOST)
+    options = ("--masterauth", "word", "--tls-cluster", "yes", "--tls-allow-plain", "yes")
+    with (
+        start_node(tmp_path, *tls_options(tmp_path), *options) as node,
+        advised(node, "open-bus", "tls-cluster yes", "tls-allow-plain no") as settings,
+    ):
+        send(node, "CONFIG", "SET", *settings)
 
 
 def test_sentinels(pair, stack, tmp_path):

@@ -102,33 +102,47 @@ class Hosts:
     def wait_for(self, host, rules):
         wait_until(lambda: {each["rule"] for each in self.check(host)} == rules, 60, f"the check finds {rules}")
 
-    def _introduce(self, node, directive):
-        for host, (*_, sentinel) in self.servers.items():
-            if node not in str(send(self.address(host, 26379), "SENTINEL", "REPLICAS", "trivet")):
-                sentinel.stop()
-                with (sentinel.directory / "sentinel.conf").open("a") as file:
-                    file.write(f"{directive} trivet {node.replace(':', ' ')}\n")
-                sentinel.start()
+    def _add_to_sentinel(self, host, *lines):
+        sentinel = self.servers[host][-1]
+        sentinel.stop()
+        with (sentinel.directory / "sentinel.conf").open("a") as file:
+            file.writelines(f"{line}\n" for line in lines)
+        sentinel.start()
 
-    def follow_advice(self, host, accepts_loss=False):
-        """Run the commands of the first finding until there is none. Return these commands."""
-        followed = []
+    def _introduce(self, node, directive):
+        for host in self.servers:
+            if node not in str(send(self.address(host, 26379), "SENTINEL", "REPLICAS", "trivet")):
+                self._add_to_sentinel(host, f"{directive} trivet {node.replace(':', ' ')}")
+
+    def follow_advice(self, host, rule, accepts_loss=False, lacking_shards=""):
+        """Run the commands of the first finding until there is none. Return these commands.
+
+        Some must be those of `rule`. The sentinels of the hosts in `lacking_shards` get the lines that name shards.
+        """
+        followed, rules = [], set()
 
         def step():
-            findings = self.check(host)
+            findings, count = self.check(host), len(followed)
             advice = findings[0]["advice"] if findings else ""
             if accepts_loss and (line := re.search("`(sentinel known-replica) NAME HOST PORT`", advice)):
                 self._introduce(self.address(host), line[1])
                 advice = findings[0]["problem"].replace("the node with the best data", self.address(host))
+            if lines := re.findall("`(sentinel cluster-shard [^`]+)`", advice):
+                for each in lacking_shards:
+                    self._add_to_sentinel(each, *lines)
             for command, address in re.findall(r"`([A-Z][^`]+)` to ([\d.]+:\d+)", advice):
                 followed.append(command)
                 print(command, send(address, *shlex.split(command)))  # noqa: T201
             for command in re.findall(r"`trivet ([^`]+:\d+)`", advice):
                 followed.append(command)
-                print(trivet(*shlex.split(command), "--yes"))  # noqa: T201
+                done = trivet(*shlex.split(command), "--yes")
+                assert done.returncode == 0, done.stderr
+            if len(followed) > count:
+                rules.add(findings[0]["rule"])
             return not findings
 
         wait_until(step, 90, "the advice ends all problems")
+        assert rule in rules
         return followed
 
 
@@ -188,7 +202,7 @@ def test_the_advice_ends_the_outage_after_two_hosts_were_replaced(hosts, left):
     lost = "abc".replace(left, "")
     hosts.destroy(lost)
     hosts.install(lost)
-    assert set(hosts.follow_advice(left)) == {"SENTINEL VOTERS trivet RESET"}
+    assert set(hosts.follow_advice(left, "lost-majority")) == {"SENTINEL VOTERS trivet RESET"}
     assert [send(node, "GET", "k") for node in hosts.nodes] == [b"v"] * 3
     assert send(hosts.address(left), "SET", "k", "w") == b"OK"
 
@@ -200,7 +214,7 @@ def test_the_advice_replaces_one_voter(hosts):
         assert send(hosts.address(host, 26379), "SENTINEL", "SET", "trivet", "replace-lost-voters", "no") == b"OK"
     hosts.destroy("c")
     hosts.install("c")
-    assert {command.split()[3] for command in hosts.follow_advice("a")} == {"REPLACE"}
+    assert {command.split()[3] for command in hosts.follow_advice("a", "lost-voter")} == {"REPLACE"}
 
 
 @pytest.mark.nightly
@@ -212,14 +226,15 @@ def test_the_advice_ends_the_outage_if_only_an_old_copy_is_left(hosts):
     hosts.destroy("ab")
     hosts.servers["c"][0].start()
     hosts.install("ab")
-    assert set(hosts.follow_advice("c", accepts_loss=True)) == {"SENTINEL VOTERS trivet RESET", "FAILOVER ACCEPT-LOSS"}
+    followed = hosts.follow_advice("c", "waits-for-data", accepts_loss=True)
+    assert set(followed) == {"SENTINEL VOTERS trivet RESET", "FAILOVER ACCEPT-LOSS"}
     assert [send(node, "GET", "k") for node in hosts.nodes] == [b"old"] * 3
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize("left", "abc")
+@pytest.mark.parametrize(("left", "has_primary"), [("a", True), ("b", True), ("c", True), ("a", False), ("c", False)])
 @pytest.mark.parametrize("hosts", ["cluster"], indirect=True)
-def test_the_advice_ends_the_outage_of_a_cluster_and_gives_up_only_the_lost_shard(hosts, left):
+def test_the_advice_ends_the_outage_of_a_cluster_and_gives_up_only_the_lost_shard(hosts, left, has_primary):
     def on_owner(*request):
         (reply,) = (each for node in hosts.nodes if not isinstance(each := send(node, *request), ErrorReply))
         return reply
@@ -227,11 +242,17 @@ def test_the_advice_ends_the_outage_of_a_cluster_and_gives_up_only_the_lost_shar
     hosts.start()
     # One key of each shard.
     assert [on_owner("SET", key, "v") for key in "bca"] == [b"OK"] * 3
+    if not has_primary:
+        replica = hosts.nodes[3 + "abc".index(left)]
+        assert send(replica, "CLUSTER", "FAILOVER") == b"OK"
+        wait_until(lambda: send(hosts.address(left), "ROLE")[0] == b"slave", 30, "the host has only replicas")
+        hosts.wait_for(left, set())
     lost = "abc".replace(left, "")
     hosts.destroy(lost)
     hosts.install(lost)
     with hosts.upkeep():
-        hosts.follow_advice(left)
+        followed = hosts.follow_advice(left, "lost-majority", lacking_shards="" if has_primary else lost)
+    assert [command for command in followed if "give-up-shard" in command] == followed[-1:]
     assert [on_owner("SET", key, "w", "GET") for key in "bca"].count(b"v") == 2
 
 

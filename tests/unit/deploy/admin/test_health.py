@@ -1,5 +1,6 @@
 """The health rules, on samples of three shards on three hosts. The nodes 0 to 2 are primaries, 3 to 5 replicas."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -54,7 +55,7 @@ WAITS = {"waits_for": "a:0", "wait_reason": "b:3 has an old copy", "wait_command
 WAITING_GROUP = {"name": "shard", "quorum": "2", "flags": "master,s_down", "waits-for": "a:0", "wait-reason": "why"}
 EXPIRY, SERIAL = "tls_{}_cert_expires_in_seconds".format, "tls_{}_cert_serial".format
 LOST_VOTER = {"members": "a:0", "missing-voters": "old", "non-voters": "new"}
-LOST_VOTER |= {"name": "shard", "version": "1", "usable-voters": "x y"}
+LOST_VOTER |= {"name": "shard", "id": "r", "version": "1", "usable-voters": "x y"}
 LOST_MAJORITY = LOST_VOTER | {"usable-voters": "x", "missing-voters": "y z", "non-voters": "v w"}
 CANNOT_WRITE = {"sentinel_last_save_status": "err"}
 
@@ -246,6 +247,59 @@ def test_each_rule_is_tested_and_documented() -> None:
     assert {rule.name for rule in RULES} == {name for name, _, _ in FAULTS}
     page = (Path(__file__).resolve().parents[4] / "docs/monitoring.md").read_text()
     assert [rule.name for rule in RULES if f"| `{rule.name}` | {rule.severity} |" not in page] == []
+
+
+def test_a_test_follows_the_advice_of_each_rule() -> None:
+    tests = Path(__file__).resolve().parents[3]
+    names = ("simulation/test_advice", "processes/deploy/admin/test_advice", "processes/deploy/admin/test_three_hosts")
+    source = "".join((tests / f"{name}.py").read_text() for name in names)
+    # Both functions fail unless the rule finds a problem, and the problem ends.
+    followed = re.findall(r'\b(?:advised|follow_advice)\([^,]+,\s+"([a-z-]+)"', source)
+    assert set(followed) == {rule.name for rule in RULES}
+
+
+def replica(number: int, **changes: Any) -> NodeSample:
+    return node(number, view=evolve(node(number, **changes).view, primary_id=str(number % 3)))
+
+
+def without_last_shard(*changed: NodeSample, flag: str = "fail", **first_sentinel: Any) -> FleetSample:
+    """`flag` is what the first node says about the replica of that shard."""
+    known = [node(0).view, node(1).view, node(2, flag="fail").view, replica(5, flag=flag).view]
+    first = node(0, known=known, info=ACTIVE | {"shard_id": "1234", "sync_record_id": "r"})
+    first_sentinel.setdefault("records", [LOST_VOTER])
+    return fleet(first, dead(2), replica(3), replica(4), dead(5), *changed, sentinels="abc", **first_sentinel)
+
+
+UNKNOWN_SHARD = LOST_MAJORITY | {"name": "my-cluster-12", "non-voters": ""}
+MAY_RECOVER = {
+    "its replica answers": without_last_shard(replica(5), groups=[WAITING_GROUP]),
+    "its replica loads": without_last_shard(node(5, view=None, info={"loading": "1"})),
+    "its replica refuses the login": without_last_shard(evolve(dead(5), problem="WRONGPASS")),
+    "others reach its replica": without_last_shard(flag="slave"),
+    "its replica has just taken over": without_last_shard(
+        evolve(node(2), address=node(5).address, view=evolve(node(2).view, id="5")), groups=[WAITING_GROUP]
+    ),
+    "another shard needs a failover": without_last_shard(dead(1)),
+    "another shard waits": without_last_shard(node(1, info={"sync_state": "waiting"})),
+    "the voters need a reset": without_last_shard(records=[LOST_MAJORITY]),
+    "the voters are down": without_last_shard(records=[LOST_MAJORITY | {"non-voters": ""}]),
+    "new sentinels know nothing yet": without_last_shard(records=[UNKNOWN_SHARD]),
+}
+
+
+@pytest.mark.parametrize("name", MAY_RECOVER)
+def test_no_shard_is_given_up_while_data_can_be_saved(name: str) -> None:
+    assert "give-up-shard" not in str(document(check(MAY_RECOVER[name], ["lost-majority"])))
+
+
+def test_a_shard_without_nodes_is_given_up_although_it_has_no_voters() -> None:
+    sample = without_last_shard(records=[LOST_VOTER, UNKNOWN_SHARD | {"id": "lost"}])
+    assert "`trivet cluster give-up-shard 2 a:0`" in check(sample)[0].advice
+
+
+def test_new_sentinels_get_the_shards_that_they_lack() -> None:
+    sample = without_last_shard(records=[UNKNOWN_SHARD])
+    assert "`sentinel cluster-shard my-cluster 1234 a 0`" in check(sample)[0].advice
 
 
 def test_a_failover_counts_once_for_all_its_witnesses() -> None:
