@@ -42,8 +42,7 @@ _ASKS_TO_ACCEPT: Final = declare_step("sync: a node asks a sentinel to accept it
 def start(server: Server, files: state_file.LoadedFiles) -> bool:
     """Return whether the sentinels decide when this node serves. Raises OSError and ValueError for the state file."""
     state_file.restore(server, files)
-    server.synchronous.is_first_start = not files.exist
-    server.synchronous.start(server.stopwatch.clock.monotonic_ms())
+    server.synchronous.start(server.stopwatch.clock.monotonic_ms(), has_files=files.exist)
     advance(server)
     return bool(server.synchronous.in_sync.members())
 

@@ -102,8 +102,9 @@ class SyncMachine:
         self.voting.proposer.reset(saved.record)
         self.voting.learn(told)
 
-    def start(self, now_ms: int) -> None:
+    def start(self, now_ms: int, *, has_files: bool = True) -> None:
         """Begin after the data is loaded."""
+        self.is_first_start = not has_files
         self._earlier_leases_end_ms = now_ms + _LEASE_MAX_MS
         self._changed_ms = now_ms
         self._was_serving = False
