@@ -47,6 +47,8 @@ class Link:
         self.in_flight: deque[Batch] = deque()
         # Later requests wait for the replies to those in flight.
         self.is_alone: bool = False
+        # False while the client is too slow for more replies. Late replies then say nothing about the primary.
+        self.is_read: bool = True
 
         self.scanner: ReplyScanner = ReplyScanner()
         # The confirmations so far of a request such as SUBSCRIBE. The client gets all or none.

@@ -126,7 +126,8 @@ def _needs_announcement(tunnel: TunnelState, first: Batch) -> bool:
         late_ms = waited_ms - first.wait.timeout_ms if first.wait.timeout_ms != 0 else 0
     proxy = tunnel.proxy
     if late_ms >= (LATE_MS if first.wait is None else _TIMEOUT_LATE_MS):
-        proxy.note_silence(late_ms)
+        if tunnel.link.is_read:
+            proxy.note_silence(late_ms)
         return tunnel.hold.is_on or late_ms < proxy.hold_timeout_ms
     if first.wait is None:
         return False

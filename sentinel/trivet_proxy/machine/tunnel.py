@@ -51,7 +51,7 @@ class Tunnel(TunnelState):
             return
         self.kept_bytes += self.splitter.split(data, self.unsent, self.proxy.now_ms)
         self.watch_lateness()
-        if self.proxy.is_primary_silent and not self.bookmarks.is_synchronous:
+        if self.proxy.is_primary_silent and self.link.is_read and not self.bookmarks.is_synchronous:
             self.link.require(AWAIT_ANSWER)
         if self._counted_bytes() > self.proxy.requests_max_bytes:
             self.warn("its waiting requests exceed client-query-buffer-limit")

@@ -282,6 +282,7 @@ class Reactor:
             reads_client = reads_client and tunnel.state.is_admitted
         client.watch(READABLE if reads_client else 0)
         if primary is not None:
+            tunnel.link.is_read = reads_link
             primary.watch(READABLE if reads_link and tunnel.reads_link() else 0)
 
     def _drop_link(self, pair: Pair) -> None:

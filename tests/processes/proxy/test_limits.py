@@ -116,6 +116,22 @@ def test_a_slow_reader_gets_a_new_link(servers):
         assert all(next(line.replies) == value for _ in range(20))
 
 
+def test_the_writes_of_a_slow_reader_run(servers):
+    """Its replies are late because the proxy does not fetch them, so the primary must not count as silent."""
+    node, proxy = servers
+    value = bytes(2 * MB - 100)
+    node.call("SET", "value", value)
+    with proxy.connect() as line:
+        line.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2**17)
+        line.send("DEL written")
+        line.write(";".join(["GET value"] * 20))
+        # Lets the replies become late, without any traffic through the proxy.
+        assert node.call("BLPOP", "nothing", "1.5") is None
+        line.write("SET written 1")
+        wait_until(lambda: node.call("GET", "written"), 10, "the write has run")
+        assert all(next(line.replies) == value for _ in range(20))
+
+
 def test_a_fast_writer_waits_for_a_slow_primary(servers):
     node, proxy = servers
     request, sent = encoded(f"APPEND log {'x' * 2**14}"), 0
