@@ -166,6 +166,8 @@ def test_a_new_host_gets_the_users_but_a_deleted_user_does_not_return(hosts):
     primary = next(node for node in hosts.nodes if send(node, "ROLE")[0] == b"master")
     assert send(primary, "FAILOVER", "TO", *new.split(":")) == b"OK"
     wait_until(lambda: send(new, "SET", "k", "v", login=("app", "word")) == b"OK", 30, "the application writes")
+    # A node closes its connections when it follows the new primary.
+    hosts.wait_for("a", set())
     assert str(send(new, "FLUSHALL", login=("app", "word"))).startswith("NOPERM")
     assert send(new, "CONFIG", "GET", "notify-keyspace-events")[1] == b"xE"
     assert "user app " in (hosts.servers["a"][0].directory / "node.conf").read_text()
