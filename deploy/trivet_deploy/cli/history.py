@@ -92,7 +92,7 @@ class Until:
         nearby: dict[tuple[int, bytes], int] = {}
         changes = history.changes(reporter, Wanted())
         for change in takewhile(lambda each: each.at_ms <= entry.last_ms + _NEARBY_MS, changes):
-            if change.arguments[0].upper() in (b"DEL", b"UNLINK") and change.at_ms >= entry.first.at_ms - _NEARBY_MS:
+            if change.is_delete and change.at_ms >= entry.first.at_ms - _NEARBY_MS:
                 names = [(change.database, key) for key in change.arguments[1:]]
                 if entry.first.at_ms <= change.at_ms <= entry.last_ms:
                     keys.update(names)

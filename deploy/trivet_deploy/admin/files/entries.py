@@ -125,7 +125,7 @@ def flushes_and_bursts(changes: Iterable[Change]) -> list[Entry]:
                 entry = latest[command] = Entry(Kind.FLUSH) if entry is None else _begin_next_flush(entry, change)
                 flushes.append(entry)
             entry.add(change, _flushed(change))
-        elif change.arguments[0].upper() in (b"DEL", b"UNLINK"):
+        elif change.is_delete:
             bursts.add(change)
     bursts.end_second()
     return sorted([*flushes, *bursts.entries], key=lambda entry: entry.first.at_ms)

@@ -70,6 +70,11 @@ class Change(NamedTuple):
         """The ID of the shard; empty outside a cluster."""
         return self.state.shard_id
 
+    @property
+    def is_delete(self) -> bool:
+        """Whether the command deletes the keys that are its arguments. Such commands make up a burst."""
+        return self.arguments[0].upper() in (b"DEL", b"UNLINK")
+
     def keys(self) -> list[bytes]:
         """Return the keys that the command writes."""
         command = look_up(_COMMANDS, self.arguments)

@@ -72,7 +72,7 @@ def loss_by(changes: Iterable[Change]) -> Loss:
         elif name == b"FUNCTION":
             loss.has_libraries = True
         else:
-            keys = change.arguments[1:] if name in (b"DEL", b"UNLINK") else change.keys()
+            keys = change.arguments[1:] if change.is_delete else change.keys()
             loss.keys.update((change.database, key) for key in keys)
     return loss
 
@@ -167,7 +167,7 @@ def _follow_burst(server: Server, cut: Cut, loss: Loss, until_ms: int, progress:
         )
     saved: dict[_Key, tuple[object, int]] = {}
     for change in _changes_after(cut, until_ms - cut.at_ms):
-        if change.arguments[0].upper() not in (b"DEL", b"UNLINK"):
+        if not change.is_delete:
             _apply(server, change)
             continue
         keys = database(change.database)

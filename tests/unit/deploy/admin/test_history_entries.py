@@ -8,6 +8,7 @@ import pytest
 from trivet_deploy.admin.backup.layout import ALL_SLOTS
 from trivet_deploy.admin.files.entries import changes_of_key, find_entry, flushes_and_bursts
 from trivet_deploy.admin.files.times import describe_time, parse_time
+from trivet_deploy.admin.undo.journal import Change
 
 # 2026-12-30T16:00:00Z
 NOW_MS = 1_798_646_400_000
@@ -23,14 +24,13 @@ def in_berlin(monkeypatch):
 
 
 def change(after_ms, command, shard="a", *, database=0, migrating=0):
-    return SimpleNamespace(
+    return Change(
         at_ms=NOW_MS + after_ms,
-        shard=shard,
         database=database,
         arguments=command.encode().split(),
         position=SimpleNamespace(offset=after_ms),
         flush=None,
-        state=SimpleNamespace(slots=ALL_SLOTS, migrating=migrating, importing=0),
+        state=SimpleNamespace(shard_id=shard, slots=ALL_SLOTS, migrating=migrating, importing=0),
     )
 
 
@@ -98,8 +98,7 @@ def test_one_flush_of_all_shards_is_one_entry():
 def test_an_earlier_flush_of_one_shard_takes_no_shard_from_a_flush_of_all(order):
     later = {shard: 10_000 + number for number, shard in enumerate(order)}
     changes = [change(0, "FLUSHALL"), *(change(at, "FLUSHALL", shard) for shard, at in later.items())]
-    for each in changes:
-        each.flush = SimpleNamespace(deleted=7)
+    changes = [each._replace(flush=SimpleNamespace(deleted=7)) for each in changes]
     assert starts(changes) == [{"a": 0}, later]
     assert [entry.deleted for entry in flushes_and_bursts(changes)] == [7, 21]
 
