@@ -135,6 +135,7 @@ _RENEW = f"EVALSHA {hashlib.sha1(RENEWAL_SCRIPT.encode()).hexdigest()} 1 lease:_
 # Similar work with other commands and sizes. The training of a tuned build must not use these cases.
 _HELD_OUT = (
     ("SETEX 1 KB", f"SETEX page:__rand_int__ 3600 {PAGE}", "", "pages", PAGE_COUNT, 16, 100_000),
+    ("SET EX 2 KB file", f"SET page:__rand_int__ {2 * PAGE} EX 3600", "everysec", "pages", PAGE_COUNT, 4, 100_000),
     ("GET 1 KB", "GET page:__rand_int__", "", "pages", PAGE_COUNT, 16, 120_000),
     ("MGET 10", "MGET" + " k:__rand_int__" * 10, "", "expiring", KEY_COUNT, 16, 40_000),
     ("GETEX", "GETEX k:__rand_int__ EX 3600", "", "expiring", KEY_COUNT, 16, 120_000),
