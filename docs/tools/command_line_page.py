@@ -10,7 +10,7 @@ from typing import Final
 
 import click
 
-from trivet_deploy.cli.group import _COMMANDS, _SERVERS, trivet
+from trivet_deploy.cli.group import _TASKS, trivet
 
 PAGE: Final = Path(__file__).parents[1] / "command-line.md"
 _INTRODUCTION: Final = """# Command line
@@ -20,10 +20,13 @@ same texts. `trivet --version` shows the version, and whether the build is compi
 
 
 def command_line_page() -> str:
-    index = ["| command | purpose |", "| --- | --- |"]
+    index = ["| task | command | purpose |", "| --- | --- | --- |"]
     pages = {"node": "settings.md#nodes", "sentinel": "settings.md#sentinels", "proxy": "proxy.md#settings"}
-    index += [f"| [`{name}`]({pages[name]}) | {line} |" for name, line in _SERVERS.items()]
-    index += [f"| [`{name}`](#trivet-{name}) | {line} |" for name, (_, line) in _COMMANDS.items()]
+    index += [
+        f"| {'' if place else task} | [`{name}`]({pages.get(name, f'#trivet-{name}')}) | {line} |"
+        for task, commands in _TASKS.items()
+        for place, (name, _, line) in enumerate(commands)
+    ]
     return "\n\n".join([_INTRODUCTION, "\n".join(index), *_subcommands("trivet", trivet)]) + "\n"
 
 
