@@ -29,7 +29,8 @@ def test_a_leading_case_works_on_its_data_and_in_its_setup(case, tmp_path):
         info = server.info("everything")
         assert (info["total_error_replies"], info["keyspace_misses"]) == ("0", "0")
         assert int(info["evicted_keys"]) > 0 if case.setup == FULL_CACHE else sample.keys == keys > 0
-        assert info["cluster_enabled"] == info["aof_enabled"] == str(int(case.setup == "cluster"))
+        assert info["cluster_enabled"] == str(int(case.setup == "cluster"))
+        assert info["aof_enabled"] == str(int(case.setup in ("cluster", "everysec")))
         if case.setup == "replica":
             assert server.replica.key_count() == keys
 
