@@ -1,15 +1,20 @@
-# Alerts for the metrics of `trivet metrics`. The name of its scrape job must contain "trivet".
+# Alerts for the metrics of `trivet metrics`. Give each system a scrape job whose name contains "trivet".
+# A system can have several exporters and proxies, so the loss of one does not mean that it has none.
 groups:
   - name: trivet
     rules:
       - alert: TrivetExporterDown
-        expr: up{job=~".*trivet.*"} == 0
+        # The value is the number of the job's exporters that still answer.
+        expr: (up{job=~".*trivet.*"} == 0) + on (job) group_left () sum by (job) (up)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer, so no other alert can fire. Start `trivet metrics`."
+          summary: >-
+            {{ $labels.instance }} does not answer. Check its host and `trivet metrics`.
+            {{ if gt $value 0.0 }}Exporters of the job {{ $labels.job }} that still report: {{ $value }}.
+            {{- else }}The job {{ $labels.job }} has no exporter left, so none of its other alerts can fire.{{ end }}
       - alert: TrivetMetricsMissing
-        expr: absent(trivet_node_up) unless on () up{job=~".*trivet.*"} == 0
+        expr: absent(trivet_node_up) unless on () max(up{job=~".*trivet.*"}) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -55,7 +60,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The proxy {{ $labels.proxy }} does not answer, so its applications have no store. Start it again."
+          summary: "The proxy {{ $labels.proxy }} does not answer. Start it again: applications without another proxy have no store."
       - alert: TrivetProxyBlind
         expr: trivet_proxy_answering_sentinels == 0
         for: 1m

@@ -82,6 +82,44 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path: Path) -> None:
     assert_passes(tmp_path, tests)
 
 
+def exporters(down: str) -> dict[str, str]:
+    """Return the series `up` of the hosts a, b and c, as docs/production.md scrapes them."""
+    return {f'up{{job="trivet", instance="{host}"}}': "1 0+0x9" if host in down else "1+0x10" for host in "abc"}
+
+
+@pytest.mark.parametrize(
+    ("down", "effect"),
+    [
+        ("a", "Exporters of the job trivet that still report: 2."),
+        ("ab", "Exporters of the job trivet that still report: 1."),
+        ("abc", "The job trivet has no exporter left, so none of its other alerts can fire."),
+    ],
+)
+def test_a_lost_exporter_tells_whether_others_still_report(tmp_path: Path, down: str, effect: str) -> None:
+    advice = "Check its host and `trivet metrics`."
+    alerts = [
+        {
+            "exp_labels": {"job": "trivet", "instance": host, "severity": "critical"},
+            "exp_annotations": {"summary": f"{host} does not answer. {advice} {effect}"},
+        }
+        for host in down
+    ]
+    series = exporters(down) | {'up{job="trivet-other", instance="d"}': "1+0x10"}
+    test = expect(series, "count(up == 0)", {"{}": len(down)})
+    test["alert_rule_test"] = [{"eval_time": "10m", "alertname": "TrivetExporterDown", "exp_alerts": alerts}]
+    assert_passes(tmp_path, [test])
+
+
+def test_a_lost_exporter_does_not_hide_that_the_others_have_no_metrics(tmp_path: Path) -> None:
+    fired = 'count(ALERTS{alertname="TrivetMetricsMissing", alertstate="firing"})'
+    tests = [
+        expect(exporters("a"), fired, {"{}": 1}),
+        expect(exporters("a") | {NODE_UP: "1+0x10"}, fired, {}),
+        expect(exporters("abc"), fired, {}),
+    ]
+    assert_passes(tmp_path, tests)
+
+
 def test_tiles_are_green_only_while_the_exporter_answers(tmp_path: Path) -> None:
     names = ("node_up", "snapshot_ok", "aof_write_ok", "aof_rewrite_ok", "sentinel_primary_up")
     good = {f'trivet_{name}{{instance="e"}}': 1 for name in names}
