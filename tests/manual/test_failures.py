@@ -1,4 +1,4 @@
-"""The examples of docs/failures.md."""
+"""The examples of docs/durability.md."""
 
 import pytest
 
@@ -9,7 +9,7 @@ pytestmark = pytest.mark.long
 
 
 def test_the_safest_setup_has_both_settings(tmp_path):
-    (start,) = examples("docs/failures.md", "sh", "Failures and durability")
+    (start,) = examples("docs/durability.md", "sh", "Failures and durability")
     with Shell(tmp_path) as shell:
         # One shard is enough, and a busy machine must cause no failover.
         shell.run(f"{start.strip()} --primaries 1 --down-after-ms 30000")
@@ -19,7 +19,7 @@ def test_the_safest_setup_has_both_settings(tmp_path):
 
 
 def test_a_repair_drops_everything_after_the_damage(tmp_path):
-    (repair,) = examples("docs/failures.md", "sh", "Errors and damage")
+    (repair,) = examples("docs/durability.md", "sh", "Errors and damage")
     with start_trivet_node(tmp_path, "--appendonly", "yes", "--appendfsync", "always") as node:
         for key in ("before", "broken", "behind"):
             assert node.call("SET", key, "1") == b"OK"

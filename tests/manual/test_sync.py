@@ -1,4 +1,4 @@
-"""The examples of docs/sync.md."""
+"""The examples of synchronous replication in docs/durability.md."""
 
 import json
 
@@ -24,8 +24,8 @@ def copies(shell):
 
 def test_a_write_survives_its_primary_and_the_mode_can_be_switched(tmp_path):
     require_redis_server()
-    breaking, healing = examples("docs/sync.md", "sh", "Try it")
-    (switching,) = examples("docs/sync.md", "sh", "Switch a running cluster")
+    breaking, healing = examples("docs/durability.md", "sh", "Try it")
+    (switching,) = examples("docs/durability.md", "sh", "Switch a running cluster")
     start, write, kill = breaking.splitlines()
     read, restart = healing.splitlines()
     switch_on, switch_off = switching.splitlines()

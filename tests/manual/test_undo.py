@@ -1,4 +1,4 @@
-"""The examples of docs/undo.md for `trivet up`. tests/docker runs those for Compose."""
+"""The examples of docs/backup.md for `trivet up`. tests/docker runs those for Compose."""
 
 import shlex
 
@@ -15,8 +15,8 @@ pytestmark = pytest.mark.long
 
 def test_a_flush_and_a_wrong_write_are_undone(tmp_path):
     require_redis_server()
-    mistake, find, undo = examples("docs/undo.md", "sh", "Undo a FLUSHALL")
-    [one_key] = examples("docs/undo.md", "sh", "Undo a wrong write")
+    mistake, find, undo = examples("docs/backup.md", "sh", "Undo a mistake")
+    [one_key] = examples("docs/backup.md", "sh", "Undo a wrong write")
     start, flush = mistake.split("\n", 1)
     changes, preview, replace = one_key.splitlines()
     values = {f"key:{number}": b"%d" % number for number in range(30)}

@@ -1,1 +1,1 @@
-"""The procedures of docs/operation.md and docs/security.md, under writes and after a failover and a rebalance."""
+"""The procedures of docs/operation.md, backup.md and security.md, under writes and after a failover and a rebalance."""

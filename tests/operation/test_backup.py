@@ -176,7 +176,7 @@ def kill_primary(cluster: LocalCluster) -> None:
 
 
 def test_under_writes_after_a_failover_and_a_rebalance(tmp_path: Path) -> None:
-    back_up, restore = examples("docs/operation.md", "sh", "Back up", "Restore")
+    back_up, restore = examples("docs/backup.md", "sh", "Back up", "Restore")
     with used_site(tmp_path, "--sentinels", 0, password="secret") as site:
         with site.writes():
             before = dict(site.expected)

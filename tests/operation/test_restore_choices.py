@@ -90,7 +90,7 @@ def test_missing_brings_no_deleted_key_back_with_a_new_connection(server):
 
 @only_trivet
 def test_the_guide_gets_replaced_data_back(server):
-    [commands] = examples("docs/operation.md", "sh", "Get replaced data back")
+    [commands] = examples("docs/backup.md", "sh", "Get replaced data back")
     send(server, "MSET order:1 old order:2 old session old")
     save(server, "replaced-7000-1.rdb")
     send(server, "FLUSHALL", "SET order:1 new")

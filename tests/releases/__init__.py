@@ -1,1 +1,1 @@
-"""Checks that what the releases offered still works: see docs/upgrading.md."""
+"""Checks that what the releases offered still works: see docs/releases.md."""

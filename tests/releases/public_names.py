@@ -29,7 +29,7 @@ _PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|await|call|len|getitem|con
 
 
 def public_objects() -> Iterator[tuple[str, Any]]:
-    """Yield what docs/upgrading.md calls public, each with its path `module:name`."""
+    """Yield what docs/releases.md calls public, each with its path `module:name`."""
     for package in ("trivet_client", "trivet_deploy"):
         module = importlib.import_module(package)
         for name in getattr(module, "__all__", ()):

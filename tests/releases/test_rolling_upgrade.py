@@ -92,7 +92,7 @@ def wait_until_sentinels_know(sentinels, shards):
 
 
 def upgrade_in_order(name, sentinels, shards, hand_over, write):
-    """Follow "Upgrade without downtime" of docs/upgrading.md up to the proxies, and call `write` after each step.
+    """Follow "Upgrade without downtime" of docs/operation.md up to the proxies, and call `write` after each step.
 
     `name` is the running release. Each of the `shards` is a primary and its replica, and `hand_over` gets the two.
     """

@@ -107,7 +107,7 @@ def test_a_release_starts_with_a_history(tmp_path, name, generations):
 
 
 def test_the_folder_of_trivet_up(release, tmp_path):
-    [upgrade_commands] = examples("docs/upgrading.md", "sh")
+    [upgrade_commands] = examples("docs/operation.md", "sh", "Upgrade")
     with Shell(tmp_path) as shell:
         old = shlex.join(release.trivet)
         port, sentinel_port = shell.first_port, shell.first_port + 15

@@ -47,7 +47,7 @@ def lag_and_fail(system, primary, replica):
 
 
 def test_the_manual_has_each_reason_under_its_number():
-    page = (ROOT / "docs/failures.md").read_text() + (ROOT / "docs/specification/losses.md").read_text()
+    page = (ROOT / "docs/durability.md").read_text() + (ROOT / "docs/specification/losses.md").read_text()
     common = re.findall(r"^(\d+)\. \*\*(.+?)\.\*\*", page, re.MULTILINE)
     rare = re.findall(r"^\| (\d+) \| [^|]+ \| \*\*(.+?)\.\*\* [^|]+ \| [^|]+ \|$", page, re.MULTILINE)
     assert len(common) == 3

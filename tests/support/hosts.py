@@ -20,7 +20,7 @@ PREPARE_DOCKER, *START_DOCKER = examples("docs/production.md", "sh", "Start with
 START_SYSTEMD = examples("docs/production.md", "sh", "Start with systemd")
 RESTART_DOCKER, RESTART_SYSTEMD = examples("docs/production.md", "sh", "Maintain a host")[0].splitlines()
 COPY_CERTIFICATES, NAME_CERTIFICATES = examples("docs/production.md", "sh", "Add certificates")
-STOP, TAKE_STEP = examples("docs/production.md", "sh", "Switch a running system to TLS")
+STOP, TAKE_STEP = examples("docs/security.md", "sh", "Switch a running system to TLS")
 STOP_DOCKER, STOP_SYSTEMD = STOP.splitlines(keepends=True)
 # In the order of the guide's blocks.
 FORMS = ("cluster", "proxies")

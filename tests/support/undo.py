@@ -1,4 +1,4 @@
-"""For the tests of `trivet restore --until` and of docs/undo.md."""
+"""For the tests of `trivet restore --until` and of docs/backup.md."""
 
 import json
 import re
@@ -36,5 +36,5 @@ def with_last_entry(commands, output):
 
 def compose_commands():
     """Return the command that finds a flush, and the one that undoes it."""
-    [commands] = examples("docs/undo.md", "sh", "In Compose")
+    [commands] = examples("docs/backup.md", "sh", "In Compose")
     return commands.splitlines()

@@ -93,8 +93,22 @@ def test_links_lead_somewhere(page):
     assert broken == []
 
 
-def test_the_index_lists_each_page_once_in_four_groups():
-    assert re.findall(r"^## (.*)", INDEX.read_text(), re.M) == ["Start", "Guides", "Reference", "Design"]
+def test_messages_and_comments_name_pages_that_exist():
+    folders = ("node", "sentinel", "cluster_client", "deploy", "wire", "examples")
+    files = [*ROOT.glob("*.yml"), *(path for folder in folders for path in (ROOT / folder).rglob("*.*"))]
+    broken = [
+        (name_of(path), name, anchor)
+        for path in files
+        if path.suffix in (".py", ".yml", ".yaml", ".conf", ".service", ".sh")
+        for name, anchor in re.findall(r"(docs/[\w/-]+\.md)(?:#([\w-]+))?", path.read_text())
+        if ROOT / name not in PAGES or (anchor and anchor not in anchors(ROOT / name))
+    ]
+    assert broken == []
+
+
+def test_the_index_lists_each_page_once_in_its_groups():
+    groups = ["Start", "Run", "Break", "Program", "Operate", "Reference", "Design"]
+    assert re.findall(r"^## (.*)", INDEX.read_text(), re.M) == groups
     # The sidebar of the site has the links that begin a row. The specification lists its own pages.
     rows = INDEX.read_text() + (ROOT / "docs/specification.md").read_text()
     listed = [(INDEX.parent / name).resolve() for name in re.findall(r"^\| \[.+?\]\((.+?)\)", rows, re.M)]

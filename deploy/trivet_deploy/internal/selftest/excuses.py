@@ -12,7 +12,7 @@ import attrs
 
 
 class Reason(Enum):
-    """The value is the number and the name in docs/failures.md, or from 4 on in docs/specification/losses.md."""
+    """The value is the number and the name in docs/durability.md, or from 4 on in docs/specification/losses.md."""
 
     LAG = 1, "The replica lags"
     REPLACED = 2, "The primary is cut off"

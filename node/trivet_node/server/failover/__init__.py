@@ -74,5 +74,5 @@ In a cluster, 1, 2, 3, 5 and 7 change the cluster machine, whose effects BecomeP
 role (server/cluster.py). While a long command runs, the machine can be ahead of the role.
 
 docs/specification/ has the messages and the exact rules: E for promotions, S for 1, C for 2, V and P for 3, H for 4
-and 5, R for 6 and 7, and D for 8. docs/failures.md has the consequences for users.
+and 5, R for 6 and 7, and D for 8. docs/durability.md has the consequences for users.
 """

@@ -1,4 +1,4 @@
-"""Synchronous replication: a reply means that every node that can become the primary has the write (docs/sync.md).
+"""Synchronous replication: a reply means that every possible successor has the write (docs/durability.md).
 
 A shard has a configuration: a version, the primary, and the members of its in-sync set. Messages, files and INFO call
 it the record. Nodes propose the next version, and the sentinels decide it. The primary runs a command at once, and

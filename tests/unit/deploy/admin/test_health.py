@@ -245,7 +245,7 @@ def test_a_young_history_and_one_that_has_grown_again_are_not_short():
 
 def test_each_rule_is_tested_and_documented() -> None:
     assert {rule.name for rule in RULES} == {name for name, _, _ in FAULTS}
-    page = (Path(__file__).resolve().parents[4] / "docs/monitoring.md").read_text()
+    page = (Path(__file__).resolve().parents[4] / "docs/specification/tools.md").read_text()
     assert [rule.name for rule in RULES if f"| `{rule.name}` | {rule.severity} |" not in page] == []
 
 

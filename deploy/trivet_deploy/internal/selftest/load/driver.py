@@ -36,7 +36,7 @@ _PAUSE_MS: Final = 100
 _WATCH_PAUSES: Final = 15
 _WATCH_LIMIT_S: Final = 4
 _READ_LIMIT_S: Final = 2
-# Sentinels close the clients that connect within a second after their answer (docs/sync.md).
+# Sentinels close the clients that connect within a second after their answer (docs/specification/synchronous.md).
 _CONNECT_LIMIT_S: Final = 0.6
 _RECONNECT_MS: Final = 20
 # A sentinel asks each node for its INFO within this time.

@@ -237,7 +237,7 @@ class SyncMachine:
         if in_sync.state is not State.FOLLOWS or (in_sync.may_acknowledge() and is_linked):
             return ""
         missing = [one.address for one in in_sync.members() if not has_returned(one) and one != in_sync.myself]
-        text = f"waiting for the data of {' or '.join(missing) or 'the member with the longest history'}"
+        text = f"waiting for the data of {' or '.join(missing) or 'the member with the most writes'}"
         may_be_stuck = node.is_primary and node.now_ms - self._changed_ms >= _PATIENCE_MS and not in_sync.is_listed()
         return f"{text}. Only if all members have lost their data: FAILOVER ACCEPT-LOSS" if may_be_stuck else text
 
