@@ -1,6 +1,6 @@
 """What code that was written for redis-py needs: its keyword names, its converted replies, and errors that help.
 
-docs/client.md has the differences that remain.
+docs/specification/client.md has the differences that remain.
 """
 
 import functools

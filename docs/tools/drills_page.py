@@ -1,6 +1,7 @@
-"""Write the results in docs/drills.md from the reports in build/drills: see `make drills`."""
+"""Write the first table of docs/drill-results.md from the reports in build/drills: see `make drills`."""
 
 import json
+from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
@@ -10,7 +11,7 @@ from trivet_deploy.drills.recording import Recording
 from trivet_deploy.drills.scenarios import SCENARIOS, Scenario
 from trivet_deploy.drills.targets.kinds import TARGETS, missing_ability
 
-PAGE: Final = Path(__file__).parents[1] / "drills.md"
+PAGE: Final = Path(__file__).parents[1] / "drill-results.md"
 REPORTS: Final = Path(__file__).parents[2] / "build/drills"
 _TARGETS: Final = {
     "processes": "Trivet",
@@ -25,16 +26,16 @@ _END: Final = "<!-- end of the results -->\n"
 def results_table(findings: dict[tuple[str, str], Findings], former: str) -> str:
     """Return the table of all scenarios. `findings` are those of the drills by scenario and target.
 
-    Scenarios that have not run keep their rows of the `former` table.
+    Scenarios that have not run keep their rows of the `former` table, so each row names its version.
     """
     former_rows = {line.split(" | ")[0].removeprefix("| "): line for line in former.splitlines()}
     chosen = {name for name, _ in findings}
-    lines = [f"| scenario | {' | '.join(_TARGETS.values())} |", "| --- |" + " --- |" * len(_TARGETS)]
+    lines = [f"| scenario | {' | '.join(_TARGETS.values())} | version |", "| --- | --- |" + " --- |" * len(_TARGETS)]
     for name, scenario in SCENARIOS.items():
         if scenario.has_duration:
             continue
         cells = [_cell(scenario, target, findings.get((name, target))) for target in _TARGETS]
-        row = f"| {name} | {' | '.join(cells)} |"
+        row = f"| {name} | {' | '.join(cells)} | {version('trivet')} |"
         lines.append(row if name in chosen else former_rows.get(name, row))
     return "\n".join(lines) + "\n"
 

@@ -1,59 +1,56 @@
-"""Write the reference at the end of docs/faults.md from the table of faults: `make docs`. The guide above it stays."""
+"""Write the tables of faults and of their arguments in docs/faults.md: `make docs`. The text around them stays."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from trivet_deploy.drills.scenarios import SCENARIOS
-from trivet_deploy.faults.table import CHOICES, DURATION, FAULTS, ROWS, Fault, Parameter, spelled_as
+from trivet_deploy.faults.table import CHOICES, DURATION, ROWS, spelled_as
 from trivet_deploy.testing.chaos.draw import Kind
 
 PAGE: Final = Path(__file__).parents[1] / "faults.md"
-_MARK: Final = "<!-- `make docs` writes the rest of this page. -->"
-_STRUCK: Final = {"primary": "the primary", "all": "all nodes", None: ""}
-_COMMON: Final = """Each fault that lasts takes `duration_s`. A fault with an entry under "strikes by default" also
-takes one of the three other arguments below, which choose the nodes. A cluster has several primaries, so a fault that
-strikes "the primary" needs such a choice there.
-In place of a list, you can give a single value. On the command line, repeat the option."""
-_NAMES: Final = """HTTP, `trivet fault`, [`chaos()`](seeds.md#faults) and [drills](drills.md) accept a fault's name and
-its aliases, with hyphens or with underscores. A drill's report has the name of the scenario."""
+_STRUCK: Final = {"primary": ", by default on the primary", "all": ", by default on all nodes", None: ""}
 
 
 def faults_page() -> str:
-    guide = PAGE.read_text().partition(_MARK)[0]
-    index = ["| fault | effect | lasts | strikes by default |", "| --- | --- | --- | --- |"]
-    index += [
-        f"| [`{name}`](#{name}) | {row.summary} | {'yes' if row.lasts else 'no'} | {_STRUCK[row.default_nodes]} |"
-        for name, row in FAULTS.items()
-    ]
-    sections = [part for row in FAULTS.values() for part in _section(row)]
-    parts = [_MARK, "## All faults", "\n".join(index), _COMMON, _table([DURATION, *CHOICES]), *sections, *_names()]
-    return guide + "\n\n".join(parts) + "\n"
+    page = PAGE.read_text()
+    for name, (header, *rows) in {"faults": _faults(), "arguments": _arguments()}.items():
+        begin, end = f"<!-- {name} -->", f"<!-- end of the {name} -->"
+        table = "\n".join(f"| {' | '.join(row)} |" for row in (header, ["---"] * len(header), *rows))
+        page = f"{page[: page.index(begin)]}{begin}\n\n{table}\n\n{page[page.index(end) :]}"
+    return page
 
 
-def _names() -> list[str]:
-    lines = ["| name | aliases | a kind of `chaos()` | scenario of `trivet drill` |", "| --- | --- | --- | --- |"]
-    for row in ROWS:
-        aliases, drill = ", ".join(f"`{each}`" for each in row.aliases), spelled_as(row.name, SCENARIOS)
-        chaos = "yes" * (spelled_as(row.name, Kind) in list(Kind)) if row.kit else f"only there. {row.summary}"
-        if chaos or drill in SCENARIOS:
-            lines.append(f"| `{row.name}` | {aliases} | {chaos} | {f'`{drill}`' * (drill in SCENARIOS)} |")
-    return ["## Names", _NAMES, "\n".join(lines)]
+def _faults() -> Iterator[Sequence[str]]:
+    yield "fault", "effect", "in pytest", "by HTTP", "in `chaos()`", "scenario of a drill"
+    scenarios = dict(SCENARIOS)
+    for fault in ROWS:
+        drill = scenarios.pop(spelled_as(fault.name, SCENARIOS), None)
+        http = ("until healed" if fault.lasts else "once") + _STRUCK[fault.default_nodes]
+        yield (
+            f"`{fault.name}` ({_code(fault.aliases)})" if fault.aliases else f"`{fault.name}`",
+            f"{fault.summary} {fault.details}".strip(),
+            f"`{fault.kit[0]}()`" if fault.kit else "",
+            http if fault.kit else "",
+            "yes" if spelled_as(fault.name, Kind) in list(Kind) else "",
+            f"`{drill.name}`" if drill else "",
+        )
+    for name, scenario in scenarios.items():
+        yield f"`{name}`", " ".join(scenario.explanation.split()), "", "", "", f"`{name}`"
 
 
-def _section(fault: Fault) -> Iterator[str]:
-    yield f"### {fault.name}"
-    yield " ".join(filter(None, [fault.summary, fault.details, f"In Python, this is `{fault.kit[0]}()`."]))
-    if fault.own_parameters:
-        yield _table(fault.own_parameters)
+def _arguments() -> Iterator[Sequence[str]]:
+    yield "faults", "argument", "option", "type", "meaning"
+    takers = {DURATION: "all that last until healed", **dict.fromkeys(CHOICES, "all with default nodes")}
+    for each in (each for fault in ROWS for each in fault.own_parameters):
+        takers[each] = _code([fault.name for fault in ROWS if each in fault.own_parameters])
+    for each, faults in takers.items():
+        kind = f"list of {each.kind}s" if each.is_list else _code(each.choices) or each.kind
+        yield faults, f"`{each.name}`", f"`{each.flag}`", kind, each.meaning + " Required." * each.is_required
 
 
-def _table(parameters: Sequence[Parameter]) -> str:
-    lines = ["| argument | option | type | meaning |", "| --- | --- | --- | --- |"]
-    for each in parameters:
-        kind = f"list of {each.kind}s" if each.is_list else ", ".join(f"`{word}`" for word in each.choices) or each.kind
-        lines.append(f"| `{each.name}` | `{each.flag}` | {kind} | {each.meaning}{' Required.' * each.is_required} |")
-    return "\n".join(lines)
+def _code(words: Sequence[str]) -> str:
+    return ", ".join(f"`{word}`" for word in words)
 
 
 if __name__ == "__main__":

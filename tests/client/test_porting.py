@@ -53,7 +53,9 @@ class TestIdioms:
     def test_a_documented_difference(self, outcomes, idiom, entry):
         theirs, ours = outcomes(idiom)
         assert ours != theirs
-        assert re.search(rf"^\|.*{re.escape(entry)}", (HERE.parents[1] / "docs/client.md").read_text(), re.MULTILINE)
+        assert re.search(
+            rf"^\|.*{re.escape(entry)}", (HERE.parents[1] / "docs/specification/client.md").read_text(), re.MULTILINE
+        )
 
 
 def test_no_argument_has_the_position_of_another():

@@ -1,4 +1,4 @@
-"""The files of docs/frameworks.md, in real workers and web servers, keep working when a primary is killed."""
+"""The files of docs/proxy.md, in real workers and web servers, keep working when a primary is killed."""
 
 import os
 import re
@@ -20,7 +20,7 @@ from trivet_deploy import LocalCluster, LocalSentinels
 pytestmark = pytest.mark.long
 
 PATIENCE_S = 120
-PAGE = (ROOT / "docs/frameworks.md").read_text()
+PAGE = (ROOT / "docs/proxy.md").read_text()
 
 
 class Project:
@@ -133,7 +133,7 @@ urlpatterns = [path(view.__name__, view) for view in (fill, visit, forget, clear
 
 
 def test_django_keeps_its_sessions_and_its_cache(project, cluster):
-    project.save(examples("docs/frameworks.md", "python", "Django"), node_ports(cluster))
+    project.save(examples("docs/proxy.md", "python", "Django"), node_ports(cluster))
     project.append("settings.py", DJANGO_SETTINGS)
     project.append("views.py", DJANGO_VIEWS)
     gunicorn = "gunicorn django.core.wsgi:get_wsgi_application() --env DJANGO_SETTINGS_MODULE=settings"
@@ -148,7 +148,7 @@ def test_django_keeps_its_sessions_and_its_cache(project, cluster):
 
 
 def test_fastapi_keeps_its_carts(project, cluster):
-    project.save(examples("docs/frameworks.md", "python", "FastAPI"), node_ports(cluster))
+    project.save(examples("docs/proxy.md", "python", "FastAPI"), node_ports(cluster))
     assert "`uvicorn shop:app`" in PAGE
     with project.serving("uvicorn shop:app --fd {fd}") as browser:
         assert browser.put("/carts/ada/tea?count=2").status_code == 200
@@ -183,9 +183,9 @@ add.delay(2, 3)
 @pytest.mark.release
 def test_celery_needs_only_the_url(project):
     with LocalSentinels(sync=True, proxy=True) as servers:
-        assert examples("docs/frameworks.md", "text")[0].strip() == "redis://127.0.0.1:6379"
+        assert examples("docs/proxy.md", "text")[0].strip() == "redis://127.0.0.1:6379"
         port = urlsplit(servers.proxy_url).port
-        project.save(examples("docs/frameworks.md", "python")[:1], {6379: port})
+        project.save(examples("docs/proxy.md", "python", "Frameworks"), {6379: port})
         project.append("tasks.py", SLOW_TASK)
         project.start_worker("celery -A tasks worker", "--concurrency", "1", "--loglevel", "info")
         caller = project.start("caller", "-c", CALLER, stdin=subprocess.PIPE)

@@ -1,6 +1,6 @@
 """The table of all faults, and the check of their arguments.
 
-A new fault of the kit needs a row here, which gives it a route, a subcommand of `trivet fault` and a section of
+A new fault of the kit needs a row here, which gives it a route, a subcommand of `trivet fault` and a row in
 docs/faults.md. This module imports no servers, so that `trivet fault` starts fast.
 
 A fault has one name, in which hyphens and underscores are the same. Tools that were released with another spelling
@@ -175,6 +175,7 @@ ROWS: Final = (
         ("clients_slow",),
         "all",
         (_DELAY,),
+        details="A late request can run after the client has given up.",
         aliases=["delay"],
     ),
     Fault(
@@ -206,7 +207,8 @@ ROWS: Final = (
         ("set_clock",),
         "primary",
         (attrs.evolve(_SECONDS, kind="integer", bounds=(-(10**9), 10**9)),),
-        details="A negative number sets them back. They follow within a second. It needs `trivet run --faults-clocks`.",
+        details="A negative number sets them back. They follow within a second. "
+        "HTTP needs `trivet run --faults-clocks`.",
         aliases=["clock-jump"],
     ),
     Fault(
@@ -265,10 +267,10 @@ ROWS: Final = (
         details="It needs Trivet's servers. No connection times out, and no failover starts.",
     ),
     Fault("request-lost", "Close the connection before a request arrives.", aliases=["lost-request"]),
-    Fault("worker-crash", "Crash a worker of the application, and start it again."),
-    Fault("worker-pause", "Let a worker hang."),
-    Fault("worker-clock", "Give a worker a wrong time of day."),
-    Fault("eviction", "Delete a key of a command."),
+    Fault("worker-crash", "Crash a worker of the application, and start it again within ten seconds."),
+    Fault("worker-pause", "Let a worker hang for up to about two minutes, usually until a key that it uses expires."),
+    Fault("worker-clock", "Give a worker a time of day that is wrong by up to an hour."),
+    Fault("eviction", "Delete a key of a command, if `maxmemory-policy` is unset or permits that."),
     Fault("expiry", "Move the time past the expiry of a command's key."),
 )
 # The faults that HTTP and `trivet fault` can begin one by one.

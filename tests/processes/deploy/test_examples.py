@@ -40,7 +40,7 @@ def test_the_first_test_of_the_documentation_passes(tmp_path: Path, server: str,
     with patch.dict(os.environ, variables):
         project = PytestProject(tmp_path)
     (test,) = examples("README.md", "python", "Break a cluster in your own tests")
-    assert examples("docs/testing.md", "python", "Test your application") == [test]
+    assert examples("docs/testing.md", "python", "A first test") == [test]
     program = str(newer_server(server) if server == "valkey" else server)
     test += f"    assert trivet_cluster.backend.name == {Path(program).name!r}\n"
     (commands,) = examples("docs/testing.md", "sh", "Which form to use")

@@ -358,7 +358,7 @@ def test_the_shifts_of_a_clock_add_up():
 @pytest.mark.release
 @pytest.mark.needs("curl")
 def test_the_requests_of_the_guide(tmp_path):
-    (tmp_path / "guide.sh").write_text("".join(examples("docs/faults.md", "sh", "Cause and heal a fault")))
+    (tmp_path / "guide.sh").write_text("".join(examples("docs/testing.md", "sh", "Cause and heal a fault")))
     output = run_block("trivet run --faults --cluster -- bash -e guide.sh", tmp_path)
     killed, topology, healed, _timed_id = map(json.loads, output.splitlines())
     assert [each["name"] for each in topology["servers"] if each["state"] == "dead"] == killed["nodes"]
@@ -368,5 +368,5 @@ def test_the_requests_of_the_guide(tmp_path):
 @pytest.mark.release
 @pytest.mark.needs("ruby-redis", "ruby-minitest")
 def test_the_example_in_ruby():
-    (command,) = examples("docs/faults.md", "sh", "Faults from any language")
+    (command,) = examples("docs/testing.md", "sh", "Faults from any language")
     assert "3 runs, 4 assertions, 0 failures, 0 errors, 0 skips" in run_block(command, ROOT, SEED=1)

@@ -97,7 +97,7 @@ def run(project, command):
 
 
 def test_the_shop_passes_the_drill_of_the_documentation(project):
-    (block,) = examples("docs/testing.md", "sh", "Drill your application")
+    (block,) = examples("docs/drills.md", "sh", "Check responses and data")
     directory, command = block.removeprefix("cd ").split("\n", 1)
     shutil.copytree(ROOT / directory, project.folder, dirs_exist_ok=True)
     status, output, case = run(project, f"{command.strip()} --probe-timeout 60 --down-after-ms 4000")
