@@ -18,7 +18,8 @@ _SPACES: Final = b" \t\n\v\f\r"
 # lupa's class for a coroutine that has not started. It is private, and lua_type() calls it a function.
 _NEW_COROUTINE: Final = "_LuaCoroutineFunction"
 _INT64_MIN: Final = -(2**63)
-_INT64_MAX: Final = 2**63 - 1
+# On ARM, lupa turns the number 2^63 into this int, which no number of Lua equals. float() gives 2^63 back.
+_SATURATED: Final = 2**63 - 1
 _EXACT: Final = 10**17
 
 
@@ -120,7 +121,7 @@ def truncate(value: float | int) -> int:
             return _INT64_MIN
         value = int(value)
     # Compiled code compares with the small bounds much faster.
-    return value if -(1 << 60) < value < 1 << 60 or _INT64_MIN <= value <= _INT64_MAX else _INT64_MIN
+    return value if -(1 << 60) < value < 1 << 60 or _INT64_MIN <= value < _SATURATED else _INT64_MIN
 
 
 def command_argument(value: object) -> bytes | None:

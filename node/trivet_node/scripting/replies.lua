@@ -14,7 +14,8 @@ local function encode(out, value, protocol, script_protocol, errors, depth)
   if kind == 'string' then
     out[#out + 1] = '$' .. #value .. '\r\n' .. value .. '\r\n'
   elseif kind == 'number' then
-    out[#out + 1] = format(':%d\r\n', value)
+    -- Redis on x86 turns NaN and numbers beyond 64 bits into the lowest integer. On ARM, format() would not.
+    out[#out + 1] = format(':%d\r\n', value < 2^63 and value or -2^63)
   elseif kind == 'table' then
     return encode_table(out, value, protocol, script_protocol, errors, depth + 1)
   elseif kind == 'boolean' and script_protocol == 3 then

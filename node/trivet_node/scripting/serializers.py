@@ -176,6 +176,8 @@ class MessagePack:
 
 def pack_float(value: float) -> bytes:
     """Return a number as a MessagePack float, or as a double if the float is not exact."""
+    # See _SATURATED in arguments.py.
+    value = float(value)
     try:
         short = struct.pack(">f", value)
         if struct.unpack(">f", short)[0] == value:

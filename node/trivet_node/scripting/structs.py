@@ -131,7 +131,8 @@ def _unsigned(value: float | int) -> int:
     """Return the 64 bits to which C converts a number."""
     if math.isnan(value) or value < 0:
         return truncate(value) & _SIZE_MAX
-    return int(value) if value < 2**64 else 0
+    # For float(), see _SATURATED in arguments.py.
+    return int(float(value)) if value < 2**64 else 0
 
 
 def _float(value: float | int, option: int) -> float:
