@@ -1,6 +1,7 @@
 """Compare the replication streams of two servers. They are equal except for times from two clocks."""
 
 import itertools
+from collections import deque
 from typing import Final
 
 from tests.differential.harness.generator import RANDOM_PREFIX
@@ -12,6 +13,7 @@ _COUNTERS: Final = (b"keyspace_hits", b"keyspace_misses", b"expired_keys", b"tot
 
 # Commands whose third word is an expiry time.
 _EXPIRY_THIRD: Final = (b"PEXPIREAT", b"RESTORE", b"RESTORE-ASKING")
+_GEO_SEARCHES: Final = (b"GEOSEARCHSTORE", b"GEORADIUS", b"GEORADIUSBYMEMBER")
 
 
 def counters(peer: Peer, client: int) -> dict[bytes, int]:
@@ -25,6 +27,7 @@ def counters(peer: Peer, client: int) -> dict[bytes, int]:
 def difference(ours: list[Reply], real: list[Reply]) -> str:
     """Return the first difference between two streams as text, or an empty string. Times may differ by TOLERANCE_MS."""
     ours, real = _with_single_pops(ours), _with_single_pops(real)
+    ours = _with_geo_searches(ours, real)
     if any(_changes_group(command) for command in ours) and _adds_only_group_changes(ours, real):
         return ""
     for number, (one, other) in enumerate(itertools.zip_longest(ours, real)):
@@ -53,6 +56,30 @@ def _with_single_pops(stream: list[Reply]) -> list[Reply]:
         else:
             result.append(command)
     return result
+
+
+def _with_geo_searches(ours: list[Reply], real: list[Reply]) -> list[Reply]:
+    """Return our stream with each geo search of the real one in the place of its result: DEL, and ZADD unless empty.
+
+    test_other_machines.py checks that these results give a replica the same data.
+    """
+    deleting = (pair for pair in itertools.pairwise([*real, None]) if _name(pair[0]) in (b"DEL", *_GEO_SEARCHES))
+    result, rest = [], deque(ours)
+    while rest:
+        command = rest.popleft()
+        search, following = next(deleting, (None, None)) if _name(command) == b"DEL" else (None, None)
+        if _name(search) in _GEO_SEARCHES and (key := command.words()[1]) in search.words():
+            command = search
+            if rest and rest[0].words()[:2] == [b"ZADD", key] and rest[0] != following:
+                rest.popleft()
+                if result and rest and (_name(result[-1]), _name(rest[0])) == (b"MULTI", b"EXEC"):
+                    del result[-1], rest[0]
+        result.append(command)
+    return result
+
+
+def _name(command: Reply | None) -> bytes:
+    return b"" if command is None else command.words()[0].upper()
 
 
 def _is_pop(command: Reply) -> bool:

@@ -9,6 +9,7 @@ from trivet_node.clients.client import Client
 from trivet_node.command import DENYOOM, READONLY, WRITE, Command, CommandError, KeySpec
 from trivet_node.commands.arguments import double, integer, option
 from trivet_node.commands.geo.geo import parse_position, parse_unit_m, reply_distance, reply_position
+from trivet_node.commands.zsets.algebra import storing_commands
 from trivet_node.commands.zsets.lookup import read_zset, store_zset
 from trivet_node.server.state import Server
 from trivet_node.values.geo_area import Area, Found, first_by_distance, search
@@ -261,7 +262,12 @@ def _store(server: Server, client: Client, request: Search, target: bytes, found
         (item.member, item.distance_m / request.unit_m if by_distance else item.score) for item in with_progress(found)
     ]
     event = b"geosearchstore" if request.accepts & _BY_WORDS != 0 else b"georadiusstore"
+    changes = server.keyspace.dirty
     store_zset(server, client.database, target, from_items(items, server.encoding_limits), event)
+    if server.propagation.enabled and server.keyspace.dirty != changes:
+        # The last bit of a sine depends on the processor and the C library. If another machine repeated the search, it
+        # could get other distances, and other members at the edge of the area.
+        server.propagation.rewrite_as(storing_commands(target, items))
     # Each member counts as a change. store_zset() counted one.
     server.keyspace.dirty += max(len(items) - 1, 0)
     client.reply.integer(len(items))

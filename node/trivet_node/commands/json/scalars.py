@@ -93,6 +93,10 @@ def _calculate(server: Server, client: Client, arguments: list[bytes], operation
             changes.plan(place, result)
         results.append(result)
     changes.store(server, event)
+    if operation == POWER and server.propagation.enabled and any(isinstance(each, float) for each in results):
+        # Unlike that of a sum or a product, the last bit of a power depends on the processor and the C library.
+        path, tree = (arguments[2], results[0]) if len(results) == 1 else (b"$", changes.edit.root)
+        server.propagation.rewrite_as([[b"JSON.SET", arguments[1], path, json_text(tree)]])
     if client.reply.protocol == RESP2:
         client.reply.bulk(json_text(_last(results, b"does not contains a number") if changes.is_legacy else results))
         return

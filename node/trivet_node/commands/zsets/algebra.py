@@ -157,11 +157,11 @@ def _store_result(server: Server, client: Client, arguments: list[bytes], kind: 
     if server.propagation.enabled and any(
         option(word) == b"COUNT" for word in arguments[3 + len(operation.operands) :]
     ):
-        server.propagation.rewrite_as(_storing_commands(arguments[1], items))
+        server.propagation.rewrite_as(storing_commands(arguments[1], items))
     release(items)
 
 
-def _storing_commands(key: bytes, items: list[tuple[bytes, float]]) -> list[list[bytes]]:
+def storing_commands(key: bytes, items: list[tuple[bytes, float]]) -> list[list[bytes]]:
     """Return commands of Redis 7.0 that replace the value of `key` by a sorted set."""
     commands = [[b"DEL", key]]
     for start in range(0, len(items), _MEMBERS_PER_ZADD):
