@@ -1,4 +1,4 @@
-# What takes too long for each change: all tests with all their cases and seeds, and a search with fresh seeds.
+# What takes too long for each change: all tests with all their cases and seeds, fresh seeds, and ARM.
 name: Nightly
 on:
   schedule:
@@ -14,6 +14,28 @@ jobs:
     with:
       stages: '["nightly-interpreted", "nightly-compiled", "nightly-alone"]'
       timeout-minutes: 300
+
+  # The README's first steps on a real ARM processor. In `test`, an emulated ARM node runs beside one on x86.
+  compose-on-arm:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+      - run: docker compose build
+      - run: docker compose up -d && timeout 300 docker compose up form
+      - name: Try the cluster
+        shell: bash
+        run: |
+          on_node() { docker compose exec -T node-1 "$@"; }
+          on_node trivet --version | grep -F "(compiled)"
+          on_node redis-cli -c set greeting hello | grep -Fx OK
+          # With fused multiply-add, the last digits would differ from these, which x86 gives.
+          on_node redis-cli -c geoadd places 2.35 48.85 Paris
+          on_node redis-cli -c geopos places Paris | grep -Fx 48.84999911645039106
+      - run: docker run --rm trivet demo --seed 1
+      - run: docker run --rm trivet simulate --seconds 300
+      - run: docker compose logs
+        if: failure()
 
   fresh-seeds:
     runs-on: ubuntu-24.04

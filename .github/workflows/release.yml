@@ -112,8 +112,14 @@ jobs:
 
   image:
     needs: package
-    runs-on: ubuntu-24.04
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 75
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {architecture: amd64, runner: ubuntu-24.04}
+          - {architecture: arm64, runner: ubuntu-24.04-arm}
     env:
       VERSION: ${{ needs.package.outputs.version }}
     steps:
@@ -132,7 +138,7 @@ jobs:
       - run: docker save --output image.tar trivet
       - uses: actions/upload-artifact@v6
         with:
-          name: image
+          name: image-${{ matrix.architecture }}
           path: image.tar
 
   site:
@@ -176,8 +182,8 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
-          name: image
-      - name: Push the image
+          pattern: image-*
+      - name: Push the images under one name
         env:
           REGISTRY: ${{ vars.IMAGE_REGISTRY }}
           TOKEN: ${{ github.token }}
@@ -185,10 +191,14 @@ jobs:
         run: |
           # The name of an image has no capital letters.
           image="${REGISTRY:?set the variable IMAGE_REGISTRY}/${GITHUB_REPOSITORY,,}:$VERSION"
-          docker load --input image.tar
-          docker tag trivet "$image"
           docker login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY" <<<"$TOKEN"
-          docker push "$image"
+          for architecture in amd64 arm64; do
+            docker load --input "image-$architecture/image.tar"
+            docker tag trivet "$image-$architecture"
+            docker push "$image-$architecture"
+          done
+          # From this list, Docker pulls the image that fits its machine.
+          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
 
   publish-site:
     if: github.ref_type == 'tag' && vars.PUBLISH_SITE == 'true'

@@ -109,9 +109,16 @@ def test_a_version_without_notes_is_refused(tmp_path):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the bash of macOS is too old for the step")
-def test_the_image_gets_the_name_of_the_repository(tmp_path):
-    done = run_step("publish-image", "Push the image", tmp_path)
-    assert re.fullmatch(rf"docker push [\w.]+/owner/trivet:{VERSION}", done.stdout.splitlines()[-1]), done.stderr
+def test_both_images_get_the_name_of_the_repository(tmp_path):
+    done = run_step("publish-image", "Push the images under one name", tmp_path)
+    assert done.returncode == 0, done.stderr
+    image = f"registry.invalid/owner/trivet:{VERSION}"
+    built = [each["architecture"] for each in JOBS["image"]["strategy"]["matrix"]["include"]]
+    steps = ("load --input image-{}/image.tar", f"tag trivet {image}-{{}}", f"push {image}-{{}}")
+    assert done.stdout.splitlines()[1:] == [
+        *(f"docker {step.format(architecture)}" for architecture in built for step in steps),
+        f"docker buildx imagetools create --tag {image} {image}-amd64 {image}-arm64",
+    ]
     assert "token" not in done.stdout
 
 
