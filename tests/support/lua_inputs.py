@@ -3,6 +3,7 @@
 import json
 import random
 import struct
+from collections.abc import Callable
 from typing import Any, Final
 
 
@@ -114,3 +115,42 @@ BIT_OPERATIONS: Final = (
     *("tobit", "bnot", "band", "bor", "bxor", "lshift", "rshift", "arshift", "rol", "ror", "bswap", "tohex"),
 )
 RARE_OPTIONS: Final = ("i1", "i3", "I2", "I8", "i16", "I16", "i33", "c0", "c1", "c4", "!2", "!4", "!8", "!3", "y", "i0")
+
+
+# Describes any Lua value completely. Tables are sorted by their keys.
+DESCRIBE: Final = """
+local function describe(value, depth)
+  if type(value) == 'number' then return string.format('%.17g', value) end
+  if type(value) == 'string' then return string.format('%q', value) end
+  if type(value) ~= 'table' or depth > 40 then return tostring(value) end
+  local parts = {}
+  for key, element in pairs(value) do
+    parts[#parts + 1] = '[' .. describe(key, depth + 1) .. ']=' .. describe(element, depth + 1)
+  end
+  table.sort(parts)
+  return '{' .. table.concat(parts, ',') .. '}'
+end
+local function tried(...)
+  local parts = {}
+  for index = 1, select('#', ...) do parts[index] = describe((select(index, ...)), 0) end
+  return table.concat(parts, ' ')
+end
+local out = {}
+for index, given in ipairs(ARGV) do out[index] = tried(pcall(function() BODY end)) end
+return out
+"""
+# Each BODY for that script, with the function that makes its inputs.
+CALLS: Final[dict[str, Callable[[random.Random], bytes]]] = {
+    "local text = cjson.encode(loadstring('return ' .. given)()) return text": lambda rng: literal(rng).encode(),
+    "return cjson.decode(given)": json_text,
+    "local text = cmsgpack.pack(loadstring('return ' .. given)()) return text": lambda rng: literal(rng).encode(),
+    "return cmsgpack.unpack(given)": packed_bytes,
+    "return cmsgpack.unpack_one(given, 1)": packed_bytes,
+    "return cmsgpack.unpack_limit(given, 2, 1)": packed_bytes,
+    "return struct.size(given)": lambda rng: struct_format(rng).encode(),
+    "return loadstring('return struct.pack(' .. given .. ')')()": packing,
+    "return struct.unpack(given:sub(21), given:sub(1, 20), 2)": data_and_format,
+    "return loadstring('return bit.' .. given)()": bit_operation,
+    "return tostring(loadstring('return ' .. given)())": lambda rng: number(rng).encode(),
+    "return redis.call('ECHO', loadstring('return ' .. given)())": lambda rng: number(rng).encode(),
+}

@@ -49,19 +49,22 @@ def newer_server(name: str) -> Path:
     return conda_program(*NEWER_SERVERS[name])
 
 
-def conda_program(package: str, version: str) -> Path:
+def conda_program(package: str, version: str, *, platform: str = "") -> Path:
     """Return the program that has the name of a package of conda-forge. Skips the test if it cannot be installed."""
     check_download()
-    program = install_from_conda(package, version)
+    program = install_from_conda(package, version, platform)
     if program is None:
         give_up(f"needs {package} {version}: micromamba is missing, or could not install it")
     return program
 
 
 @functools.cache
-def install_from_conda(package: str, version: str) -> Path | None:
-    """Install a package of conda-forge, unless the cache has it. Return the program of its name, or None."""
-    prefix = CACHE / f"{package}-{version}"
+def install_from_conda(package: str, version: str, platform: str = "") -> Path | None:
+    """Install a package of conda-forge, unless the cache has it. Return the program of its name, or None.
+
+    `platform` names another kind of machine than this one, such as "linux-aarch64".
+    """
+    prefix = CACHE / "-".join(filter(None, [package, version, platform]))
     complete = prefix / "complete"
     try:
         CACHE.mkdir(parents=True, exist_ok=True)
@@ -69,16 +72,16 @@ def install_from_conda(package: str, version: str) -> Path | None:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if not complete.exists():
                 shutil.rmtree(prefix, ignore_errors=True)
-                create_conda_prefix(prefix, package, version)
+                create_conda_prefix(prefix, package, version, platform)
                 complete.touch()
     except (OSError, subprocess.SubprocessError):
         return None
     return prefix / "bin" / package
 
 
-def create_conda_prefix(prefix: Path, package: str, version: str) -> None:
+def create_conda_prefix(prefix: Path, package: str, version: str, platform: str = "") -> None:
     create = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
-    command = [*create, f"--prefix={prefix}", f"{package}={version}"]
+    command = [*create, f"--prefix={prefix}", *([f"--platform={platform}"] if platform else []), f"{package}={version}"]
     subprocess.run(command, env=machine_environment(), check=True, timeout=_DOWNLOAD_SECONDS)
 
 
