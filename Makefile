@@ -18,7 +18,7 @@ help:
 	@echo "make test-all  also run lint and the long, compiled and container tests; RESUME=1 continues a run"
 	@echo "make test-release  also run the variants: Kubernetes, older releases, installers"
 	@echo "make test-nightly  run all tests with all their cases and seeds, for hours"
-	@echo "make wheel     compile Trivet into build/wheels, in four to eight minutes"
+	@echo "make wheel     compile Trivet into build/wheels, in up to ten minutes"
 	@echo "make soak      put a compiled node under mixed load for ten minutes, then check it"
 	@echo "make crashes   kill a compiled node 200 times while clients write, and look for lost writes"
 	@echo "make fuzz      feed invented bytes to parsers and a node for ten minutes"

@@ -6,10 +6,11 @@
 #     trivet cluster check 127.0.0.1:7001 --ignore one-host         all tools work from this machine, too
 #
 # A file .env can set the ports (NODE_1_PORT ...), TRIVET_PASSWORD, TRIVET_REPLICATION_MODE=sync, and TRIVET_BASE, the base image.
+# TRIVET_IMAGE=trivet:interpreted chooses an image that is quick to build, but slower. The default is compiled.
 # In the containers, redis-cli and the tools know the password. On this machine, export it as REDISCLI_AUTH.
 
 x-image: &image
-  image: trivet:latest
+  image: ${TRIVET_IMAGE:-trivet:latest}
   # node-1 builds it for all services.
   pull_policy: never
   environment:
@@ -41,7 +42,8 @@ services:
       context: .
       dockerfile: deploy/image/Dockerfile
       args:
-        BASE: ${TRIVET_BASE:-python:3.11-slim}
+        BASE: ${TRIVET_BASE:-python:3.11-slim-bookworm}
+        TRIVET_IMAGE: ${TRIVET_IMAGE:-trivet:latest}
     command: >-
       node /etc/trivet/node.conf --cluster-announce-ip node-1 --replica-announce-ip node-1
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_1_PORT:-7001}
@@ -142,7 +144,7 @@ services:
       node-1:6379 node-2:6379 node-3:6379 node-4:6379 node-5:6379 node-6:6379
       --sentinel sentinel-1:26379 --sentinel sentinel-2:26379 --sentinel sentinel-3:26379
 
-  # Runs any command of `trivet` with the files of all nodes, for docs/undo.md. `up` does not start it.
+  # Runs any command of `trivet` with the files of all nodes, for docs/backup.md. `up` does not start it.
   tools:
     <<: *image
     profiles: [tools]

@@ -62,7 +62,7 @@ show_progress() {
 if [ "$tuned" = 1 ]; then
     echo "Compiling Trivet, training it, and compiling it again: this takes about 25 minutes on two processors."
 else
-    echo "Compiling Trivet with mypyc: this takes four to eight minutes on two processors."
+    echo "Compiling Trivet with mypyc: this takes up to ten minutes on two processors."
 fi
 # Files of an earlier build would get into the wheel.
 rm -rf build/lib* build/bdist* build/tuning $wheels

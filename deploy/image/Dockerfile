@@ -3,25 +3,30 @@
 #
 #     docker build -f deploy/image/Dockerfile -t trivet .
 #
-# If `make wheel` has compiled the present sources for the base image's Python, the build uses those wheels, and needs no
-# network. Otherwise it compiles, which takes some minutes. With `--build-arg TRIVET_TUNED=1` it makes a tuned build,
-# as for a release, which takes several times as long.
-ARG BASE=python:3.11-slim
+# If `make wheel` has compiled the current sources for the base image's Python, the build uses those wheels. Otherwise it
+# compiles, which takes about ten minutes. `--build-arg TRIVET_IMAGE=trivet:interpreted` skips the compilation, and
+# `--build-arg TRIVET_TUNED=1` makes a tuned build, which takes several times as long.
+
+# Without the name of a Debian release, the compiler and redis-cli would change to versions that no test has run.
+ARG BASE=python:3.11-slim-bookworm
 
 FROM ${BASE} AS installed
+ARG TRIVET_IMAGE=trivet:latest
 ARG TRIVET_TUNED=0
 COPY . /source
-RUN sh /source/deploy/image/install.sh
+# A copy from Windows can lack executable bits, and have CRLF: `git pull` applies .gitattributes only to changed files.
+RUN cd /source \
+    && grep -rIlZP '\r$' . | xargs -0r sed -i 's/\r$//' \
+    && chmod 755 deploy/*.sh deploy/image/*.sh \
+    && chmod 644 deploy/image/*.conf \
+    && deploy/image/install.sh
 
 FROM ${BASE}
 RUN useradd --system --user-group --home-dir /data --create-home trivet \
     && (command -v redis-cli >/dev/null \
         || (apt-get update -qq && apt-get install -qq --no-install-recommends redis-tools && rm -rf /var/lib/apt/lists/*))
-COPY --from=installed /opt/trivet /opt/trivet
-COPY deploy/image/node.conf deploy/image/sentinel.conf /etc/trivet/
-ENV PATH=/opt/trivet/bin:$PATH PYTHONUNBUFFERED=1
-# For `trivet fault` in a container that runs `faults`. Nothing listens there otherwise.
-ENV TRIVET_FAULTS_URL=http://127.0.0.1:6999
+# TRIVET_FAULTS_URL is for `trivet fault` in a container that runs `faults`. Nothing listens there otherwise.
+ENV PATH=/opt/trivet/bin:$PATH PYTHONUNBUFFERED=1 TRIVET_FAULTS_URL=http://127.0.0.1:6999
 USER trivet
 WORKDIR /data
 VOLUME /data
@@ -29,3 +34,6 @@ EXPOSE 6379 16379 26379 7000-7005
 HEALTHCHECK --interval=5s --timeout=15s --start-period=30s --retries=5 CMD ["trivet-health"]
 ENTRYPOINT ["trivet-entrypoint"]
 CMD ["up"]
+# These come last, so that all builds share the steps above.
+COPY --from=installed /source/deploy/image/*.conf /etc/trivet/
+COPY --from=installed /opt/trivet /opt/trivet

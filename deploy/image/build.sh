@@ -1,13 +1,13 @@
 #!/bin/sh
 # Build the image from the wheels of `make wheel`: build.sh [TAG]
 #
-# Compiled wheels need one version of Python. So the base image is python:VERSION-slim for that version, or the image in
-# the variable BASE. If Docker has no such image and cannot pull it, make-base.sh makes one.
+# Compiled wheels need one version of Python. So the base image is python:VERSION-slim-bookworm for that version, or the
+# image in the variable BASE. If Docker has no such image and cannot pull it, make-base.sh makes one.
 set -eu
 cd "$(dirname "$0")/../.."
 tag=${1:-trivet:latest}
 version=$(ls build/wheels | sed -n 's/^hiredis-.*-cp3\([0-9]*\)-cp3.*/3.\1/p' | head -n 1)
-base=${BASE:-python:$version-slim}
+base=${BASE:-python:$version-slim-bookworm}
 local_base=trivet-base:bookworm
 
 if ! docker image inspect "$base" >/dev/null 2>&1 && ! docker pull "$base" 2>/dev/null; then

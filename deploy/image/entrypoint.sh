@@ -3,6 +3,11 @@
 # The tools read that variable themselves.
 set -eu
 password=${TRIVET_PASSWORD:-}
+# Compose removes the CR from the lines of .env, but a shell that reads the same file does not.
+case $password${TRIVET_CLUSTER_SECRET:-} in *"$(printf '\r')"*)
+    echo "Warning: TRIVET_PASSWORD or TRIVET_CLUSTER_SECRET has a carriage return. Save its file with LF line endings." >&2
+    ;;
+esac
 # Some CI systems can give a service variables, but no command. `up` is the image's default.
 if [ -n "${TRIVET_COMMAND:-}" ] && [ "${*:-up}" = up ]; then
     set -f

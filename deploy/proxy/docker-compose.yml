@@ -3,7 +3,8 @@
 #     docker-compose -f deploy/proxy/docker-compose.yml up -d
 #     redis://127.0.0.1:6379        from this machine; other containers of the network use redis://proxy:6379
 #
-# Variables or a file .env can set PROXY_PORT, TRIVET_BIND, TRIVET_PASSWORD and TRIVET_IMAGE.
+# Variables can set PROXY_PORT, TRIVET_BIND, TRIVET_PASSWORD, TRIVET_IMAGE and TRIVET_BASE. Compose reads the file .env
+# in this directory. For the one at the top of the clone, add `--env-file .env`.
 
 x-environment: &environment
   TRIVET_HOST_ID: docker
@@ -11,6 +12,7 @@ x-environment: &environment
 
 x-server: &server
   image: ${TRIVET_IMAGE:-trivet:latest}
+  # node-1 builds it for all services.
   pull_policy: never
   restart: unless-stopped
   # Time for a node to wait for its replicas, and to save a large snapshot. Docker cannot see progress.
@@ -28,6 +30,12 @@ services:
 
   node-1:
     <<: *server
+    build:
+      context: ../..
+      dockerfile: deploy/image/Dockerfile
+      args:
+        BASE: ${TRIVET_BASE:-python:3.11-slim-bookworm}
+        TRIVET_IMAGE: ${TRIVET_IMAGE:-trivet:latest}
     command: node /data/node.conf --shutdown-on-sigterm failover --replica-announce-ip node-1
     volumes: ["node-1:/data", "./node.conf:/etc/trivet/node.conf:ro"]
 
@@ -59,7 +67,7 @@ services:
     volumes: ["sentinel-3:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
     depends_on: [node-2]
 
-  # Runs any command of `trivet` with the files of both nodes, for docs/undo.md. `up` does not start it.
+  # Runs any command of `trivet` with the files of both nodes, for docs/backup.md. `up` does not start it.
   tools:
     <<: *server
     profiles: [tools]

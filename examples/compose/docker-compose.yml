@@ -4,7 +4,7 @@
 services:
   visits:
     # This image has Python and Trivet's client. Put your own application here, in any language.
-    image: trivet:latest
+    image: ${TRIVET_IMAGE:-trivet:latest}
     pull_policy: never
     entrypoint: python /visits.py
     init: true

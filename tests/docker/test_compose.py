@@ -1,13 +1,15 @@
 """docker-compose.yml: six nodes and three sentinels on their published ports, with failures and recovery.
 
-The commands of docs/containers.md run in a directory with a copy of the file. Its image has another name, and a
-Dockerfile that does not compile. Most requests come from redis-cli, on this machine and in containers of the network.
+The commands of docs/containers.md run in a directory with a copy of the file. Its Dockerfile only labels the tests'
+image: test_compose_build.py runs the real one.
+Most requests come from redis-cli, on this machine and in containers of the network.
 """
 
 import json
 import re
 import select
 import shlex
+import shutil
 import socket
 import subprocess
 import sys
@@ -47,9 +49,7 @@ class Clone:
         self.directory = directory
         self._compose = shlex.join(compose_command())
         (directory / "deploy/image").mkdir(parents=True)
-        (directory / "docker-compose.yml").write_text(
-            (ROOT / "docker-compose.yml").read_text().replace(IMAGE, OWN_IMAGE)
-        )
+        shutil.copy(ROOT / "docker-compose.yml", directory)
         self.set_version("first")
 
     def set_version(self, version: str) -> None:
@@ -59,7 +59,7 @@ class Clone:
         """Run a block of the page, and return its output."""
         commands = commands.replace("docker-compose ", f"{self._compose} ")
         # This builder needs no plugin.
-        return run_block(commands, self.directory, check=check, DOCKER_BUILDKIT=0)
+        return run_block(commands, self.directory, check=check, DOCKER_BUILDKIT=0, TRIVET_IMAGE=OWN_IMAGE)
 
     def compose(self, *arguments: str) -> str:
         return self.run(shlex.join(["docker-compose", *arguments]))
@@ -426,6 +426,7 @@ def test_a_shard_is_added_and_removed(cluster: Clone) -> None:
     with ClusterClient([(HOST, 7001)]) as client:
         for key in keys:
             client.set(key, key)
+    (cluster.directory / ".env").write_text("COMPOSE_PROFILES=more\n")
     assert "may not watch" not in cluster.run(add)
     assert int(from_host("-p", "7008", "dbsize")) > 0
     wait_until(lambda: "no problems (nodes: 8, sentinels: 3)" in cluster.run(check, check=False), 120.0, "healthy")

@@ -123,8 +123,7 @@ def run(command, variables, status=0):
 def test_the_example(tmp_path):
     require_docker()
     shutil.copytree(ROOT / "examples/compose", tmp_path / "examples/compose")
-    for name in ("docker-compose.yml", "examples/compose/docker-compose.yml"):
-        (tmp_path / name).write_text((ROOT / name).read_text().replace("trivet:latest", IMAGE))
+    shutil.copy(ROOT / "docker-compose.yml", tmp_path)
     names = ["VISITS", *(f"NODE_{n}" for n in range(1, 7)), *(f"SENTINEL_{n}" for n in range(1, 4))]
     variables = {f"{name}_PORT": str(free_port()) for name in names}
     variables |= {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "TRIVET_PASSWORD": "two words"}

@@ -31,6 +31,9 @@ def compile_command(origin: dict[str, Any], installer: str, python: str, bounds:
     `origin` is the installer's direct_url.json. The command also works in the environments of pipx and `uv tool`.
     Of the other packages, it changes only `bounds`: those whose versions a compiled build limits.
     """
+    if installer == "docker":
+        # deploy/image/install.sh names this installer.
+        return "TRIVET_IMAGE=trivet:latest docker-compose build"
     if origin.get("dir_info", {}).get("editable"):
         # Compiled modules would hide later changes of the source, so they get an environment of their own.
         folder = _source(origin)
