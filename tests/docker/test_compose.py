@@ -333,7 +333,7 @@ def following_log(service: str) -> Iterator[subprocess.Popen[str]]:
 @pytest.mark.timeout(1800)  # It replaces nine containers, and each step has its own deadline.
 def test_a_rolling_upgrade_loses_no_write(cluster: Clone) -> None:
     """`pytest -s` shows for how long each shard has stopped."""
-    [commands] = examples("docs/containers.md", "sh", "Upgrade")
+    [commands] = examples("docs/operation.md", "sh", "Upgrade with Compose")
     build, services, body = re.fullmatch(r"(.*)for service in (.*?);(.*)", commands, re.DOTALL).groups()
     cluster.set_version("second")
     cluster.run(build)

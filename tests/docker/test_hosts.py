@@ -1,4 +1,4 @@
-"""The commands of docs/containers.md for several hosts. A container with its own address stands for each host."""
+"""A cluster without sentinels on three hosts. A container with its own address stands for each host."""
 
 import os
 import subprocess
@@ -8,13 +8,32 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.containers import IMAGE, docker, require_docker
-from tests.support.manual import examples
 from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.release, pytest.mark.alone]
 
-START, FORM = examples("docs/containers.md", "sh", "Start the nodes")
-STOP, START_AGAIN, TAKE_OVER = examples("docs/containers.md", "sh", "Stop a host, and bring it back")
+START = r"""
+for port in 7001 7002; do
+    docker run -d --name "$HOST-$port" --network host --volume "$HOST-$port:/data" -e TRIVET_PASSWORD \
+        --restart unless-stopped --stop-timeout 600 --health-cmd "trivet-health $port" \
+        trivet node /etc/trivet/node.conf --port "$port" --cluster-announce-ip "$HOST" --replica-announce-ip "$HOST" \
+        --cluster-replica-no-failover no --cluster-isolation-timeout 0
+done
+"""
+FORM = r"""
+docker run --rm --network host -e TRIVET_PASSWORD trivet form --replicas 1 \
+    host-a:7001 host-b:7001 host-c:7001 host-b:7002 host-c:7002 host-a:7002
+"""
+STOP = """
+docker stop "$HOST-7001"
+docker stop "$HOST-7002"
+"""
+START_AGAIN = """
+docker start "$HOST-7001" "$HOST-7002"
+"""
+TAKE_OVER = """
+docker exec "$HOST-7001" redis-cli -p 7001 cluster failover
+"""
 NETWORK = f"trivet-{uuid.uuid4().hex[:8]}"
 HOSTS = [f"{NETWORK}-{letter}" for letter in "abc"]
 PASSWORD = "two 'words"

@@ -22,8 +22,8 @@ from tests.support.promtool import find_promtool
 
 pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(1800)]
 
-CHECK, BACK_UP, RESTORE = examples("docs/production.md", "sh", "Check the system", "Back up", "Restore a backup")
-GATHER, LIST_HISTORY, UNDO = examples("docs/production.md", "sh", "Undo a mistake")
+CHECK, BACK_UP = examples("docs/production.md", "sh", "Check the system", "Back up")
+RESTORE, GATHER, LIST_HISTORY, UNDO = examples("docs/backup.md", "sh", "On three hosts")
 APPLICATION = Path(__file__).with_name("production_application.py").read_text()
 LIMIT_S = 180
 
