@@ -119,6 +119,10 @@ def test_the_libraries_of_scripts_give_the_same_results(peers):
 @pytest.mark.parametrize(("writer", "reader"), [("arm", "x86"), ("x86", "arm")])
 def test_replicas_and_files_give_equal_copies(peers, writer, reader):
     primary, copy = peers[writer].process, peers[reader].process
+    # With the files of an earlier test, the replica would need no snapshot.
+    copy.kill()
+    shutil.rmtree(copy.directory)
+    copy.start()
     # The first writes reach the replica in a snapshot, and the others in the stream.
     run_all(peers[writer], arithmetic(2))
     replicate(copy, primary.port)
