@@ -38,7 +38,7 @@ from trivet_node.commands.connections.transactions import discard_transaction
 from trivet_node.commands.search.refused import REFUSED_COMMANDS
 from trivet_node.commands.table import COMMANDS
 from trivet_node.keyspace.keyspace import EXPIRE_HIDES, EXPIRE_WAITS
-from trivet_node.keyspace.prefetch import PREFETCHED_KEYS, Prefetcher, is_worth_prefetching
+from trivet_node.keyspace.prefetch import PREFETCHED_KEYS_MAX, Prefetcher, is_worth_prefetching
 from trivet_node.receipts.numbering import Numbering
 from trivet_node.receipts.references import LARGE_BYTES
 from trivet_node.replication.primary_link import PrimaryLinkState
@@ -81,9 +81,10 @@ from trivet_wire.slots import common_slot
 _NOT_QUEUED: Final = frozenset(["exec", "discard", "multi", "watch", "quit", "reset"])
 # After this time, the next requests of a client wait until other clients had their turn.
 _TURN_US: Final = 2_000
-# For two or three requests, prefetching is slower.
+_PREFETCHED_REQUESTS: Final = 16
+# For two or three requests or keys, prefetching is slower.
 _PREFETCHED_MIN_BYTES: Final = 100
-_PREFETCHED_KEY_MAX_BYTES: Final = 128
+_PREFETCHED_KEYS_MIN: Final = 4
 # Admission finds the slot of a longer request, because it reports its progress meanwhile.
 _QUICKLY_CHECKED_ARGUMENTS: Final = 1000
 # To free more arguments than this takes long.
@@ -181,7 +182,7 @@ class Engine:
                     until_prefetch -= 1
                     if until_prefetch == 0 and parser.buffered() >= _PREFETCHED_MIN_BYTES:
                         self._prefetch(client, arguments)
-                        until_prefetch = PREFETCHED_KEYS
+                        until_prefetch = _PREFETCHED_REQUESTS
                     command = self._recent_command if arguments[0] == self._recent_name else self._look_up(arguments)
                     if client.numbering is None:
                         self._execute(client, command, arguments)
@@ -221,11 +222,11 @@ class Engine:
 
     def _prefetch(self, client: Client, arguments: list[bytes]) -> None:
         """Load the keys of a request and of those that follow it."""
-        keys = client.parser.peek_keys(PREFETCHED_KEYS - 1)
+        keys = client.parser.peek_keys(_PREFETCHED_REQUESTS - 1)
         # Most pipelines repeat one command.
         likely = self._recent_command
         key_at = SCRIPT_KEY_INDEX if likely.is_scripting else 1
-        if len(arguments) > key_at and len(arguments[key_at]) <= _PREFETCHED_KEY_MAX_BYTES:
+        if len(arguments) > key_at:
             keys.append(arguments[key_at])
         self._prefetcher.load(client.database.table, keys, likely.flags & DENYOOM != 0)
 
@@ -254,6 +255,12 @@ class Engine:
         client.last_command = command
         if server.checks & CHECK_MEMORY != 0:
             free_memory(server)
+        if count > _PREFETCHED_KEYS_MIN and not command.has_single_key and is_worth_prefetching(client.database.table):
+            # Otherwise MGET, MSET or DEL would wait for the memory of one key after the other.
+            for spec in command.key_specs:
+                if spec.last == -1 and spec.is_range() and count > _PREFETCHED_KEYS_MIN * spec.step:
+                    keys = arguments[spec.begin : PREFETCHED_KEYS_MAX * spec.step : spec.step]
+                    self._prefetcher.load(client.database.table, keys, command.flags & DENYOOM != 0)
         checks = server.checks
         if command.is_dataless and server.held_replies.is_on:
             self._execute_checked(client, command, arguments)

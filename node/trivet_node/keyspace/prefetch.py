@@ -1,4 +1,4 @@
-"""Load the keys of a pipeline, or those to evict, into the processor's cache.
+"""Load the keys of a pipeline, those of one request such as MGET, or those to evict, into the processor's cache.
 
 A look-up in a large table waits for memory three times: for the cell, the row and the entry. Each short loop here
 takes one of these steps for all keys, so that the processor waits for them at the same time. Only compiled code gains:
@@ -14,7 +14,10 @@ from trivet_node.keyspace.key_table import KeyTable
 from trivet_node.keyspace.segments import NO_ROW, Segment
 from trivet_wire.build import IS_COMPILED
 
-PREFETCHED_KEYS: Final = 16
+# With more keys, the last ones would push the first ones out of the cache.
+PREFETCHED_KEYS_MAX: Final = 1024
+# To compute the code of a longer key twice takes more time than prefetching saves.
+_KEY_MAX_BYTES: Final = 256
 # A smaller table stays in the cache.
 _TABLE_KEYS_MIN: Final = 10_000
 
@@ -26,19 +29,23 @@ def is_worth_prefetching(table: KeyTable) -> bool:
 @final
 class Prefetcher:
     def __init__(self) -> None:
-        self._codes: vec[i64] = vec[i64]([0] * PREFETCHED_KEYS)
-        self._rows: vec[i64] = vec[i64]([0] * PREFETCHED_KEYS)
+        self._codes: vec[i64] = vec[i64]()
+        self._rows: vec[i64] = vec[i64]()
         # The compiler would leave out loads whose result is not stored.
         self._loaded: i64 = 0
 
     def load(self, table: KeyTable, keys: list[bytes], may_add: bool = False) -> None:
-        """Load what the look-ups of up to PREFETCHED_KEYS keys need. `may_add`: also what a missing key needs."""
+        """Load what the look-ups of `keys` need. `may_add`: also what a missing key needs."""
+        if len(keys) > len(self._codes):
+            self._codes, self._rows = vec[i64]([0] * len(keys)), vec[i64]([0] * len(keys))
         codes, rows = self._codes, self._rows
-        count: i64 = len(keys)
+        count: i64 = 0
         loaded: i64 = 0
+        for key in keys:
+            if len(key) <= _KEY_MAX_BYTES:
+                codes[count] = table.code_of(key)
+                count += 1
         segments = vec[Segment](capacity=count)
-        for index in range(count):
-            codes[index] = table.code_of(keys[index])
         for index in range(count):
             segments = append(segments, table.segment_at(codes[index]))
         for index in range(count):

@@ -7,6 +7,7 @@ import pytest
 from tests.support.fake_host import FakeSockets
 from tests.support.node import START_MS, TestNode, parse_replies
 from trivet_node.clients.client import CLOSE_AFTER_REPLY, Client
+from trivet_node.keyspace.prefetch import PREFETCHED_KEYS_MAX, is_worth_prefetching
 from trivet_node.server.scripting.running import gateway_of
 from trivet_node.server.state import Server
 from trivet_wire.connection import encode_request
@@ -247,3 +248,32 @@ def test_nodes_of_one_process_count_their_own_calls() -> None:
     first.run("CONFIG GET hz")
     first.run("GET a")
     assert second.first.info("commandstats") == {}
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu"])
+def test_prefetching_the_keys_of_a_request_has_no_visible_effect(policy: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("trivet_node.keyspace.prefetch.IS_COMPILED", True)
+    keys = ["text", "expired", "set", "missing", "", "long" * 100, "text", "number"]
+    many = keys * (PREFETCHED_KEYS_MAX // len(keys) + 1)
+
+    def observe(other_keys: int) -> list[object]:
+        node = TestNode()
+        for number in range(other_keys):
+            node.database.put(b"other:%d" % number, b"v")
+        assert is_worth_prefetching(node.database.table) == (other_keys > 0)
+        node.call("CONFIG", "SET", "maxmemory-policy", policy, "lfu-log-factor", "0", "notify-keyspace-events", "EAm")
+        subscriber = node.connect()
+        subscriber.call("PSUBSCRIBE", "*")
+        seen: list[object] = []
+        for name in ("MGET", "EXISTS", "TOUCH", "SUNION", "MSETNX", "MSET", "DEL"):
+            for arguments in (keys, many, keys[:5]):
+                node.call("DEL", *keys)
+                node.call("MSET", "text", "v", "number", "1", "long" * 100, "v")
+                node.call("SADD", "set", "member")
+                node.call("SET", "expired", "v", "PX", "1")
+                node.advance(2000)
+                seen += [node.send_request(name, *arguments), subscriber.read_bytes()]
+                seen += [node.keyspace.hits, node.keyspace.misses, node.database.usage_of(b"text")]
+        return seen
+
+    assert observe(10_000) == observe(0)
