@@ -167,11 +167,14 @@ def test_up_builds_once_and_refuses_an_unknown_tag(clone, origin):
 
 @pytest.mark.parametrize("libc", ["GLIBC_2", "GLIBC_9"])
 def test_wheels_for_a_newer_libc_are_compiled_again(base, tmp_path, libc):
-    """The script stops at its next step: there is no network, and no wheel of pip."""
+    """The script stops at its next step: apt-get fails, and there is no wheel of pip."""
     program = subprocess.check_output(["docker", "run", "--rm", base, "cat", "/bin/true"])
     with zipfile.ZipFile(tmp_path / "trivet-1-cp311-cp311-linux_any.whl", "w") as wheel:
         wheel.writestr("module.so", program.replace(b"GLIBC_2", libc.encode()))
-    script = "mkdir build; cp -r /wheels build; ln -s /bin/true deploy/wheels.sh; deploy/image/install.sh 2>&1 || true"
+    script = """
+        mkdir build; cp -r /wheels build; ln -s /bin/true deploy/wheels.sh; ln -sf /bin/false /usr/bin/apt-get
+        deploy/image/install.sh 2>&1 || true
+    """
     mounts = [f"--volume={tmp_path}:/wheels:ro", f"--volume={ROOT}/deploy/image:/source/deploy/image:ro"]
     options = ["--network=none", "--workdir=/source", "--env=TRIVET_IMAGE=trivet:latest", *mounts]
     output = docker("run", "--rm", *options, base, "sh", "-c", script)
