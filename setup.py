@@ -118,6 +118,9 @@ MOSTLY_CALLS = {"trivet_commands", "trivet_around", "trivet_documents"}
 # In a tuned build these groups join trivet_core, so that gcc can inline their calls and put all hot code together.
 # Libraries such as Celery gain 5% from that. A quick build keeps them apart, because they compile in parallel.
 JOINING_CORE = {"trivet_commands", "trivet_around", "trivet_values"}
+# On ARM, gcc and clang would round `a * b + c` once, and so get other last digits than Python and x86, which round it
+# twice. A `char` would have no sign there.
+SAME_ON_ALL_PROCESSORS = ["-ffp-contract=off", "-fsigned-char"]
 
 WRITTEN_IN_C = {"trivet_node.scripting.bridge", "trivet_wire.process.quick_io"}
 # A tuned build has a folder of its own, so that no other build takes its libraries for up to date.
@@ -210,6 +213,8 @@ def extensions(is_tuned: bool) -> list[Extension]:
     made.append(Extension("trivet_node.scripting.bridge", sources, depends=headers, extra_compile_args=options))
     if sys.platform == "linux":
         made.append(Extension("trivet_wire.process.quick_io", ["wire/trivet_wire/process/quick_io.c"]))
+    for extension in made:
+        extension.extra_compile_args = [*extension.extra_compile_args, *SAME_ON_ALL_PROCESSORS]
     # Compile the largest ones first, so that all processors are busy until the end.
     return sorted(made, key=lambda extension: -Path(extension.sources[0]).stat().st_size)
 
