@@ -1,6 +1,7 @@
 """Trivet for 64-bit ARM on an x86 machine. A cross compiler builds it, and QEMU runs it with conda-forge's Python."""
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -27,7 +28,14 @@ def install(directory: Path) -> list[str]:
     _install_dependencies(packages)
     _compile(directory / "source", packages, python.parents[1] / f"include/python{_VERSION}")
     variables = ["-E", f"PYTHONPATH={packages}", "-U", "PYTHONDONTWRITEBYTECODE", "-U", "LD_LIBRARY_PATH"]
-    return [tools.which(EMULATOR), "-L", _LIBRARIES, *variables, str(python), "-s"]
+    emulator = shlex.join([tools.which(EMULATOR), "-L", _LIBRARIES, *variables])
+    # A node starts sys.executable for its snapshots, and this machine cannot start a program for ARM. With -0, Python
+    # takes the script for its executable, and pyvenv.cfg leads it to its library.
+    script = directory / "python"
+    script.write_text(f'#!/bin/sh\nexec {emulator} -0 "$0" {shlex.quote(str(python))} "$@"\n')
+    script.chmod(0o755)
+    (directory / "pyvenv.cfg").write_text(f"home = {python.parent}\ninclude-system-site-packages = false\n")
+    return [str(script)]
 
 
 def _install_dependencies(packages: Path) -> None:
