@@ -57,10 +57,15 @@ class DatabaseSnapshot:
             return
         place = view.place_of(code)
         row = int(view.segments[place].find(code, key))
-        preserved = self._preserved.setdefault(place, {})
-        if row == NO_ROW or row in preserved:
+        if row == NO_ROW:
             return
         value = value_of(view.segments[place].entries[row])
+        if isinstance(value, bytes):
+            # It cannot change, and the view keeps its entry.
+            return
+        preserved = self._preserved.setdefault(place, {})
+        if row in preserved:
+            return
         view.hold(place, _ENTRY_BYTES)
         if isinstance(value, bytearray) and len(value) > PIECE_BYTES:
             long_string = PreservedString(value)

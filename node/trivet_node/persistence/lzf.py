@@ -67,7 +67,8 @@ class Compressor:
         # Literal bytes are written before the next copy. So nothing is written for data without any copy.
         literals: i64 = 0
         while at < size - 2:
-            three = _three(data, at)
+            # The same as _three(), without a call for each byte.
+            three = i64(read_i32_be(data, at - 1)) & 0xFFFFFF
             hashed = _hash(three)
             earlier: i64 = i64(positions[hashed]) - base
             positions[hashed] = i32(base + at)

@@ -231,9 +231,10 @@ class RdbSink:
         if len(self._out) != 0:
             marks = self._marks.getvalue()
             data = self._out.getvalue()
-            self._frames.append(_frame_head(len(marks), len(data)) + marks + data)
-            self._marks = BytesWriter()
-            self._out = BytesWriter()
+            self._frames.append(b"%b%b%b" % (_frame_head(len(marks), len(data)), marks, data))
+            # A new writer would grow in steps, each with a copy.
+            self._marks.truncate(0)
+            self._out.truncate(0)
 
     def _small_integer(self, number: int) -> bool:
         """Write an integer of up to 32 bits. Return False if it is larger."""

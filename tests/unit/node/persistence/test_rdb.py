@@ -155,6 +155,15 @@ def test_the_checksum_is_known() -> None:
     assert crc64(b"6789", crc64(b"12345")) == crc64(b"123456789")
 
 
+def test_the_checksum_of_long_data_is_that_of_its_single_bytes() -> None:
+    data = bytes(number * number % 251 for number in range(600))
+    for start in (0, 1, 2**63 - 1, 2**63, 2**64 - 113, 2**64 - 1):
+        crc = start
+        for end in range(1, len(data) + 1):
+            crc = crc64(data[end - 1 : end], crc)
+            assert crc64(data[:end], start) == crc
+
+
 def rdb(body: bytes, version: int = 10) -> bytes:
     data = b"REDIS%04d" % version + body + b"\xff"
     return data + struct.pack("<Q", crc64(data)) if version >= 5 else data
