@@ -527,7 +527,8 @@ class Reactor(SocketControl):
         if len(data) >= _READ_BYTES and exceeds_query_limit(self.engine.server, client):
             client.flags |= CLOSE_NOW
         # Read more only for long values: many small requests at once would delay the other clients.
-        if client.parser.has_long_bulk:
+        # If all has fit into a short read, a large buffer would only fragment the heap.
+        if client.parser.has_long_bulk and len(data) + client.parser.missing() >= _READ_BYTES:
             entry.read_bytes = min(max(_LONG_READ_BYTES, client.parser.missing()), _READ_BYTES_MAX)
         else:
             entry.read_bytes = _READ_BYTES
