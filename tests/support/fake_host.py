@@ -224,9 +224,9 @@ class FakeAof(AofControl):
     def __init__(self, host: FakeHost) -> None:
         self.host = host
 
-    def write(self, data: bytes) -> None:
+    def write(self, chunks: list[bytes]) -> None:
         self._fail_if_asked()
-        self.host.aof_files[-1] += data
+        self.host.aof_files[-1] += b"".join(chunks)
 
     def sync(self) -> None:
         self._fail_if_asked()

@@ -13,6 +13,7 @@ lzf.py crc64.py                compression and checksum
 ziplist.py zipmap.py           packed collections of older Redis versions
 snapshots.py                   save points, and the state of the last snapshots
 aof.py aof_rewrites.py         when to write, sync and rewrite the append-only file
+aof_buffer.py                  what waits to be written to it
 aof_manifest.py                the list of its files
 aof_history.py aof_marks.py    its earlier generations; the times and events in its files
 aof_tail.py                    whether a crash has cut off its end

@@ -22,10 +22,10 @@ from mypy_extensions import i64
 from trivet_node.changes import Changes
 from trivet_node.config.settings import Config
 from trivet_node.metrics.clock import is_wait_over
+from trivet_node.persistence.aof_buffer import AofBuffer
 from trivet_node.persistence.aof_history import AofHistory
 from trivet_node.persistence.aof_marks import TIME_LINE
 from trivet_node.persistence.aof_rewrites import Rewrites
-from trivet_node.persistence.aof_tail import join_entries
 from trivet_node.persistence.aux_fields import NO_POINT
 from trivet_wire.units import MS_PER_MINUTE, MS_PER_S
 
@@ -35,7 +35,7 @@ WAITS_FOR_BASE: Final = 1
 ON: Final = 2
 
 # The kinds of effects.
-# Append unwritten() to the file for commands.
+# Append the buffer to the file for commands.
 WRITE: Final = 0
 # Sync that file while the node waits.
 SYNC: Final = 1
@@ -60,7 +60,7 @@ NEVER: Final = "no"
 
 # For so long a write waits for a running sync. It would block anyway.
 _WAIT_MAX_MS: Final = 2 * MS_PER_S
-# Nor does more than this wait: clients can send a gigabyte in that time, and a WRITE needs a copy of the buffer.
+# Nor does more than this wait: clients can send a gigabyte in that time.
 _WAIT_MAX_BYTES: Final = 16 * 1024 * 1024
 
 
@@ -104,9 +104,7 @@ class AofMachine:
 
     def __init__(self, config: Config, changes: Changes) -> None:
         self.state: int = OFF
-        # The entries that are not written yet: annotations, and the effects of one command each.
-        self.buffer: list[bytes] = []
-        self.buffer_bytes: int = 0
+        self.buffer: AofBuffer = AofBuffer()
         # The size of all files, and the size after the last rewrite.
         self.size_bytes: int = 0
         self.base_bytes: int = 0
@@ -120,14 +118,17 @@ class AofMachine:
         self.is_rewriting: bool = False
         self.rewrites: Rewrites = Rewrites()
         self.history: AofHistory = AofHistory()
-        # Whether entries get times, the last time in the file, and how many entries of the buffer have theirs.
+        # Whether entries get times, and the last time in the file.
         self.is_timed: bool = False
         self.stamped_ms: i64 = 0
-        self._stamped_entries: i64 = 0
         self._is_rewrite_requested: bool = False
         self._file: _OpenFile = _OpenFile()
         self._config: Config = config
         self._changes: Changes = changes
+
+    @property
+    def buffer_bytes(self) -> int:
+        return self.buffer.size_bytes
 
     def is_recording(self) -> bool:
         """Return whether commands must be written. Before the first base file is started, it will include them."""
@@ -203,7 +204,6 @@ class AofMachine:
     def append(self, entry: bytes) -> None:
         if self.is_recording():
             self.buffer.append(entry)
-            self.buffer_bytes += len(entry)
 
     def annotate(self, now_ms: int) -> None:
         """Add the time, for `redis-check-aof --truncate-to-timestamp`, once a second."""
@@ -215,7 +215,7 @@ class AofMachine:
     def begin_times(self) -> None:
         """Let stamp() write a time before the next entry, even if it is the last time again."""
         if not self.is_timed:
-            self._stamped_entries = len(self.buffer)
+            self.buffer.stamp(b"")
         self.is_timed = True
         self.stamped_ms = 0
 
@@ -223,28 +223,18 @@ class AofMachine:
         self.is_timed = False
 
     def lacks_time(self) -> bool:
-        return len(self.buffer) > self._stamped_entries
+        return self.buffer.lacks_time()
 
     def stamp(self, now_ms: i64) -> None:
         """Put the time before the entries that were appended since the last call."""
-        if now_ms != self.stamped_ms:
-            self.stamped_ms = now_ms
-            line = TIME_LINE % int(now_ms)
-            self.buffer.insert(int(self._stamped_entries), line)
-            self.buffer_bytes += len(line)
-        self._stamped_entries = len(self.buffer)
+        self.buffer.stamp(b"" if now_ms == self.stamped_ms else TIME_LINE % int(now_ms))
+        self.stamped_ms = now_ms
 
     def record_point(self, point: bytes) -> None:
         """Add a result of history_annotation(), unless it is the last one again."""
         if point != self._file.point and self.is_recording():
             self._file.point = point
             self.append(point or NO_POINT)
-
-    def unwritten(self) -> bytes:
-        """Return the bytes for a WRITE."""
-        data = join_entries(self.buffer)
-        self.buffer_bytes = len(data)
-        return data
 
     def count_annotations(self, size_bytes: int) -> None:
         """Count bytes that the driver has added to a WRITE."""
@@ -394,7 +384,7 @@ class AofMachine:
             file.gap_until_rewrite = self.rewrites.number + 1
         if self._config.appendfsync == ALWAYS:
             # The changes are in memory, so clients could read what a restart would lose.
-            self._drop_buffer()
+            self.buffer.clear()
             text = "Writes cannot be made durable, as the AOF fsync policy is 'always'. Exiting..."
             effects += [AofEffect(WARN, text), AofEffect(EXIT)]
         return effects
@@ -414,7 +404,7 @@ class AofMachine:
         file = self._file
         self.size_bytes += self.buffer_bytes
         self.next_write += 1
-        self._drop_buffer()
+        self.buffer.clear()
         file.is_unsynced = True
         file.is_on_disk = False
         file.waits_since_ms = 0
@@ -455,16 +445,11 @@ class AofMachine:
         return [AofEffect(BEGIN_FILE)]
 
     def _close_file(self) -> list[AofEffect]:
-        self._drop_buffer()
+        self.buffer.clear()
         self._set_errors("", "")
         self._file = _OpenFile()
         self.end_times()
         return [AofEffect(CLOSE)]
-
-    def _drop_buffer(self) -> None:
-        self.buffer = []
-        self._stamped_entries = 0
-        self.buffer_bytes = 0
 
 
 def time_annotation(now_ms: int) -> bytes:

@@ -10,31 +10,23 @@ import re
 from itertools import islice
 from typing import Final
 
-from trivet_node.persistence.aof_reader import SIZE_MARK, AofReader, MalformedAof
+from trivet_node.persistence.aof_reader import AofReader, MalformedAof
 from trivet_wire.requests import RequestParser
 
 # The beginning of a command after the end of another one.
 _COMMAND: Final = re.compile(rb"\n\*[1-9][0-9]*\r\n\$[0-9]+\r\n[A-Za-z]")
 # How many beginnings are tried.
 _TRIES: Final = 16
+_STAR: Final = 42
+# Up to this size, a copy takes less time than a call of rfind().
+_SHORT_BYTES: Final = 400
 
 
-def join_entries(entries: list[bytes]) -> bytes:
-    """Return the bytes for the file. An entry is one annotation, or encoded commands."""
-    for entry in entries:
-        if _has_ambiguous_value(entry):
-            return b"".join([_announced(each) for each in entries])
-    return b"".join(entries)
-
-
-def _announced(entry: bytes) -> bytes:
-    return b"%s%d\r\n%s" % (SIZE_MARK, len(entry), entry) if _has_ambiguous_value(entry) else entry
-
-
-def _has_ambiguous_value(entry: bytes) -> bool:
-    """Return whether a line of an argument begins like a command."""
-    # This search is much faster than the pattern.
-    if entry.rfind(b"*") <= 0:
+def has_ambiguous_value(entry: bytes) -> bool:
+    """Return whether a line of an argument begins like a command. `entry` is an annotation, or encoded commands."""
+    # These searches are much faster than the pattern.
+    has_star = _STAR in entry[1:] if 0 < len(entry) <= _SHORT_BYTES else entry.rfind(_STAR) > 0
+    if not has_star:
         return False
     beginnings = len(_COMMAND.findall(entry))
     if beginnings == 0:

@@ -210,7 +210,7 @@ class SnapshotControl:
 class AofControl:
     """The files of the append-only file."""
 
-    def write(self, data: bytes) -> None:
+    def write(self, chunks: list[bytes]) -> None:
         """Append to the file. Raises OSError; then nothing is appended."""
         raise NotImplementedError
 

@@ -35,6 +35,7 @@ from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import Nursery
 
 _COPY_BYTES: Final = 1024 * 1024
+_SHORT_CHUNK_BYTES: Final = 8 * 1024
 # Keys or commands that are loaded before clients are served again.
 _COUNT_PER_STEP: Final = 1000
 _SLOW_COUNT_PER_STEP: Final = 10
@@ -167,14 +168,18 @@ class AofFiles(AofControl):
         aof.started(self._server, self._total_bytes(), base_bytes)
         self.delete_history()
 
-    def write(self, data: bytes) -> None:
+    def write(self, chunks: list[bytes]) -> None:
         server = self._server
-        lines, checksum = self._checksums.lines_after(data, has_history=server.replication.backlog is not None)
+        size = sum(map(len, chunks))
+        # Each chunk costs a system call. But to join long ones would cost more, in page faults.
+        if size < _COPY_BYTES + len(chunks) * _SHORT_CHUNK_BYTES:
+            chunks = [b"".join(chunks)]
+        lines, checksum = self._checksums.lines_after(chunks, has_history=server.replication.backlog is not None)
         while True:
             try:
                 if self._is_torn:
                     self._remove_torn_write()
-                self._disk.write_all(self._open_file(), [data + lines] if len(data) < _COPY_BYTES else [data, lines])
+                self._disk.write_all(self._open_file(), [chunks[0] + lines] if size < _COPY_BYTES else [*chunks, lines])
                 break
             except OSError as error:
                 self._is_torn = True
@@ -182,7 +187,7 @@ class AofFiles(AofControl):
                     self._remove_torn_write()
                 if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not self._generations.make_room():
                     raise
-        self._size += len(data) + len(lines)
+        self._size += size + len(lines)
         self._checksums.written(lines, checksum)
         server.aof.count_annotations(len(lines))
 

@@ -55,9 +55,11 @@ class Checksums:
         """Call this when the last file is new, and the files before it are not known yet."""
         self._summary = b""
 
-    def lines_after(self, data: bytes, *, has_history: bool) -> tuple[bytes, int]:
-        """Return the annotations that end a write of `data`, and the checksum of the file after them."""
-        checksum = zlib.crc32(data, self.last)
+    def lines_after(self, chunks: list[bytes], *, has_history: bool) -> tuple[bytes, int]:
+        """Return the annotations that end a write of `chunks`, and the checksum of the file after them."""
+        checksum = self.last
+        for chunk in chunks:
+            checksum = zlib.crc32(chunk, checksum)
         if not has_history:
             return b"", checksum
         lines = b"" if self._is_summary_written or not self._summary else EARLIER_FILES_MARK + self._summary + b"\r\n"

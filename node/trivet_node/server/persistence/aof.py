@@ -360,7 +360,7 @@ def _write(server: Server) -> None:
         aof.append(offset_annotation(server.replication))
     stopwatch = server.stopwatch
     started_us = stopwatch.clock.now_us()
-    server.drivers.aof.write(aof.unwritten())
+    server.drivers.aof.write(aof.buffer.chunks())
     aof.set_written_offset(server.replication.history.offset)
     stopwatch.record_event_since(latency.AOF_WRITE, started_us)
     if aof.is_syncing:

@@ -4,8 +4,9 @@ import io
 
 import pytest
 
+from trivet_node.persistence.aof_buffer import AofBuffer
 from trivet_node.persistence.aof_reader import AofReader, MalformedAof
-from trivet_node.persistence.aof_tail import ends_with_commands, holds_commands, join_entries
+from trivet_node.persistence.aof_tail import ends_with_commands, holds_commands
 from trivet_wire.replies import encode_command
 
 SET = encode_command([b"SET", b"key", b"value"])
@@ -60,7 +61,11 @@ def test_a_wrong_length_that_hides_commands_is_noticed() -> None:
     assert not ends_with_commands(encode_command([b"SET", b"key", INCR + SET])[:-4])
 
 
-def test_only_entries_with_commands_in_a_value_are_announced() -> None:
+@pytest.mark.parametrize("padding", [0, 2000, 50_000])
+def test_only_entries_with_commands_in_a_value_are_announced(padding: int) -> None:
     plain = [b"#TS:1\r\n", SET + INCR, encode_command([b"SET", b"*", b"a\r\n* b"])]
-    ambiguous = INCR + encode_command([b"SET", b"key", INCR])
-    assert join_entries([*plain, ambiguous]) == b"".join(plain) + b"#bytes:%d\r\n" % len(ambiguous) + ambiguous
+    ambiguous = INCR + encode_command([b"SET", b"key", INCR + bytes(padding)])
+    buffer = AofBuffer()
+    for entry in [*plain, ambiguous]:
+        buffer.append(entry)
+    assert b"".join(buffer.chunks()) == b"".join(plain) + b"#bytes:%d\r\n" % len(ambiguous) + ambiguous
