@@ -127,6 +127,18 @@ def test_a_burst_of_deletes_is_undone_by_its_name(node):
     assert node.call("EXISTS", *keys) == 150
 
 
+def test_a_stored_geo_search_counts_as_a_delete_only_without_a_result(node):
+    node.call("GEOADD", "places", 15, 37, "here")
+    store = "for n = 1, 150 do redis.call('GEORADIUS', 'places', ARGV[1], 37, 1, 'km', 'STORE', 'near' .. n) end"
+    node.call("EVAL", store, 0, 15)
+    assert entry_names(trivet("aof", "--history", node.directory)) == []
+    node.call("EVAL", f"{store} redis.call('ZADD', 'near1500', 1, 'other')", 0, 16)
+    output = trivet("aof", "--history", node.directory)
+    assert "150 keys were deleted" in output
+    restore(node, *entry_names(output), "--missing")
+    assert node.call("DBSIZE") == 152
+
+
 def test_an_interrupted_restore_can_be_completed(node, temporary, monkeypatch):
     async def fail(*_):
         raise BackupError("the target is gone")

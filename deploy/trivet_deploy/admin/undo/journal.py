@@ -39,6 +39,7 @@ _SAMPLE_EVERY_MS: Final = 100
 _SILENCE_MAX_MS: Final = 60_000
 _FIRST_BYTES: Final = (-1, ord("*"), ord("#"))
 _PARSED_BYTES: Final = 8192
+_COUNT_LINE_MAX_BYTES: Final = 16
 _POSSIBLE_END: Final = re.compile(rb"\n(?=[*#])")
 _SKIPPED: Final = b"*"
 _DELETING: Final = frozenset((b"del", b"unlink", b"flushall", b"flushdb", b"swapdb", b"function"))
@@ -64,6 +65,8 @@ class Change(NamedTuple):
     position: Position
     flush: Flush | None
     state: NodeState
+    # Whether it is a DEL that only makes room for a sorted set, such as the result of GEOSEARCHSTORE.
+    is_replacing: bool = False
 
     @property
     def shard(self) -> str:
@@ -73,7 +76,7 @@ class Change(NamedTuple):
     @property
     def is_delete(self) -> bool:
         """Whether the command deletes the keys that are its arguments. Such commands make up a burst."""
-        return self.arguments[0].upper() in (b"DEL", b"UNLINK")
+        return self.arguments[0].upper() in (b"DEL", b"UNLINK") and not self.is_replacing
 
     def keys(self) -> list[bytes]:
         """Return the keys that the command writes."""
@@ -192,7 +195,7 @@ class Span:
         flushes: list[Flush] = []
         transaction: int | None = None
         originals = aof_marks.decode_aliases(self.state.aliases)
-        for begin, _, words in self._wanted_requests(first, progress, wanted):
+        for begin, end, words in self._wanted_requests(first, progress, wanted):
             name = words[0].lower()
             if name in originals:
                 name = originals[name]
@@ -211,7 +214,15 @@ class Span:
                 flush = _take_flush(flushes, words) if flushes else None
                 if at_ms >= from_ms:
                     position = Position(self.file.path, begin if transaction is None else transaction)
-                    yield Change(at_ms, database, words, position, flush, self.state)
+                    may_replace = transaction is not None and name == b"del" and len(words) == 2
+                    is_replacing = may_replace and self._has_zadd_at(end, words[1])
+                    yield Change(at_ms, database, words, position, flush, self.state, is_replacing)
+
+    def _has_zadd_at(self, offset: int, key: bytes) -> bool:
+        """This looks into the file, because a listing skips such commands."""
+        words = b"$4\r\nZADD\r\n$%d\r\n%b" % (len(key), key)
+        command = self.file.reader(offset, self.end)(_COUNT_LINE_MAX_BYTES + len(words))
+        return command.partition(b"\n")[2].startswith(words)
 
     def _wanted_requests(
         self, first: Checkpoint, progress: Progress | None, wanted: Wanted | None
