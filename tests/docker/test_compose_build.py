@@ -104,6 +104,7 @@ def clone(tmp_path, compose, base, monkeypatch):
     clone.remove()
 
 
+@pytest.mark.nightly(but_every=3)
 @each_compose
 @pytest.mark.parametrize("branch", ["main", "older"])
 def test_a_clone_from_windows_builds_and_starts(clone, origin, branch):
