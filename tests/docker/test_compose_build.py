@@ -153,6 +153,7 @@ def test_the_default_compiles_and_a_switch_keeps_the_data(clone, origin):
         assert [clone.ask(f"redis-cli -c get {key}") for key in ("greeting", "before")] == ["hello", tag]
 
 
+@pytest.mark.nightly(but_first=1)
 @each_compose
 def test_up_builds_once_and_refuses_an_unknown_tag(clone, origin):
     clone.run(f"git clone --quiet {origin} .\n{CHOOSE}")
