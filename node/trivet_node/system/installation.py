@@ -32,8 +32,8 @@ def compile_command(origin: dict[str, Any], installer: str, python: str, bounds:
     Of the other packages, it changes only `bounds`: those whose versions a compiled build limits.
     """
     if installer == "docker":
-        # deploy/image/install.sh names this installer.
-        return "TRIVET_IMAGE=trivet:latest docker-compose build"
+        # deploy/image/install.sh names this installer. After the build alone, Compose still runs the image in .env.
+        return "TRIVET_IMAGE=trivet:latest docker-compose build  # then see docs/containers.md#switch-the-image"
     if origin.get("dir_info", {}).get("editable"):
         # Compiled modules would hide later changes of the source, so they get an environment of their own.
         folder = _source(origin)
