@@ -35,6 +35,7 @@ from trivet_wire.host.host import Host
 from trivet_wire.host.tasks import Nursery
 
 _COPY_BYTES: Final = 1024 * 1024
+_WRITEBACK_STEP_BYTES: Final = 4 * 1024 * 1024
 _SHORT_CHUNK_BYTES: Final = 8 * 1024
 # Keys or commands that are loaded before clients are served again.
 _COUNT_PER_STEP: Final = 1000
@@ -187,7 +188,11 @@ class AofFiles(AofControl):
                     self._remove_torn_write()
                 if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not self._generations.make_room():
                     raise
+        steps = self._size // _WRITEBACK_STEP_BYTES
         self._size += size + len(lines)
+        if self._size // _WRITEBACK_STEP_BYTES > steps:
+            # Clients wait for the sync before each rewrite. Otherwise it could have hundreds of megabytes to write.
+            self._disk.begin_writeback(self._open_file(), self._size - self._size % _WRITEBACK_STEP_BYTES)
         self._checksums.written(lines, checksum)
         server.aof.count_annotations(len(lines))
 

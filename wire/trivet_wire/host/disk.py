@@ -100,6 +100,10 @@ class Disk(ABC):
         """Return a context that can delete, replace or close these files without waiting until they are freed."""
         return contextlib.nullcontext()
 
+    def begin_writeback(self, file: BinaryIO, size_bytes: int) -> None:
+        """Shorten the next sync by writing the first bytes of a file early. This hint neither waits nor fails."""
+        return
+
     def space(self, directory: Path) -> Space | None:
         """Return the space of the file system with this directory; None if it has no known size."""
         return None

@@ -19,6 +19,8 @@ _NEW_FILE_MODE: Final = 0o644
 
 
 class SystemDisk(Disk):
+    _writeback: threading.Thread | None = None
+
     def enter(self, name: str) -> None:
         enter_data_directory(name)
 
@@ -40,6 +42,18 @@ class SystemDisk(Disk):
 
     def sync(self, file: BinaryIO, *, only_data: bool = False) -> None:
         (linux.sync_data if only_data else os.fsync)(file.fileno())
+
+    def begin_writeback(self, file: BinaryIO, size_bytes: int) -> None:
+        """The call blocks while the disk's queue is full. So it gets a thread, but only one at a time."""
+        if self._writeback is not None and self._writeback.is_alive():
+            return
+        with contextlib.suppress(OSError):
+            fd = os.dup(file.fileno())
+            self._writeback = threading.Thread(target=_write_back_and_close, args=(fd, size_bytes), daemon=True)
+            try:
+                self._writeback.start()
+            except RuntimeError:
+                os.close(fd)
 
     def sync_directory(self, path: Path) -> None:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -132,6 +146,11 @@ class SystemDisk(Disk):
 
 def _status(file: Path | BinaryIO) -> os.stat_result:
     return file.stat() if isinstance(file, Path) else os.fstat(file.fileno())
+
+
+def _write_back_and_close(fd: int, size_bytes: int) -> None:
+    linux.begin_writeback(fd, size_bytes)
+    _close([fd])
 
 
 def _close(descriptors: list[int]) -> None:

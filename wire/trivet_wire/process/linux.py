@@ -12,6 +12,7 @@
     boot ID, creation time of a file           unknown
     the sender of a signal                     the terminal, if the process is in its foreground
     huge pages, madvise, pipe size, OFD locks  not used
+    sync_file_range                            not used
 
 Each child process of a node imports this module, so large modules are imported only by the fallbacks that need them.
 """
@@ -51,6 +52,7 @@ REPORT_ONCE: Final[int] = getattr(select, "EPOLLONESHOT", 0)
 CONTAINER_PROC: Final = "/proc"
 
 # The C library of this process. Each object of this class belongs to a cycle, so there is only one.
+_SYNC_FILE_RANGE_WRITE: Final = 2
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 # The same, for calls so short that other threads need not run meanwhile.
 _QUICK_LIBC: Final = ctypes.PyDLL(None)
@@ -95,6 +97,15 @@ def default_gateway() -> str:
 def sync_data(fd: int) -> None:
     """Write the contents of a file to disk. Raises OSError."""
     (os.fsync if IS_PORTABLE else os.fdatasync)(fd)
+
+
+def begin_writeback(fd: int, size_bytes: int) -> bool:
+    """Let the kernel begin to write the first bytes of a file to disk. Return whether it does.
+
+    This does not wait for the result, which would take a disk's error away from the next sync.
+    """
+    begin = None if IS_PORTABLE else getattr(_LIBC, "sync_file_range", None)
+    return begin is not None and begin(fd, ctypes.c_int64(0), ctypes.c_int64(size_bytes), _SYNC_FILE_RANGE_WRITE) == 0
 
 
 def memory_file(name: str) -> BinaryIO:
