@@ -379,9 +379,9 @@ def burst_with_endless_script(test_node, meanwhile):
     sent, sent_while_busy = [], []
 
     class RecordingAof(FakeAof):
-        def write(self, data):
-            super().write(data)
-            sent.append(b"file " + data)
+        def write(self, chunks):
+            super().write(chunks)
+            sent.append(b"file " + b"".join(chunks))
 
     class BusySockets(SocketControl):
         def answer_sentinels(self):
