@@ -102,7 +102,7 @@ while True:
 """
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.long(but_first=1)
 @pytest.mark.parametrize("failure", ["silent", "failing"])
 def test_all_connect_while_the_name_server_fails(hosts, tmp_path, failure):
     a, b = hosts

@@ -277,7 +277,7 @@ def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     check_skimming(run, tmp_path)
 
 
-@pytest.mark.nightly(but_first=1)
+@pytest.mark.release(but_first=2)
 @pytest.mark.parametrize("seed", range(12))
 def test_after_a_step_of_a_clock_a_restore_has_the_right_data_or_refuses(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[1 + seed % 3], seed)).play(["step_clock", "outlast_steps"])
