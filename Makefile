@@ -14,7 +14,7 @@ help:
 	@echo "make compiled  only compile Trivet, and install it into .venv-compiled"
 	@echo "make tuned     the same with a profile from a training: faster, and takes about 25 minutes"
 	@echo "make drills    break Trivet and Redis in all ways, and write the results to docs/drill-results.md"
-	@echo "make test      run the quick tests, in about three minutes; AREA=proxy runs those of an area"
+	@echo "make test      run the quick tests, in about four minutes; AREA=proxy runs those of an area"
 	@echo "make test-all  also run lint and the long, compiled and container tests; RESUME=1 continues a run"
 	@echo "make test-release  also run the variants: Kubernetes, older releases, installers"
 	@echo "make test-nightly  run all tests with all their cases and seeds, for hours"

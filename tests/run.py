@@ -293,32 +293,32 @@ def fetch_programs(run: Run, stage: str) -> None:
 
 
 def benchmarks(run: Run) -> None:
-    """Run the commands that docs/performance.md names."""
+    """Run all benchmarks. docs/performance.md shows those that help users to decide."""
     find_redis(run)
     newer = [tools.install_from_conda(*package) for package in tools.NEWER_SERVERS.values()]
     peers = [f"--peer={program}" for program in ("redis-server", *newer) if program is not None]
     bench = (COMPILED / "bin/trivet", "bench")
-    interpreted = ("--quick", "--rounds=3", "--interpreted", f"--python={sys.executable}")
+    interpreted = ("--quick", "--rounds=1", "--interpreted", f"--python={sys.executable}")
     run.step("tests of speed", BIN / "python", *PYTEST, "--stage=release-alone", "-m", "not alone")
-    run.step("the work of a cache", *bench, "--leading", "--rounds=15", *peers)
+    run.step("the work of a cache", *bench, "--leading", *peers)
     run.step("the same, interpreted", *bench, "--leading", *interpreted, *peers)
-    run.step("libraries", *bench, "--libraries", "--rounds=9", *peers)
+    run.step("libraries", *bench, "--libraries", "--rounds=3", *peers)
     run.step("the functions of scripts", *bench, "--sandbox", "--rounds=9", *peers)
-    run.step("JSON and search", *bench, "--documents")
+    run.step("JSON and search", *bench, "--documents", "--rounds=3")
     run.step("single commands", *bench, "--quick", "--rounds=3", "--only=50 -P 16")
     run.step("memory", *bench, "--memory", *peers)
     run.step("memory after overwrites", *bench, "--memory", "--only=overwrites", *peers)
     run.step("hit rates", *bench, "--hit-rates")
     run.step("growth", *bench, "--growth", *peers)
-    run.step("delays", *bench, "--delays", "--rounds=3", *peers)
+    run.step("delays", *bench, "--delays", "--rounds=1", *peers)
     run.step("synchronous replication", *bench, "--sync", "--rounds=3")
     run.step("receipts", *bench, "--receipts")
     run.step("the history of the append-only file", *bench, "--history", "--quick", "--rounds=45")
     run.step("the proxy", *bench, "--proxy", "--quick")
     run.step("failovers behind the proxy", *bench, "--proxy", "--only=failover")
-    run.step("large clusters", *bench, "--large", "--nodes=6,30,100", *(peer for peer in peers if "valkey" in peer))
+    run.step("large clusters", *bench, "--large", "--nodes=6,100", *(peer for peer in peers if "valkey" in peer))
     run.step("a client to compare with", COMPILED / "bin/pip", "install", "--quiet", "valkey-glide")
-    run.step("clients", *bench, "--clients", *(peer for peer in peers if "valkey" in peer))
+    run.step("clients", *bench, "--clients", "--rounds=3", *(peer for peer in peers if "valkey" in peer))
     run.step("embedded servers", BIN / "trivet", "bench", "--embedded")
 
 
