@@ -75,7 +75,10 @@ def test_under_load_only_true_differences_are_named(sync):
 @pytest.mark.parametrize("is_refused", [False, True])
 def test_without_pauses_a_hot_key_is_not_compared(group, is_refused):
     primary, replica = pair_of(group)
-    run(primary, "MSET counter 1 calm 1" + "; ACL SETUSER default -client|pause" * is_refused)
+    run(primary, "MSET counter 1 calm 1")
+    if is_refused:
+        for server in (primary, replica):
+            run(server, "ACL SETUSER default -client|pause")
     catch_up(primary, replica)
     tamper(replica, "SET calm 2")
     with group.clients_slow(30, replica.address.port), writing(primary, "INCR counter", 0.05):
