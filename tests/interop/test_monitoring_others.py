@@ -81,7 +81,7 @@ def test_each_kind_of_difference_is_named(kind):
         cases = verdicts.CASES | ({} if kind == "redis-server" else verdicts.FIELD_CASES)
         verdicts.assert_names_each_difference(group, cases)
         shown = run_trivet("cluster", "check", f"{HOST}:{group.primary.port}").stdout
-        assert ("Disks not tried: 5" in shown) == (kind != "trivet")
+        assert ("Disks not tried: 5" in shown) == (kind not in ("trivet", "last-release"))
 
 
 @kinds("valkey")
