@@ -17,15 +17,13 @@ from tests.support.writer import KEYS, Writer
 pytestmark = [pytest.mark.long, pytest.mark.release(but_first=1)]
 
 CLUSTER = [sys.executable, "-m", "trivet_deploy.cli", "cluster"]
-# Shorter than PATIENT, because a redis-server that has joined waits this long before it serves.
-REDIS_NODE_TIMEOUT_MS = 3000
 
 
 @pytest.fixture(params=["trivet", "redis"])
 def servers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[ServerProcess]]:
     """Three primaries that form a cluster, and an empty node."""
     require_redis_server()
-    options = ("--cluster-enabled", "yes", "--cluster-node-timeout", str(REDIS_NODE_TIMEOUT_MS))
+    options = ("--cluster-enabled", "yes")
     with contextlib.ExitStack() as stack:
         servers = [
             stack.enter_context(
@@ -60,7 +58,7 @@ def test_a_node_joins_and_leaves_under_load(servers: list[ServerProcess]) -> Non
     first, *_, new = servers
     with Writer(first.port) as writer:
         wait_until(lambda: len(writer.expected) > KEYS // 2 or writer.failure, 30, "some lists")
-        trivet("add-node", address(new), address(first))
+        assert "trying again" not in trivet("add-node", address(new), address(first))
         assert slot_counts(first) == dict.fromkeys([server.port for server in servers], 4096)
         trivet("remove-node", address(new), address(first))
         writer.stop()

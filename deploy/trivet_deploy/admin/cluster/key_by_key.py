@@ -11,13 +11,15 @@ from trivet_deploy.admin.cluster.atomic import MoveFailed
 from trivet_deploy.admin.cluster.plan import Move
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
-from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, internal_address
+from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node, internal_address
 from trivet_wire.addresses import Address, can_pass_on
 from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.reply_parsing import as_dict
 from trivet_wire.reply_reader import checked
 
 _SLOTS_AT_ONCE: Final = 100
+_JOIN_TIMEOUT_S: Final = 10.0
+_POLL_INTERVAL_S: Final = 0.1
 
 
 async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Callable[[float], None]) -> None:
@@ -25,6 +27,7 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
     source, target = (cluster.connection(view.nodes[node].address) for node in (move.source, move.target))
     done = 0
     try:
+        await _wait_until_serving(cluster, target)
         address = await internal_address(target)
         if not can_pass_on(address, source.address):
             hosts = {node.id: node.address.host for node in await ask_cluster_nodes(source)}
@@ -45,6 +48,16 @@ async def move_slots(cluster: Cluster, view: ClusterView, move: Move, report: Ca
             report(done / len(move.slots))
     except (*UNREACHABLE, ErrorReply) as error:
         raise MoveFailed(describe(error)) from error
+
+
+async def _wait_until_serving(cluster: Cluster, target: ServerConnection) -> None:
+    """A redis-server refuses keys for up to five seconds after it has joined, also those of redirected clients.
+
+    If it stays down for another reason, the move reports its error.
+    """
+    deadline_s = cluster.runtime.now_s() + _JOIN_TIMEOUT_S
+    while (await ask_node(target, "server")).is_cluster_down and cluster.runtime.now_s() < deadline_s:
+        await cluster.runtime.sleep(_POLL_INTERVAL_S)
 
 
 def _groups(slots: Sequence[int], counts: Sequence[int], keys_at_once: int) -> Iterator[list[int]]:
