@@ -34,6 +34,17 @@ def test_a_slot_moves_there_and_back(simulate, is_atomic):
     assert ("MIGRATESLOTS" in sent, "MIGRATE" in sent) == (is_atomic, not is_atomic)
 
 
+def test_a_move_waits_only_ten_seconds_for_a_target_that_reports_the_cluster_as_down(simulate, monkeypatch):
+    system = simulate(Deployment(shards=2, sentinels=0, mode="async"))
+    tools, (first, _), (second, _) = Tools(system.operator), *system.shards
+    system.call(first, "SET", "b", "1")
+    monkeypatch.setattr("trivet_deploy.model.sample.NodeSample.is_cluster_down", True)
+    began_s = tools.runtime.now_s()
+    system.operator.complete(tools.move_slots([SLOT], second, first, is_atomic=False))
+    assert 10 <= tools.runtime.now_s() - began_s < 15
+    assert system.call(second, "GET", "b") == b"1"
+
+
 @pytest.mark.parametrize("mode", ["async", "sync"])
 @pytest.mark.long(but_every=2)
 def test_a_new_replica_takes_over_and_the_old_primary_leaves(simulate, mode):
