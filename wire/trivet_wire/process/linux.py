@@ -51,8 +51,8 @@ REPORT_ONCE: Final[int] = getattr(select, "EPOLLONESHOT", 0)
 # Only for commands that run inside a container, which has Linux on every host.
 CONTAINER_PROC: Final = "/proc"
 
-# The C library of this process. Each object of this class belongs to a cycle, so there is only one.
 _SYNC_FILE_RANGE_WRITE: Final = 2
+# The C library of this process. Each object of this class belongs to a cycle, so there is only one.
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 # The same, for calls so short that other threads need not run meanwhile.
 _QUICK_LIBC: Final = ctypes.PyDLL(None)
