@@ -14,9 +14,11 @@ that is a failure. tests/support/tools.py unpacks Redis 7.0 into the clone if th
 
 import argparse
 import itertools
+import math
 import os
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import time
 import tomllib
@@ -48,6 +50,9 @@ FUZZ = (BIN / "python", "-m", "tests.fuzz", "--seconds")
 PIP_INSTALL = ("install", "--quiet", "--no-compile")
 # All workers share a few thousand ports.
 PROCESSORS = min(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1, 8)
+# The later the tier, the more its tests wait for servers, so the others have two. Too many cost time, because each
+# worker collects all tests, and its servers also use the processor while they idle.
+WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5}
 # The tests of a file stay together, because they share servers, in the order of tests/conftest.py.
 BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 # If pytest finds its plugins itself, it rewrites the assertions in all modules of their packages, Trivet's included.
@@ -263,8 +268,7 @@ def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> No
     if stage.endswith("-alone"):
         build_image(run)
     else:
-        # Many long tests wait for servers, so two workers keep a processor busy. But each worker collects all tests.
-        workers = PROCESSORS if stage == "quick" else 2 * PROCESSORS
+        workers = math.ceil(PROCESSORS * WORKERS_PER_PROCESSOR.get(stage.partition("-")[0], 2))
         if options.area:
             workers = min(workers, count_files(options.area))
         arguments += [*BY_FILE, f"--numprocesses={workers}"]
@@ -273,6 +277,8 @@ def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> No
     if python.is_relative_to(COMPILED):
         # The simulation must run alike in both builds.
         variables["TRIVET_INTERPRETED_PYTHON"] = sys.executable
+        # For the programs of the shared packages, such as `rq`.
+        variables["PATH"] = f"{run.environment['PATH']}:{BIN}"
     may_be_empty = options.resume or (options.area and stage != "area")
     status = NO_TESTS_STATUS if may_be_empty else 0
     run.step(f"tests: {stage}", python, *PYTEST, *arguments, harmless_status=status, **variables)
@@ -384,12 +390,21 @@ def install_compiled(run: Run) -> None:
     if not tools.has_c_compiler():
         run.missing("the compiled build: there is no C compiler with Python's headers")
         return
-    # This takes one processor, so it comes first, while tests still use the others.
-    if not (COMPILED / "bin/pip").exists() and run.step("compiled environment", sys.executable, "-m", "venv", COMPILED):
-        run.step("packages of the compiled environment", COMPILED / "bin/pip", *PIP_INSTALL, *packages_of("test"))
     if run.step("compilation", COMPILE, sys.executable):
+        share_packages()
         [wheel] = WHEELS.glob("trivet-*.whl")
         run.step(INSTALLATION, COMPILED / "bin/pip", *PIP_INSTALL, f"{wheel}[test]")
+
+
+def share_packages() -> None:
+    """Let .venv-compiled find the packages of this environment after its own, unless its Python is another version.
+
+    That saves a second installation. Python reads no .pth files in such a directory, so the editable Trivet stays out.
+    """
+    own = Path(sysconfig.get_path("purelib"))
+    other = COMPILED / own.relative_to(sys.prefix)
+    if other.exists():
+        (other / "test-packages.pth").write_text(f"{own}\n")
 
 
 def build_image(run: Run) -> None:
