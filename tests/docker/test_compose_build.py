@@ -1,6 +1,6 @@
 """The README's commands for Compose in a clone, with the real Dockerfile, no wheels and no layers of earlier runs.
 
-Only the images' names and the published ports differ from a reader's. One test compiles all of Trivet.
+Only the images' names and the published ports differ from a reader's. One nightly case compiles all of Trivet.
 """
 
 import os
@@ -14,6 +14,7 @@ import pytest
 import redis
 
 from tests.docker.base_image import DEBIAN, base_image
+from tests.support.builds import compile_few_modules
 from tests.support.containers import docker, has_docker
 from tests.support.manual import examples, run_block
 from tests.support.processes import HOST, free_port, wait_until
@@ -104,9 +105,15 @@ def clone(tmp_path, compose, base, monkeypatch):
     clone.remove()
 
 
-@pytest.mark.nightly(but_every=3)
+def test_a_new_clone_on_windows_has_the_line_ends_of_linux(origin, tmp_path):
+    files = run_block(f"git clone --quiet -c core.autocrlf=true {origin} clone; git -C clone ls-files --eol", tmp_path)
+    assert "w/lf" in files
+    assert [line for line in files.splitlines() if "w/crlf" in line] == []
+
+
+@pytest.mark.nightly(but_first=1)
 @each_compose
-@pytest.mark.parametrize("branch", ["main", "older"])
+@pytest.mark.parametrize("branch", ["older", "main"])
 def test_a_clone_from_windows_builds_and_starts(clone, origin, branch):
     """Git leaves CRLF in a clone that has got .gitattributes by a pull."""
     clone.run(f"git clone --quiet -c core.autocrlf=true -c core.symlinks=false --branch {branch} {origin} .")
@@ -135,9 +142,13 @@ def test_a_clone_from_windows_builds_and_starts(clone, origin, branch):
     assert not clone.accepts("PROXY", None)
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.parametrize("compose", ["newer"])
-def test_the_default_compiles_and_a_switch_keeps_the_data(clone, origin):
+@pytest.mark.parametrize("modules", ["few", "all"])
+def test_the_default_compiles_and_a_switch_keeps_the_data(clone, origin, modules):
     clone.run(f"git clone --quiet {origin} .")
+    if modules == "few":
+        compile_few_modules(clone.directory)
     assert "Compiled in " in clone.run(START)
     assert f"VERSION_CODENAME={DEBIAN}" in clone.ask("cat /etc/os-release")
     assert "trivet_fallbacks:none" in clone.ask("redis-cli info server").splitlines()

@@ -14,6 +14,7 @@ from urllib.parse import quote
 import pytest
 from trove_classifiers import classifiers
 
+from tests.support.builds import compile_few_modules
 from tests.support.manual import examples
 from tests.support.tools import OTHER_PYTHON, ROOT, conda_program
 from trivet_deploy.internal.bench.servers import node_command, running
@@ -131,21 +132,20 @@ def test_the_archives_have_all_files_of_the_packages(source, built):
         assert {name.partition("/")[2] for name in files if not name.endswith(".c")} - set(wheel.namelist()) == set()
 
 
+@pytest.mark.release
 def test_from_the_sdist(folder, built):
     install(folder, f"{built['sdist']}[pytest]", "redis")
     check_first_steps(folder)
     assert re.search("--no-deps 'librt<.* 'lupa<", run(folder, "venv/bin/python", "-c", PRINT_NOTICE))
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-def test_from_a_git_url(folder, source):
-    install(folder, f"trivet[pytest] @ git+file://localhost{quote(str(source))}", "redis")
-    check_first_steps(folder)
-
-
-@pytest.mark.release
-def test_from_the_wheel_on_the_python_of_conda_forge(folder, built):
-    install(folder, f"{built['wheel']}[pytest]", "redis", python=conda_program(*OTHER_PYTHON))
+@pytest.mark.parametrize(("origin", "python"), [("git", "conda-forge"), ("git", "own"), ("wheel", "conda-forge")])
+def test_from_other_origins_and_on_other_pythons(folder, source, built, origin, python):
+    url = built["wheel"].as_uri() if origin == "wheel" else f"git+file://localhost{quote(str(source))}"
+    program = sys.executable if python == "own" else conda_program(*OTHER_PYTHON)
+    install(folder, f"trivet[pytest] @ {url}", "redis", python=program)
     check_first_steps(folder)
 
 
@@ -170,9 +170,7 @@ def quickly_compiled(source, tmp_path_factory):
     """The URL of a git repository in which only one small module is compiled: the one that tells the build."""
     copy = tmp_path_factory.mktemp("small") / "trivet"
     run(source, "git", "clone", source, copy)
-    setup = copy / "setup.py"
-    small = 'GROUPS = {"trivet_small": ["wire/trivet_wire/build.py"]}\ncompiled = '
-    setup.write_text(setup.read_text().replace("\ncompiled = ", f"\n{small}"))
+    compile_few_modules(copy)
     run(copy, *GIT, "commit", "--all", "--message=Compile less")
     return f"git+file://localhost{quote(str(copy))}@{run(copy, 'git', 'rev-parse', 'HEAD').strip()}"
 
@@ -246,9 +244,8 @@ def test_make_tuned_compiles_with_the_profiles_of_the_node_and_the_proxy(folder,
     assert run(clone, "make", "--silent", "compiled") == ""
 
 
-@pytest.mark.parametrize(
-    ("compiled", "bounded"), [(0, []), pytest.param(1, ["librt", "lupa"], marks=pytest.mark.release)]
-)
+@pytest.mark.release
+@pytest.mark.parametrize(("compiled", "bounded"), [(0, []), (1, ["librt", "lupa"])])
 def test_only_the_compiled_build_has_upper_bounds(folder, built, compiled, bounded):
     """mypy needs librt, too, so a bound would block its updates."""
     pip = ["env", f"TRIVET_COMPILED={compiled}", sys.executable, "-m", "pip", "install", "--quiet", "--dry-run"]

@@ -16,7 +16,9 @@ TESTS = (
 )
 
 
-def test_on_a_newer_python(tmp_path):
+@pytest.mark.nightly(but_first=1)
+@pytest.mark.parametrize("markers", ["not release", "release"])
+def test_on_a_newer_python(tmp_path, markers):
     # The environment stays, so that the next run need not install it again.
     environment = ROOT / ".venv-other-python"
     python = environment / "bin/python"
@@ -24,7 +26,7 @@ def test_on_a_newer_python(tmp_path):
     for command in (
         [conda_program(*OTHER_PYTHON), "-m", "venv", environment],
         [python, "-m", "pip", "install", "--quiet", "--no-compile", "--editable", ".[test]"],
-        [python, "-m", "pytest", "-q", "-pno:cacheprovider", f"--basetemp={tmp_path}/t", *TESTS],
+        [python, "-m", "pytest", "-q", "-pno:cacheprovider", f"--basetemp={tmp_path}/t", "-m", markers, *TESTS],
     ):
         done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
