@@ -157,7 +157,7 @@ def test_an_area_is_a_word_in_the_path_or_the_name():
     assert not tiers.is_in_area("proxy", "unit/wire/test_slots.py")
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_stage_resumes_with_the_files_that_have_not_passed(tmp_path):
     copy = tmp_path / "tests"
     shutil.copytree(TESTS / "support", copy / "support")

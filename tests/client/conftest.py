@@ -33,9 +33,10 @@ def pytest_generate_tests(metafunc):
 
 def pytest_itemcollected(item):
     cases = item.callspec.params if hasattr(item, "callspec") else {}
-    # Both trio and Redis have a long case without the other.
-    if cases.get("shell") == "trio" and "redis" in map(cases.get, ("cluster", "own_cluster", "shared_server")):
-        item.add_marker(pytest.mark.release)
+    # Earlier tiers run these shells against Trivet, and the other shells against Redis.
+    later = {"trio": "release", "uvloop": "nightly"}.get(cases.get("shell"))
+    if later and "redis" in map(cases.get, ("cluster", "own_cluster", "shared_server")):
+        item.add_marker(later)
     # The blocking client is generated from the async one, so the quick tier runs each test on only one of the two.
     postponed = ("asyncio", "sync")[zlib.crc32(item.originalname.encode()) % 2]
     if cases.get("shell") == postponed and not any(map(item.get_closest_marker, ("shells", "release"))):

@@ -141,6 +141,7 @@ GREEN_THREADS = """
 """
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 @pytest.mark.parametrize("order", ["patch first", "import first"])
 @pytest.mark.parametrize("patch", PATCHES)

@@ -122,6 +122,7 @@ def bystanders(client, server):
         listening.result()
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("scenario", [*SCENARIOS, "call beside others"])
@@ -150,6 +151,7 @@ def test_the_exception_of_a_handler_reaches_the_caller(server):
             assert interruption.place is None
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_handler_uses_the_client(server, scenario):
@@ -291,6 +293,7 @@ def test_a_handler_raises_in_a_callback_of_asyncio(server, scenario, background_
     background_errors.clear()
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.shells("trio", "asyncio")
 @pytest.mark.parametrize("scenario", ["call", "transaction", "subscription", "lock", "load"])
 async def test_a_cancellation(shell, server, scenario):

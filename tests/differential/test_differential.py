@@ -56,7 +56,8 @@ def compare(ours: Peer, real: Peer, seed: int, expired: bool = True) -> int:
     return length
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.nightly(but_every=2)
+@pytest.mark.release(but_every=4)
 @pytest.mark.parametrize("seed", range(SEQUENCES))
 def test_engine_answers_as_redis_does(
     engine: EnginePeer, real: SocketPeer, compared: list[int], seed: int, record_property: RecordProperty

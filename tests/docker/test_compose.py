@@ -23,6 +23,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.amount import scaled
 from tests.support.containers import IMAGE, docker, require_docker
 from tests.support.manual import ROOT, examples, run_block
 from tests.support.processes import HOST, call, read_replies, require_redis_server, wait_until
@@ -247,9 +248,9 @@ def role(port: int) -> str:
 
 
 @pytest.mark.release
-def test_ten_kills_with_immediate_restart_lose_nothing_that_reached_a_replica(cluster: Clone) -> None:
+def test_kills_with_immediate_restart_lose_nothing_that_reached_a_replica(cluster: Clone) -> None:
     written: list[bytes] = []
-    for _ in range(10):
+    for _ in range(scaled(12)):
         service, survivor = primary_of("{kills}")
         new = [b"%d" % number for number in range(len(written), len(written) + 100)]
         with socket.create_connection((HOST, 7000 + int(service[-1])), 20) as connection:

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.release, pytest.mark.alone]
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.nightly(but_every=2)
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.parametrize(
     "scenario", ["kill-primary", "partition-primary", "rolling-restart", "restart-primary", "pause-primary"]
 )

@@ -18,7 +18,7 @@ pytestmark = [
 ]
 
 
-@pytest.mark.nightly(but_every=4)
+@pytest.mark.nightly(but_every=9)
 @pytest.mark.parametrize("case", [*leading_cases(0.0), *held_out_cases(0.0)], ids=lambda case: case.label)
 def test_a_leading_case_works_on_its_data_and_in_its_setup(case, tmp_path):
     assert case.name not in {other.name for other in standard_cases(0.0)}

@@ -139,6 +139,7 @@ def case(name, limits):
     return pytest.param(name, limits, marks=marks)
 
 
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.parametrize(
     ("name", "limits"),
     [

@@ -126,6 +126,7 @@ def test_a_cluster_that_still_serves(site, state):
     assert site.data() == DATA
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
 @pytest.mark.parametrize(("server", "state"), [(server, state) for server in SERVERS for state in FATAL])
 def test_a_cluster_that_has_lost_a_shard(site, state, monkeypatch):

@@ -16,7 +16,7 @@ from tests.support.manual import examples
 from tests.support.tools import install_apart
 from trivet_deploy import LocalCluster, LocalSentinels, LocalServer
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 PROGRAMS = Path(__file__).with_name("document_libraries")
 AGENTS = ("langgraph==1.3.6", "langgraph-checkpoint-redis==0.5.2", "redis-om==1.2.0", "redisvl==0.30.0")
@@ -34,8 +34,8 @@ def environment(packages, **variables):
     [
         ("models.py", AGENTS),
         ("vectors_redisvl.py", AGENTS),
-        pytest.param("vectors_langchain.py", LANGCHAIN, marks=pytest.mark.release),
-        pytest.param("vectors_llama_index.py", LLAMA_INDEX, marks=pytest.mark.release),
+        ("vectors_langchain.py", LANGCHAIN),
+        ("vectors_llama_index.py", LLAMA_INDEX),
     ],
     ids=["redis-om", "RedisVL", "langchain-redis", "llama-index"],
 )
@@ -47,7 +47,6 @@ def test_a_library_finds_its_documents(program, packages):
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.release
 def test_the_example_of_langgraph_in_the_manual():
     [program] = examples("docs/search.md", "python", "Give a LangGraph agent a memory")
     variables = environment(AGENTS)
@@ -79,7 +78,6 @@ def running_agent(kind, url):
             agent.kill()
 
 
-@pytest.mark.release
 def test_langgraph_keeps_its_memory_through_failovers_behind_the_proxy():
     with LocalSentinels(sync=True, proxy=True) as servers, running_agent("plain", servers.proxy_url) as take_turn:
         take_turn(0)
@@ -91,7 +89,6 @@ def test_langgraph_keeps_its_memory_through_failovers_behind_the_proxy():
             take_turn(3)
 
 
-@pytest.mark.release
 def test_langgraph_keeps_its_memory_through_a_failover_in_a_cluster():
     with LocalCluster(sync=True) as cluster, running_agent("cluster", cluster.url) as take_turn:
         take_turn(0)

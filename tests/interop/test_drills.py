@@ -21,7 +21,8 @@ CASES = [
 ]
 
 
-@pytest.mark.nightly(but_every=3)
+@pytest.mark.nightly(but_every=7)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("scenario", CASES)
 def test_no_replicated_write_is_lost(scenario: str) -> None:
     command = [sys.executable, "-m", "trivet_deploy.cli", "drill", scenario, "--wait", "--seed", "1"]

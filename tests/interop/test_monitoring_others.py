@@ -75,6 +75,7 @@ def replica_empty(group, primary, replica):
     group.wait_healthy()
 
 
+@pytest.mark.nightly(but_first=1)
 @kinds("redis-server")
 def test_each_kind_of_difference_is_named(kind):
     with servers_of(LocalSentinels, kind) as group:
@@ -84,6 +85,7 @@ def test_each_kind_of_difference_is_named(kind):
         assert ("Disks not tried: 5" in shown) == (kind not in ("trivet", "last-release"))
 
 
+@pytest.mark.nightly(but_first=1)
 @kinds("valkey")
 def test_under_load_only_true_differences_are_named(kind):
     with servers_of(LocalSentinels, kind) as group:
@@ -94,6 +96,7 @@ def test_under_load_only_true_differences_are_named(kind):
         assert (found.differences, found.skipped) == (wanted, {}), found.text
 
 
+@pytest.mark.nightly(but_every=2)
 @kinds("valkey")
 def test_a_damaged_cluster(kind, monkeypatch):
     monkeypatch.setattr(walk, "_SLOT_PATIENCE_S", 1)
@@ -111,6 +114,7 @@ def test_a_damaged_cluster(kind, monkeypatch):
         assert_all_tools_tell(port, "no-primary")
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
 @kinds("redis-server")
 def test_a_paused_node_of_a_cluster(kind):
@@ -121,6 +125,7 @@ def test_a_paused_node_of_a_cluster(kind):
         assert Verdict(paused.port, "--data").document["status"] == "unknown"
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 @kinds("redis-server")
 def test_damage_behind_sentinels(kind):

@@ -52,6 +52,7 @@ def fetched(name, folder):
     return folder / f"{name}-{version}"
 
 
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.whole_path
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(("name", "server"), [("walrus", "embedded"), ("walrus", "simulated"), ("rq", "embedded")])

@@ -70,6 +70,7 @@ def test_a_node_joins_and_leaves_under_load(servers: list[ServerProcess]) -> Non
     assert b"cluster_known_nodes:1" in new.call("CLUSTER", "INFO")
 
 
+@pytest.mark.release
 def test_a_killed_rebalancing_continues(servers: list[ServerProcess]) -> None:
     first, second, *_ = servers
     with Writer(first.port) as writer:

@@ -125,6 +125,7 @@ def test_both_ways_in_which_redis_sends_a_snapshot(tmp_path: Path, compressed_di
         assert expected in replica.log()
 
 
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("sync", ["no", "yes"])
 @pytest.mark.parametrize("load", ["disabled", "on-empty-db", "swapdb"])

@@ -96,6 +96,7 @@ def test_a_primary_with_a_replica_and_a_sentinel(program, start, tmp_path):
     assert "hash" in trivet("aof", primary.directory / "appendonlydir")
 
 
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 def test_a_cluster(start, tmp_path):
     first, second, third, fourth = [start("--cluster-enabled", "yes") for _ in range(4)]
@@ -128,6 +129,7 @@ def test_a_cluster(start, tmp_path):
         assert client.mget(*DATA) == list(DATA.values())
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("name", NEWER_SERVERS)
 def test_a_drill(name, tmp_path):

@@ -287,6 +287,7 @@ def test_a_host_restarts_and_two_pods_exchange_their_addresses(trivet):
     assert [pod["status"]["podIP"] for pod in trivet.pods_on(host, "node,proxy").values()] == exchanged
 
 
+@pytest.mark.nightly(but_first=1)
 def test_a_host_is_replaced_by_one_with_empty_disks(trivet):
     """New sentinels ask trivet-0 first, and without a cluster it starts as a primary. So its loss is the hardest."""
     host = trivet.host_of("trivet-0")

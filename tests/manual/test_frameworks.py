@@ -147,6 +147,7 @@ def test_django_keeps_its_sessions_and_its_cache(project, cluster):
         assert browser.get("/clear").json() == {"visits": 1, "prices": 0}
 
 
+@pytest.mark.release
 def test_fastapi_keeps_its_carts(project, cluster):
     project.save(examples("docs/proxy.md", "python", "FastAPI"), node_ports(cluster))
     assert "`uvicorn shop:app`" in PAGE

@@ -37,6 +37,7 @@ def down(site):
     site.trivet("down", "--dir", site.folder)
 
 
+@pytest.mark.release
 def test_a_second_setting_keeps_the_first(tmp_path):
     [commands] = examples("docs/operation.md", "sh", "Change a setting")
     with Shell(tmp_path) as shell:

@@ -11,12 +11,13 @@ from tests.support.servers import info
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("release", "lines", "expected"),
     [
         ("0.4", [], "7.4.0"),
-        pytest.param("0.4", ["advertised-version 7.2.0"], "7.2.0", marks=pytest.mark.release),
-        pytest.param("", ["advertised-version 7.0.15"], "7.0.15", marks=pytest.mark.release),
+        ("0.4", ["advertised-version 7.2.0"], "7.2.0"),
+        ("", ["advertised-version 7.0.15"], "7.0.15"),
     ],
 )
 def test_a_new_node_gets_only_a_version_that_was_chosen(tmp_path, release, lines, expected):

@@ -11,7 +11,7 @@ import pytest
 import redis
 
 from tests.releases.servers import TIMEOUT_S, cluster_of, running, server_of, upgrade, wait_until_follows
-from tests.releases.versions import RELEASES, install
+from tests.releases.versions import RELEASES, cases, install
 from tests.support.cluster_processes import is_ok
 from tests.support.commands import run_trivet
 from tests.support.processes import HOST, call, read_replies, wait_until
@@ -201,9 +201,8 @@ def test_a_session_outlasts_only_a_primary_whose_release_keeps_receipts(release,
 
 
 @pytest.mark.nightly(but_every=3)
+@pytest.mark.parametrize("release", cases(RELEASES[RELEASES.index("0.5") :]), indirect=True)
 def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
-    if RELEASES.index(release.root.name) < RELEASES.index("0.5"):
-        return
     with cluster_of(release, tmp_path, 1, 1, "appendonly yes") as (old, new):
         upgrade(new)
         wait_until_follows(new, old)
@@ -219,6 +218,7 @@ def test_a_promoted_release_has_the_receipt_of_a_large_read(release, tmp_path):
 
 
 @pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 def test_the_first_upgraded_primary_serves(release, tmp_path):
     with cluster_of(release, tmp_path, 3, 0) as (first, second, _):
         assert first.call("INCR", "b") == 1
@@ -229,6 +229,7 @@ def test_the_first_upgraded_primary_serves(release, tmp_path):
 
 
 @pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 def test_a_new_replica_takes_over_from_an_old_primary_with_a_password(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         upgrade(replica)
@@ -262,6 +263,7 @@ def test_an_old_replica_takes_over_from_a_primary_that_returns_without_data(rele
 
 
 @pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 def test_a_primary_is_upgraded_before_its_replica(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         assert primary.call("INCR", "b") == 1
@@ -346,6 +348,7 @@ def test_a_slot_moves_key_by_key_between_old_and_new_nodes(release, tmp_path):
 
 
 @pytest.mark.nightly(but_every=3)
+@pytest.mark.release
 def test_the_check_accepts_nodes_of_two_versions(release, tmp_path):
     with cluster_of(release, tmp_path, 1, 1) as (primary, replica):
         upgrade(replica)

@@ -13,6 +13,7 @@ CREATE = ("FT.CREATE", "books", "SCHEMA", "year", "NUMERIC")
 CURSOR = "FT.AGGREGATE books * SORTBY 1 @year APPLY @year*2 AS n WITHCURSOR COUNT 2"
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
 @pytest.mark.parametrize("name", RELEASES[: RELEASES.index("0.6")])
 def test_search_needs_all_primaries_to_be_upgraded(name, tmp_path):

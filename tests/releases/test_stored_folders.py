@@ -85,6 +85,7 @@ def test_an_append_only_file_and_users(name, tmp_path):
         assert replies(node.port, reads) == before
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(("name", "generations"), [("0.6", "1"), (RELEASES[-1], "2")])
 def test_a_release_starts_with_a_history(tmp_path, name, generations):
     """Release 0.6 lacks the setting, and leaves the history alone. Later ones continue it."""

@@ -31,6 +31,7 @@ def test_an_old_sentinel_follows_and_votes_after_its_upgrade(name, tmp_path):
         wait_for_count(old, "usable-voters", 4)
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize("name", cases(RELEASES[2:]))
 def test_an_old_voter_votes_before_and_after_its_upgrade(name, tmp_path):
     with VotedShard(tmp_path) as shard:

@@ -191,6 +191,7 @@ def run_with_a_failover(seed):
         return hashlib.sha256(repr((chaos.story, cluster.new_logs(), client.get("charges"))).encode()).hexdigest()
 
 
+@pytest.mark.release
 def test_seeds_with_a_failover_repeat_exactly_also_in_a_new_process():
     count = max(2, scaled(8))
     digests = [run_with_a_failover(seed) for seed in range(count)]

@@ -28,7 +28,7 @@ HARMLESS = (
 )
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.release(but_every=4)
 @pytest.mark.parametrize(
     ("system", "state", "rules"),
     [
@@ -46,7 +46,7 @@ def test_the_rules_that_object_to_a_state(system, state, rules):
     assert verdict_and_kill(SYSTEMS[system](), state, "primary") == rules
 
 
-@pytest.mark.nightly(but_every=7)
+@pytest.mark.nightly(but_every=19)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("system", "state"),

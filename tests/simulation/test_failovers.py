@@ -90,7 +90,8 @@ def lose_primaries(system, random):
     system.heal()
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.nightly(but_every=3)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 @pytest.mark.parametrize("seed", range(scaled(4)))
 def test_primaries_that_fail_together_are_replaced(simulate, shape, seed):

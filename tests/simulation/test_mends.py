@@ -50,7 +50,8 @@ def first_failure(monkeypatch, name):
     pytest.fail(f"{TRIES} seeds pass without the mend")
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.nightly(but_every=7)
+@pytest.mark.release
 @pytest.mark.parametrize("name", MENDS)
 def test_a_seed_fails_without_the_mend_and_passes_with_it(monkeypatch, name):
     plan = first_failure(monkeypatch, name).plan

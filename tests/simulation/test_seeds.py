@@ -73,7 +73,8 @@ def test_a_system_keeps_its_promises(kind):
     check(outcome_of(seeds_of(kind)[0]))
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.nightly(but_every=2)
+@pytest.mark.release(but_every=5)
 @pytest.mark.long
 @pytest.mark.parametrize("seed", sorted(set(range(scaled(150))) - {seeds_of(kind)[0] for kind in KINDS}))
 def test_more_systems_keep_their_promises(seed):
@@ -118,7 +119,7 @@ def test_a_replica_that_has_reached_the_returned_primary_vouches_for_no_stale_on
     check(run_plan(plan_with_short_timeouts(537072787)))
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("flaw", [None, "waits for longer", "holds requests"])
 def test_a_move_may_wait_for_a_lost_target_only_until_its_timeout_and_without_holding_requests(flaw):
     def lose_target(strike):
@@ -187,12 +188,13 @@ def check_equal_runs(seeds, python, build):
     assert len(set(digests.values())) == len(seeds)
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_seed_gives_the_same_run_in_another_process():
     check_equal_runs([0, 1, 2], sys.executable, BUILD)
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.nightly(but_every=2)
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_seed_gives_the_same_run_interpreted_and_compiled(kind):

@@ -125,7 +125,7 @@ with System(3, Deployment(shards=2, mode="async")) as system:
 """
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_the_procedures_give_the_same_run_in_each_process():
     first, second = (
         subprocess.check_output([sys.executable, "-c", DAY], env=os.environ | {"PYTHONHASHSEED": seed}, text=True)

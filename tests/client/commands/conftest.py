@@ -12,7 +12,7 @@ import pytest
 from tests.support.shells import Entered
 
 # Each two of the three choices come in all their combinations.
-# Only `make test-release` runs a mode on the other shells.
+# The release tier runs the first mode on the other shells too, and the nightly tier all modes.
 MODES = {
     "bytes-resp3-direct": "asyncio",
     "bytes-resp2-pipeline": "sync",
@@ -23,7 +23,7 @@ MODES = {
 
 def pytest_itemcollected(item):
     if "check" in item.fixturenames and MODES[item.callspec.params["check"]] != item.callspec.params["shell"]:
-        item.add_marker("release")
+        item.add_marker("release" if item.callspec.params["check"] == "bytes-resp3-direct" else "nightly")
 
 
 class Checker:

@@ -70,7 +70,7 @@ def test_each_command_on_data_has_a_method():
     assert {method_of(name) for name in commands if "|help" not in name} - METHODS <= WITHOUT_METHOD
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_types_of_results_for_pyright(tmp_path):
     """mypy checks the same file in `make lint`, where it has read the client already."""
     sources = [str(HERE.parents[2] / name) for name in ("cluster_client", "wire")]

@@ -272,8 +272,8 @@ async def test_async_methods_stay_coroutine_functions(shell, single):
     assert await Shop().visits("a") == 2
 
 
+@pytest.mark.release
 @pytest.mark.one_form
-@pytest.mark.long
 def test_the_identity_of_a_function_is_the_same_in_each_process():
     program = """
         from trivet_client.recipes.shared.functions import identify

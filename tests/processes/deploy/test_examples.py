@@ -66,11 +66,13 @@ def test_the_example_of_the_proxy_passes(project: PytestProject) -> None:
     assert "1 passed" in project.run(unmarked, "--trivet-server", "simulated", "--trivet-proxy")
 
 
+@pytest.mark.release
 def test_the_examples_of_markers_pass(project: PytestProject) -> None:
     tests = examples("docs/testing.md", "python", "Fixtures", "Embedded servers")
     assert "2 passed" in project.run("\n".join(tests))
 
 
+@pytest.mark.release
 def test_the_examples_without_pytest_work(project: PytestProject) -> None:
     cluster, store = examples("docs/testing.md", "python", "Without pytest", "A store for a script or a notebook")
     output = project.run_command(sys.executable, "-c", cluster)

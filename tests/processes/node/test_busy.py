@@ -33,6 +33,7 @@ def test_a_sentinel_connects_with_tls_and_a_password(tmp_path, request):
             assert [replies.readline().split()[0] for _ in range(4)] == [b"+OK", b"+OK", b"-BUSY", b"+PONG"]
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("sentinels", [3, 0])
 def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
@@ -55,6 +56,7 @@ def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
         cluster.kill(old)
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("sync", [False, True])
 def test_the_proxy_does_not_send_an_endless_transaction_to_the_next_primary(sync):

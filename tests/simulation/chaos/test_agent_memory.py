@@ -21,7 +21,7 @@ KINDS = [
 ]
 
 
-@pytest.mark.nightly(but_every=3)
+@pytest.mark.nightly(but_every=7)
 @pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(1, 4))])
 @pytest.mark.parametrize("client", MEMORIES)

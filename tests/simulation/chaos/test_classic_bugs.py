@@ -164,6 +164,7 @@ def test_the_bug_is_found_and_its_seed_passes_when_it_is_mended(program):
     assert passes(program, seed, is_mended=True)
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @each_bug
 def test_the_mended_program_passes_with_all_seeds(program):

@@ -50,6 +50,7 @@ def test_a_replica_that_was_cut_off_from_an_idle_primary_takes_over(simulate, sh
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_every=9)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("absence", ABSENCES)
@@ -80,6 +81,7 @@ def test_a_lowered_validity_factor_also_limits_the_absence_from_an_idle_primary(
     expect_failover(system, primary, replica)
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_every=5)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("absence", ABSENCES)

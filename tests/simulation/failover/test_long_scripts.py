@@ -50,6 +50,7 @@ def test_a_busy_primary_is_not_suspected(simulate, shape):
     assert system.call(replica, "DBSIZE") == 1
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.release(but_every=3)
 @pytest.mark.parametrize("work", WORKS)
 @pytest.mark.parametrize("shape", [*SHAPES, WITHOUT_STOPWATCH], ids=str)

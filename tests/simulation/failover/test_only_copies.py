@@ -465,6 +465,7 @@ def test_a_primary_that_is_emptied_just_after_failover_does_not_replace_its_succ
     assert sizes(system, system.nodes) == [KEYS, KEYS]
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize("gap_ms", [0, 2, 5, 20, 300, 900, 1100, 1300])
 @pytest.mark.parametrize("priority", [200, 0])
 def test_sentinel_failover_just_after_failover_loses_nothing(simulate, gap_ms, priority):

@@ -91,6 +91,7 @@ def rejoin(system):
     system.world.run(3000)
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_every=5)
 @each(ALONE, WATCHED, VOTING)
 @pytest.mark.parametrize("load_ms", [4000, 25_000])

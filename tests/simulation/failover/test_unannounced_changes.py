@@ -72,6 +72,7 @@ def test_sentinel_failover_needs_no_second_failover(simulate):
     assert [len(logged_at(each, "+try-failover master")) for each in system.sentinels] == [1, 0, 0]
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("replicas", [1, 2])
 @pytest.mark.parametrize("shape", [PATIENT, SNAPSHOTS], ids=["append-only file", "snapshots"])

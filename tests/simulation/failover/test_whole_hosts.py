@@ -42,6 +42,7 @@ def lose(system, host, fault):
             server.storage.wipe()
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     "fault", ["disk", *(pytest.param(each, marks=pytest.mark.release) for each in ("network", "power"))]

@@ -75,6 +75,7 @@ def rewrite(system, node):
     system.expect(lambda: not node.server.aof.is_rewriting, "the rewrite")
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_every=5)
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize(("how", "cut"), [("terminate", "command"), ("kill", "command"), ("terminate", "end")])

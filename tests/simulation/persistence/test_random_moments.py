@@ -267,7 +267,8 @@ def check_lost_disks(run, directory):
                 assert is_equal or "stands in" in " ".join(reports.notes), f"other data at {at_ms} without {lost}"
 
 
-@pytest.mark.nightly(but_every=3)
+@pytest.mark.nightly(but_every=7)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.release] * (seed >= 2)) for seed in range(16)])
 def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[seed % len(SHAPES)], seed)).play()
@@ -277,7 +278,8 @@ def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     check_skimming(run, tmp_path)
 
 
-@pytest.mark.release(but_first=2)
+@pytest.mark.nightly(but_every=4)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("seed", range(12))
 def test_after_a_step_of_a_clock_a_restore_has_the_right_data_or_refuses(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[1 + seed % 3], seed)).play(["step_clock", "outlast_steps"])

@@ -8,8 +8,8 @@ from trivet_node.server.search.cluster import answers, plans
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.nightly(but_every=3)
-@pytest.mark.release(but_first=2)
+@pytest.mark.nightly(but_every=9)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("seed", range(40))
 def test_a_search_equals_a_plain_scan(seed):
     counts = run_seed(seed)

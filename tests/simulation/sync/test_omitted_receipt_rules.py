@@ -38,6 +38,7 @@ RULES = {
 }
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("rule", RULES)
 def test_a_seed_fails_without_the_rule_and_passes_with_it(monkeypatch, rule):
     first, omission = RULES[rule]

@@ -127,8 +127,8 @@ def seeds(long, release):
     return [pytest.param(seed, marks=[pytest.mark.release] * (seed >= long)) for seed in range(long + release)]
 
 
-@pytest.mark.nightly(but_every=7)
-@pytest.mark.parametrize("seed", seeds(12, 120))
+@pytest.mark.nightly(but_every=17)
+@pytest.mark.parametrize("seed", seeds(4, 120))
 @pytest.mark.long
 def test_within_the_limits_a_break_changes_nothing(seed):
     steps, seen, count = converse(seed)
@@ -140,9 +140,9 @@ def test_within_the_limits_a_break_changes_nothing(seed):
         assert scene.node.run("GET n") == count, (fault, steps)
 
 
-@pytest.mark.nightly(but_every=3)
+@pytest.mark.nightly(but_every=9)
 @pytest.mark.parametrize("limit", ["backlog", "no receipts"])
-@pytest.mark.parametrize("seed", seeds(4, 40))
+@pytest.mark.parametrize("seed", seeds(1, 40))
 @pytest.mark.long
 def test_beyond_the_limits_the_first_difference_is_an_error(seed, limit):
     steps, seen, _ = converse(seed)

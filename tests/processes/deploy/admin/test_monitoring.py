@@ -132,6 +132,7 @@ def test_an_idle_cluster_has_no_operations_and_a_write_counts_once(cluster: Loca
         trio.run(count)
 
 
+@pytest.mark.release
 def test_a_dead_node_stays_in_the_table(cluster: LocalCluster) -> None:
     primary, replica = cluster.primary_of("hot"), cluster.replicas_of("hot")[0]
     result = top(f"{HOST}:{replica.port}", "--once", "--hotkeys", "--interval", "1")
@@ -262,6 +263,7 @@ def test_a_sample_waits_at_most_for_one_timeout(cluster: LocalCluster) -> None:
             cluster.restore()
 
 
+@pytest.mark.release
 def test_the_page_shows_a_failover(cluster: LocalCluster) -> None:
     old = cluster.primary_of("hot")
     with exporter(f"{HOST}:{old.port}") as url:
@@ -275,7 +277,8 @@ def test_the_page_shows_a_failover(cluster: LocalCluster) -> None:
     assert f'"new primary">{HOST}:{new.port}<' in page
 
 
-@pytest.mark.release(but_every=3)
+@pytest.mark.nightly(but_first=1)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("right", "wrong"),
     [

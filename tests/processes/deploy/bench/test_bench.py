@@ -143,6 +143,7 @@ def test_every_case_finds_its_data_and_no_request_is_refused(tmp_path: Path, mon
         assert len(call(server.port, "GEOSEARCH", *["geo", "FROMLONLAT", "10.5", "47.5", "BYRADIUS", "20", "km"])) > 10
 
 
+@pytest.mark.nightly(but_every=3)
 @needs_redis
 @pytest.mark.parametrize(
     ("setup", "option", "value"),
@@ -203,6 +204,7 @@ def test_memory_is_the_growth_of_a_server_that_holds_nothing_else() -> None:
     assert 0.9 < growth.ratio < 1.1
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
 def test_kinds_are_packed_or_not_as_they_are_meant_to_be(kind: Kind, own_redis_server: ServerProcess) -> None:
     fill(Server("redis-server", own_redis_server.port, own_redis_server.pid), kind.make(1000))
@@ -281,6 +283,7 @@ def test_embedded_servers_are_measured_beside_fakeredis(capsys) -> None:
         bench_embedded(1, "nothing", Console())
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize("work", WORKS, ids=lambda work: work.name)
 def test_each_large_work_runs_on_a_node(work):
     [delay] = measure_delays(work, 1000, {"node": node_command(sys.executable)}, 1)

@@ -28,6 +28,7 @@ def node(tmp_path):
         yield server
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.parametrize("name", LOADS)
 def test_a_load_sends_requests_for_each_job(name, node, tmp_path):
     with started(LOADS[name], node, tmp_path) as work:
@@ -37,6 +38,7 @@ def test_a_load_sends_requests_for_each_job(name, node, tmp_path):
         assert int(node.info("stats")["total_commands_processed"]) > before + 10
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.parametrize("name", ["limits", "django-cacheops", "Django sessions", "Trivet's recipes", "handshake"])
 def test_a_load_fails_if_the_server_loses_its_data(name, node, tmp_path):
     with started(LOADS[name], node, tmp_path) as work:

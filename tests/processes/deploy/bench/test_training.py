@@ -17,6 +17,7 @@ from trivet_deploy.internal.bench.training.lessons import LESSONS, School
 pytestmark = pytest.mark.long
 
 
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release
 @pytest.mark.parametrize("name", LESSONS)
 def test_a_lesson_gets_no_error_and_its_servers_exit_normally(tmp_path, name):

@@ -80,6 +80,7 @@ def fault(url, *words):
     return CliRunner().invoke(trivet, ["fault", *words], env={"TRIVET_FAULTS_URL": url, "TRIVET_FAULTS_TOKEN": None})
 
 
+@pytest.mark.release
 def test_faults_are_off_by_default_even_inside_a_run_that_has_them(node):
     words = [*TRIVET, "run", "--", *TRIVET, "fault", "kill"]
     environment = environment_with(TRIVET_FAULTS_URL=node.url, TRIVET_FAULTS_TOKEN=node.url.rpartition("/")[2])

@@ -82,7 +82,8 @@ def test_the_example_of_the_manual(tmp_path):
     assert run_block(block * 2, tmp_path).count("Ran 1 test") == 2
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.nightly(but_every=2)
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("options", "expression", "expected"),
     [
@@ -110,6 +111,7 @@ def test_a_setting_can_have_several_lines():
     assert done.stdout == "['app', 'default', 'jobs'] 30\n", done.stderr
 
 
+@pytest.mark.release
 def test_a_chosen_port_is_used_and_a_taken_one_keeps_the_command_from_running():
     with socket.create_server((HOST, 0)) as other:
         port = str(other.getsockname()[1])

@@ -135,6 +135,7 @@ def test_no_command_turns_to_the_lasting_cluster_when_the_temporary_servers_have
     assert f"node-{lasting.port}" in output(f"status --port {lasting.port}", variables)
 
 
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 @pytest.mark.needs("redis-server")
 @pytest.mark.parametrize(

@@ -117,7 +117,8 @@ def test_the_shop_passes_the_drill_of_the_documentation(project):
     assert "GET /carts/ada" in (project.folder / "drills/index.html").read_text()
 
 
-@pytest.mark.nightly(but_every=3)
+@pytest.mark.nightly(but_first=1)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("options", "mode", "cause"),
     [
@@ -167,6 +168,7 @@ def test_a_fault_in_another_shard_is_no_pass(project):
     assert case.find("failure").get("message").startswith("application not reached")
 
 
+@pytest.mark.release
 def test_an_application_that_crashes_fails(project):
     (project.folder / "app.py").write_text(FRAGILE)
     options = "--run 'python app.py' --check 'echo $REDIS_URL; exit 4' --junit drills.xml --report drills"

@@ -12,6 +12,7 @@ def test_the_table_lists_each_pair():
         assert sorted(path.parent.name for path in GALLERY.glob(f"*/{twin}.*")) == sorted(PAIRS)
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("name", ["fixed-address", "double-count"])
 def test_the_broken_application_fails_and_its_twin_passes(name, tmp_path):
     pair = PAIRS[name]

@@ -46,6 +46,7 @@ def test_commands_in_a_drill_get_its_servers_as_under_trivet_run(tmp_path):
     assert (tmp_path / "url").read_text() == f"redis://:p%40ss@{HOST}:{node['port']}\n"
 
 
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 @pytest.mark.parametrize(
     "line",

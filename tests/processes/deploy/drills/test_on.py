@@ -186,6 +186,7 @@ def test_a_check_can_fail(proxy):
     assert "the check ended with status 3" in drill(proxy, "planned-failover", "--yes", "--check", "exit 3", status=1)
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("scenario", "number"),
@@ -337,6 +338,7 @@ def test_without_a_successor_the_primary_stays_down_and_the_user_is_told(redis_w
     assert call(replica.address.port, "GET", "key") == b"mine"
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.release
 @pytest.mark.parametrize("program", ["redis", "valkey"])
 @pytest.mark.parametrize("is_cluster", [True, False])

@@ -68,6 +68,7 @@ def test_neither_the_setup_nor_the_warm_up_must_go_on(tmp_path):
     assert recording["application"]["run"]["output"][0]["time_s"] <= 0
 
 
+@pytest.mark.release
 def test_a_dead_thread_is_shown_with_its_error(tmp_path):
     output = run_drill(tmp_path, "poll", "--recovery-timeout", "2", status=1)
     assert re.search(r"jobs.* stopped; printed at [\d.]+ s: OSError: no more jobs from redis://:\*\*\*@", output)

@@ -19,7 +19,8 @@ def busy_processor():
         loop.kill()
 
 
-@pytest.mark.nightly(but_first=len(PAIRS))
+# This sample has each client.
+@pytest.mark.nightly(but_every=len(PAIRS) + 3)
 @pytest.mark.usefixtures("busy_processor")
 @pytest.mark.parametrize("name", PAIRS)
 @pytest.mark.parametrize("seed", range(1, 6), ids="seed{}".format)

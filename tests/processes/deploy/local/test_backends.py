@@ -34,6 +34,7 @@ def test_a_server_keeps_its_data_over_a_crash(name: str) -> None:
             assert client.get("cart") == b"tea"
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("name", VALKEY_FIRST)
 def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
@@ -44,6 +45,7 @@ def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
         assert cluster.failover("cart").port == old.port
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("name", VALKEY_FIRST)
 def test_a_sentinel_replaces_a_killed_primary(name: str) -> None:

@@ -118,7 +118,7 @@ def servers_of(tmp_path):
     return processes_with(str(tmp_path / "state"))
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_a_cluster_starts_and_stops_on_each_system(trivet, tmp_path, system):
     trivet("up", *SMALL, "--set", "repl-diskless-load=swapdb", before=SYSTEMS[system])
@@ -132,6 +132,7 @@ def test_the_end_of_a_server_is_noticed_with_the_fallbacks(trivet, tmp_path):
     assert servers_of(tmp_path) == []
 
 
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("step", ["stop_all", "start_all"])
 def test_a_signal_waits_for_the_end_of_a_restart(trivet, tmp_path, step):
     trivet("up", "--detach", "--port", "0", "--no-cluster", "--replicas", "0", "--sentinels", "0")
@@ -143,6 +144,7 @@ def test_a_signal_waits_for_the_end_of_a_restart(trivet, tmp_path, step):
     assert "stopped 1 " in trivet("down")
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.release(but_every=2)
 @pytest.mark.parametrize("failure", FAILURES)
 def test_a_failed_start_leaves_no_process(trivet, tmp_path, failure):
@@ -161,7 +163,7 @@ def test_further_signals_do_not_hide_a_failed_save(trivet):
     assert "has died while it saved" in trivet("up", *SMALL[1:], before=before, status=1)
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("name", ["my cluster", 'Zoë\'s "a\\b" #1 [red] :100:'])
 def test_a_folder_can_have_any_name(trivet, tmp_path, name):
     assert name in trivet("up", *SMALL, "--dir", name)

@@ -142,6 +142,8 @@ def test_a_wrong_port_is_named(port):
         LocalCluster(port=port)
 
 
+@pytest.mark.nightly(but_every=3)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     "options",
     [
@@ -185,6 +187,7 @@ def test_a_plugin_that_has_connected_too_early_is_named(project):
         assert "a plugin has connected" in project.run("", "-p", "early", f"--trivet-at=localhost:{port}")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("server", ["", pytest.param("--trivet-server=simulated", marks=pytest.mark.release)])
 def test_a_test_that_takes_the_servers_leaves_the_data_of_the_others(project, real, server):
     tests = """
@@ -396,6 +399,7 @@ def test_the_command_in_the_manual_works(project, real):
     assert (program, "1 passed" in project.run(at(tests, real), *options)) == ("pytest", True)
 
 
+@pytest.mark.release
 def test_down_after_ms_reaches_a_single_node(project):
     tests = """
 import time, pytest, redis

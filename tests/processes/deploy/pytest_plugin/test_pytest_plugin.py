@@ -111,6 +111,7 @@ def project(tmp_path: Path) -> PytestProject:
     return PytestProject(tmp_path)
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("options", [(), ("-n", "2")])
 def test_five_failovers_in_a_session(project: PytestProject, options: tuple[str, ...]) -> None:
@@ -165,7 +166,7 @@ def test_the_plugin_imports_nothing_before_it_is_used() -> None:
     }
 
 
-@pytest.mark.release(but_first=1)
+@pytest.mark.release
 @pytest.mark.parametrize("place", ["arguments", "PYTEST_ADDOPTS"])
 def test_the_path_of_a_server_does_not_hide_the_configuration(project: PytestProject, place: str) -> None:
     """pytest takes the path for that of a test, and looks for pytest.ini beside it."""
@@ -187,7 +188,8 @@ def test_the_path_of_a_server_does_not_hide_the_configuration(project: PytestPro
     assert "1 passed" in project.run_command("sh", "-c", f"{command} --shop")
 
 
-@pytest.mark.release(but_every=3)
+@pytest.mark.nightly(but_first=1)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("table", ["tool.pytest", "tool.pytest.ini_options"])
 @pytest.mark.parametrize("value", ["0", '"0"'])
 def test_numbers_in_pyproject_toml_need_no_quotes(project: PytestProject, table: str, value: str) -> None:

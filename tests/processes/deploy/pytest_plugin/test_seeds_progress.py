@@ -66,6 +66,7 @@ def test_an_interruption_erases_the_progress(project):
     assert UPDATE.findall(output) == ["0 of 3 seeds done", ""]
 
 
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.parametrize(
     ("option", "term"),
     [

@@ -262,10 +262,12 @@ def test_a_thread_that_polls_its_queue_serves_all_seeds(trivet_server):
 """
 
 
+@pytest.mark.release
 def test_the_threads_of_a_seed_do_not_reach_the_next(project):
     assert re.search(r"^6 passed in", project.run(IMPORTS + WORKERS), re.M)
 
 
+@pytest.mark.release
 def test_a_run_that_misses_an_ended_thread_names_it(project):
     tests = f"""{IMPORTS}
 import queue
@@ -325,6 +327,7 @@ def test_that_fails(trivet_server, trivet_seed):
     assert f"test_that_fails --trivet-at=127.0.0.1:{port} --trivet-seed 2\n" in output
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("server", ["embedded", "trivet"])
 @pytest.mark.parametrize("pops", [1000, 1])
@@ -351,6 +354,7 @@ def test_next(trivet_server):
     assert "2 passed" in project.run(tests, "--trivet-server", server)
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("limit", ["trivet_server.time_limit_s = 10", ""])
 def test_a_lock_that_polls_for_ever_fails_with_story_and_stack(project, limit):
@@ -408,6 +412,7 @@ def test_that_fails(trivet_server): assert run_job(trivet_server).is_finished
     assert re.search(f"cannot be repeated exactly. {sentence}", output)
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("options", [(), ("-x",), ("-n1",)])
 def test_a_seed_that_fails_in_a_subtest_is_shrunk_and_reported_once(project, options):
@@ -453,6 +458,7 @@ class TestShop:
     assert notes(project) == [f"8.0.0 {seed} False" for seed in range(3)]
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.parametrize("core", ["ctrace", "pytrace"])
 def test_coverage_sees_each_line_of_the_application(project, core):

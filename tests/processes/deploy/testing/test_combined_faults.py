@@ -30,6 +30,7 @@ def cluster(clean_group, form) -> LocalCluster:
     return clean_group(LocalCluster, server=form, primaries=2, down_after_ms=10_000)
 
 
+@pytest.mark.release
 def test_a_fixture_from_getfixturevalue_begins_clean_and_follows_its_marker(tmp_path):
     assert "3 passed" in PytestProject(tmp_path).run(CHOSEN_BY_NAME)
 

@@ -212,7 +212,8 @@ def test_servers_start_and_work_under_pyfakefs(tmp_path):
         assert call(store.port, "GET", "k") == b"2"
 
 
-@pytest.mark.release(but_every=3)
+@pytest.mark.nightly(but_every=2)
+@pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     "patch", ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"]
 )

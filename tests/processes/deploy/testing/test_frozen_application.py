@@ -22,6 +22,7 @@ print(sys.frozen, replies[1].decode(), b"summary" in replies)
 """  # noqa: E501
 
 
+@pytest.mark.nightly(but_first=1)
 @pytest.mark.release
 @pytest.mark.whole_path
 @pytest.mark.timeout(900)

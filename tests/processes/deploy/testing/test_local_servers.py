@@ -170,7 +170,7 @@ def test_sentinels_replace_a_killed_primary(form) -> None:
         assert servers.failover().port == old.port
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 def test_a_password_protects_the_nodes(form) -> None:
     password = 'two "words"/@'
@@ -183,7 +183,7 @@ def test_a_password_protects_the_nodes(form) -> None:
         assert redis.Redis.from_url(servers.url).set("greeting", "hello")
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 def test_sentinels_watch_a_cluster(form) -> None:
     with LocalCluster(server=form, primaries=2, sentinels=3) as cluster:
@@ -192,7 +192,8 @@ def test_sentinels_watch_a_cluster(form) -> None:
             wait_until(lambda: cluster.primary_of("cart:1").port != old.port, 20.0, "there is a new primary")
 
 
-@pytest.mark.release(but_every=2)
+@pytest.mark.nightly(but_every=3)
+@pytest.mark.release(but_first=1)
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("how", "server", "portable"),
