@@ -13,6 +13,7 @@ that is a failure. tests/support/tools.py unpacks Redis 7.0 into the clone if th
 """
 
 import argparse
+import atexit
 import itertools
 import math
 import os
@@ -50,9 +51,9 @@ FUZZ = (BIN / "python", "-m", "tests.fuzz", "--seconds")
 PIP_INSTALL = ("install", "--quiet", "--no-compile")
 # All workers share a few thousand ports.
 PROCESSORS = min(len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1, 8)
-# The later the tier, the more its tests wait for servers, so the others have two. Too many cost time, because each
-# worker collects all tests, and its servers also use the processor while they idle.
-WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5}
+# Tests of later tiers wait more for servers. Too many workers cost time, because each collects all tests, and its
+# servers also use the processor while they idle.
+WORKERS_PER_PROCESSOR = {"quick": 1, "long": 1.5, "area": 2, "release": 2, "nightly": 2}
 # The tests of a file stay together, because they share servers, in the order of tests/conftest.py.
 BY_FILE = ("--dist=loadfile", "--no-loadscope-reorder")
 # If pytest finds its plugins itself, it rewrites the assertions in all modules of their packages, Trivet's included.
@@ -268,7 +269,7 @@ def tests(run: Run, stage: str, options: argparse.Namespace, python: Path) -> No
     if stage.endswith("-alone"):
         build_image(run)
     else:
-        workers = math.ceil(PROCESSORS * WORKERS_PER_PROCESSOR.get(stage.partition("-")[0], 2))
+        workers = math.ceil(PROCESSORS * WORKERS_PER_PROCESSOR[stage.partition("-")[0]])
         if options.area:
             workers = min(workers, count_files(options.area))
         arguments += [*BY_FILE, f"--numprocesses={workers}"]
@@ -399,12 +400,16 @@ def install_compiled(run: Run) -> None:
 def share_packages() -> None:
     """Let .venv-compiled find the packages of this environment after its own, unless its Python is another version.
 
-    That saves a second installation. Python reads no .pth files in such a directory, so the editable Trivet stays out.
+    That saves a second installation. Python ignores the .pth files in a directory that a .pth file adds, so the
+    editable Trivet stays out.
     """
     own = Path(sysconfig.get_path("purelib"))
     other = COMPILED / own.relative_to(sys.prefix)
     if other.exists():
-        (other / "test-packages.pth").write_text(f"{own}\n")
+        link = other / "test-packages.pth"
+        link.write_text(f"{own}\n")
+        # `make up` uses that environment too, and its servers must not depend on this one.
+        atexit.register(link.unlink, missing_ok=True)
 
 
 def build_image(run: Run) -> None:

@@ -33,7 +33,7 @@ def pytest_generate_tests(metafunc):
 
 def pytest_itemcollected(item):
     cases = item.callspec.params if hasattr(item, "callspec") else {}
-    # Earlier tiers run these shells against Trivet, and the other shells against Redis.
+    # The gate has the same test against Redis on the other shells.
     later = {"trio": "release", "uvloop": "nightly"}.get(cases.get("shell"))
     if later and "redis" in map(cases.get, ("cluster", "own_cluster", "shared_server")):
         item.add_marker(later)

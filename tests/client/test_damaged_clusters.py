@@ -37,7 +37,7 @@ def test_the_node_of_the_url_joins_another_cluster(server, reset, tmp_path):
         assert other.call("DBSIZE") == 0
 
 
-@pytest.mark.nightly(but_every=4)
+@pytest.mark.nightly(but_every=5)
 @pytest.mark.release
 @pytest.mark.parametrize("state", FATAL)
 @pytest.mark.parametrize("server", SERVERS)

@@ -151,7 +151,7 @@ def test_the_exception_of_a_handler_reaches_the_caller(server):
             assert interruption.place is None
 
 
-@pytest.mark.nightly(but_every=4)
+@pytest.mark.nightly(but_every=3)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_handler_uses_the_client(server, scenario):

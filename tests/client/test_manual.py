@@ -21,7 +21,6 @@ def test_the_client(own_cluster):
     run(examples("docs/client.md", "python"), own_cluster.ports[0])
 
 
-@pytest.mark.release(but_first=1)
 def test_the_recipes(own_cluster):
     run(examples("docs/recipes.md", "python"), own_cluster.ports[0])
 

@@ -1,6 +1,6 @@
 """The README's commands for Compose in a clone, with the real Dockerfile, no wheels and no layers of earlier runs.
 
-Only the images' names and the published ports differ from a reader's. One nightly case compiles all of Trivet.
+The images' names and the published ports differ from a reader's, and only one nightly case compiles all modules.
 """
 
 import os

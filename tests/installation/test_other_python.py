@@ -17,7 +17,7 @@ TESTS = (
 
 
 @pytest.mark.nightly(but_first=1)
-@pytest.mark.parametrize("markers", ["not release", "release"])
+@pytest.mark.parametrize("markers", ["not nightly", "nightly"])
 def test_on_a_newer_python(tmp_path, markers):
     # The environment stays, so that the next run need not install it again.
     environment = ROOT / ".venv-other-python"

@@ -12,16 +12,10 @@ from trivet_deploy.drills.scenarios import SCENARIOS
 pytestmark = pytest.mark.long
 
 REPORTS = Path(__file__).resolve().parents[2] / "build/drills"
-# All together take minutes, so the others have the marker `release`.
-LONG = ("kill-primary", "partition-primary")
-CASES = [
-    pytest.param(name, marks=[] if name in LONG else [pytest.mark.release])
-    for name, each in SCENARIOS.items()
-    if not each.has_duration
-]
+CASES = [name for name, each in SCENARIOS.items() if not each.has_duration]
 
 
-@pytest.mark.nightly(but_every=7)
+@pytest.mark.nightly(but_every=6)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("scenario", CASES)
 def test_no_replicated_write_is_lost(scenario: str) -> None:

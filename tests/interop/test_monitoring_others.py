@@ -35,7 +35,7 @@ class LastRelease(TrivetBackend):
 
 
 def kinds(usual):
-    others = [name for name in ("redis-server", "valkey", "redis-8", "last-release", "trivet") if name != usual]
+    others = [name for name in ("redis-8", "redis-server", "valkey", "last-release", "trivet") if name != usual]
     cases = [usual, *(pytest.param(name, marks=pytest.mark.release) for name in others)]
     return lambda test: pytest.mark.needs("git")(pytest.mark.parametrize("kind", cases)(test))
 

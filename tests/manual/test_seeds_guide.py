@@ -8,10 +8,9 @@ import pytest
 from tests.support.manual import examples
 from tests.support.pytest_project import PytestProject
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
-@pytest.mark.release
 def test_the_crash_of_a_worker_is_found_and_told(tmp_path):
     (program,) = examples("docs/seeds.md", "python", "Crash your application")
     (printed,) = examples("docs/seeds.md", "text", "Crash your application")

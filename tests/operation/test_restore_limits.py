@@ -40,7 +40,7 @@ def used_bytes(server):
     return int(info_fields(server.call("INFO", "memory"))["used_memory"])
 
 
-@pytest.mark.nightly(but_every=7)
+@pytest.mark.nightly(but_every=5)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("data", DATA)
 @pytest.mark.parametrize(("start", "room"), [(start_trivet_node, 1.3), (start_redis_server, 1.6)])

@@ -8,10 +8,9 @@ from tests.support.clusters import form_cluster
 from tests.support.processes import HOST
 from tests.support.servers import info
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.release
 
 
-@pytest.mark.release
 @pytest.mark.parametrize(
     ("release", "lines", "expected"),
     [

@@ -90,7 +90,6 @@ def lose_primaries(system, random):
     system.heal()
 
 
-@pytest.mark.nightly(but_every=3)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize("shape", SHAPES, ids=str)
 @pytest.mark.parametrize("seed", range(scaled(4)))

@@ -107,7 +107,7 @@ def test_tokens_counts_and_jobs_survive_faults(contenders, clustered):
         assert set(contenders.reported("confirmed")) <= {*contenders.reported("done"), *dead}
 
 
-@pytest.mark.nightly(but_every=5)
+@pytest.mark.nightly(but_every=4)
 @pytest.mark.release(but_every=3)
 @pytest.mark.parametrize(("role", "lost_updates"), [("count_with_pause", 0), ("count_with_pause_unfenced", 1)])
 def test_only_the_fence_stops_a_paused_holder(contenders, cluster, role, lost_updates):

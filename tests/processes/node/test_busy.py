@@ -58,7 +58,7 @@ def test_a_primary_with_an_endless_transaction_is_replaced(sentinels):
 
 @pytest.mark.nightly(but_first=1)
 @pytest.mark.release
-@pytest.mark.parametrize("sync", [False, True])
+@pytest.mark.parametrize("sync", [True, False])
 def test_the_proxy_does_not_send_an_endless_transaction_to_the_next_primary(sync):
     with (
         LocalSentinels(proxy=True, sync=sync, down_after_ms=3000, settings={"busy-failover-timeout": 4000}) as servers,

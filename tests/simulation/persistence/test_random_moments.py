@@ -267,9 +267,9 @@ def check_lost_disks(run, directory):
                 assert is_equal or "stands in" in " ".join(reports.notes), f"other data at {at_ms} without {lost}"
 
 
-@pytest.mark.nightly(but_every=7)
+@pytest.mark.nightly(but_every=5)
 @pytest.mark.release(but_first=1)
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.release] * (seed >= 2)) for seed in range(16)])
+@pytest.mark.parametrize("seed", range(16))
 def test_a_restore_has_the_data_of_its_moment(simulate, tmp_path, seed):
     run = Run(simulate(SHAPES[seed % len(SHAPES)], seed)).play()
     assert len(run.noted) >= 5

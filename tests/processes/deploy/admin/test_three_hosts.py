@@ -258,7 +258,7 @@ def test_the_advice_ends_the_outage_of_a_cluster_and_gives_up_only_the_lost_shar
     assert [on_owner("SET", key, "w", "GET") for key in "bca"].count(b"v") == 2
 
 
-@pytest.mark.release
+@pytest.mark.long
 def test_the_daily_backup_keeps_old_backups_until_its_host_has_joined(hosts, tmp_path):
     guide = (Path(__file__).parents[4] / "docs/production.md").read_text()
     script = re.search(r"trivet-backup <<'END'\n(.*?)\nEND", guide, re.DOTALL)[1]

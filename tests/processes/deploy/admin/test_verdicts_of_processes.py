@@ -120,7 +120,7 @@ def test_the_advice_for_split_copies_works():
         assert Verdict(port, "--data").text == ""
 
 
-@pytest.mark.nightly(but_every=3)
+@pytest.mark.nightly(but_every=2)
 @needs_full_disks
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(

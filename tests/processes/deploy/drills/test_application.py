@@ -117,26 +117,21 @@ def test_the_shop_passes_the_drill_of_the_documentation(project):
     assert "GET /carts/ada" in (project.folder / "drills/index.html").read_text()
 
 
-@pytest.mark.nightly(but_first=1)
+@pytest.mark.nightly(but_first=2)
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     ("options", "mode", "cause"),
     [
         ("kill-primary --no-cluster --recovery-timeout 2", "forgetful", "not-resubscribed"),
         ("lost-replies --proxy --sync", "plain", None),
-        *(
-            pytest.param(*case, marks=pytest.mark.release)
-            for case in [
-                ("kill-primary --no-cluster", "careful", None),
-                ("pause-primary --no-cluster", "careful", None),
-                ("partition-primary --no-cluster", "careful", None),
-                ("planned-failover --no-cluster", "careful", None),
-                ("hanging-connection --no-cluster", "careful", None),
-                ("kill-primary --proxy --sync", "plain", None),
-                ("kill-primary --no-cluster --recovery-timeout 2", "plain", "dead-node"),
-                ("lost-replies --no-cluster", "plain", "repeated-write"),
-            ]
-        ),
+        ("kill-primary --no-cluster", "careful", None),
+        ("pause-primary --no-cluster", "careful", None),
+        ("partition-primary --no-cluster", "careful", None),
+        ("planned-failover --no-cluster", "careful", None),
+        ("hanging-connection --no-cluster", "careful", None),
+        ("kill-primary --proxy --sync", "plain", None),
+        ("kill-primary --no-cluster --recovery-timeout 2", "plain", "dead-node"),
+        ("lost-replies --no-cluster", "plain", "repeated-write"),
     ],
 )
 def test_each_part_of_an_application_must_recover(project, options, mode, cause):

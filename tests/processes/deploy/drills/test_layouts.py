@@ -51,8 +51,8 @@ def test_commands_in_a_drill_get_its_servers_as_under_trivet_run(tmp_path):
 @pytest.mark.parametrize(
     "line",
     [
-        "partition-primary --proxy --sync --replicas 2",
         "kill-during-reshard --primaries 2 --sync",
+        "partition-primary --proxy --sync --replicas 2",
         "planned-failover --endpoint --tls",
         "restart-everything --replicas 0 --sentinels 0",
         pytest.param("kill-primary --no-cluster --server redis --wait", marks=pytest.mark.needs("redis-server")),

@@ -19,7 +19,7 @@ def busy_processor():
         loop.kill()
 
 
-# This sample has each client.
+# Rows 1, 4, 7 and 10 of the gallery: one for each client library, each with another seed.
 @pytest.mark.nightly(but_every=len(PAIRS) + 3)
 @pytest.mark.usefixtures("busy_processor")
 @pytest.mark.parametrize("name", PAIRS)

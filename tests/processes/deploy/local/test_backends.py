@@ -45,7 +45,7 @@ def test_a_cluster_replaces_a_killed_primary(name: str) -> None:
         assert cluster.failover("cart").port == old.port
 
 
-@pytest.mark.nightly(but_first=1)
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 @pytest.mark.parametrize("name", VALKEY_FIRST)
 def test_a_sentinel_replaces_a_killed_primary(name: str) -> None:

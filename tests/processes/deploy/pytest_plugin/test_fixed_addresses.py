@@ -146,13 +146,7 @@ def test_a_wrong_port_is_named(port):
 @pytest.mark.release(but_first=1)
 @pytest.mark.parametrize(
     "options",
-    [
-        "",
-        "--trivet-server=simulated",
-        "-n 2",
-        pytest.param("-n 2 --trivet-server=simulated", marks=pytest.mark.release),
-        pytest.param("--trivet-server=trivet", marks=pytest.mark.release),
-    ],
+    ["", "-n 2 --trivet-server=simulated", "-n 2", "--trivet-server=simulated", "--trivet-server=trivet"],
 )
 def test_a_suite_runs_unchanged_beside_a_real_server(project, real, options):
     (project.folder / "conftest.py").write_text(at(CONFTEST, real))

@@ -24,7 +24,7 @@ def test_search_equals_scan(seed: int) -> None:
     check(seed, rounds=3)
 
 
-@pytest.mark.nightly(but_every=12)
+@pytest.mark.nightly(but_every=13)
 @pytest.mark.release
 @pytest.mark.parametrize("seed", range(100, 200))
 def test_search_equals_scan_for_many_seeds(seed: int) -> None:
