@@ -3,7 +3,7 @@
     PING, AUTH, REPLCONF listening-port, REPLCONF ip-address, REPLCONF primary-id, REPLCONF capa,
     REPLCONF version, REPLCONF in-sync, PSYNC
 
-Error replies to REPLCONF are ignored, because old primaries do not know it. `version` is for Valkey: to older replicas
+Most errors of REPLCONF are ignored, because old primaries do not know it. `version` is for Valkey: to older replicas
 it sends no hashes with expiring fields, but closes the connection instead. `primary-id` is Trivet's own: a new, empty
 node can have the address of a failed primary. Without this check its replicas would delete their data.
 (Redis: replication.c syncWithMaster.)
@@ -110,6 +110,10 @@ class Handshake:
     def handle_reply(self, line: bytes) -> None:
         """Handle the reply to the last request: one line, without its CRLF. Raises HandshakeError."""
         text = line.decode(errors="replace")
+        if self._last_request == b"in-sync" and line.startswith(b"-LOADING"):
+            # With a password, PING has not shown that. If the load ended before PSYNC, the replica would take this
+            # primary for one without synchronous replication, and never become a member on this link.
+            raise HandshakeError(f"Primary cannot synchronize now: {text}")
         if self._check_answer is not None and (self._last_request == b"in-sync" or line.startswith(b"-" + WRONG_NODE)):
             self._check_answer(line)
         if self._last_request == b"PSYNC":

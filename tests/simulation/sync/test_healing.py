@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.sync.stage import REPLY_MS, Stage
+from tests.simulation.sync.stage import REPLY_MS, Stage, leads
 from trivet_deploy.internal.selftest.operator import Operator
 from trivet_deploy.internal.selftest.system import Deployment
 
@@ -38,4 +38,23 @@ def test_a_replica_joins_if_a_later_record_overtakes_the_handshake(simulate) -> 
     stage.cut([primary], [replica], both_ways=False)
     other.kill()
     stage.expect(lambda: stage.info(replica)["sync_members"] == "1", "the later record")
+    stage.check()
+
+
+def test_a_replica_joins_if_its_primary_stops_loading_during_the_handshake(simulate) -> None:
+    """With a password, a loading primary answers the first PING with NOAUTH, so the handshake goes on."""
+    stage = Stage(simulate(Deployment(shipped="trivet configure --proxy")))
+    primary, replica = stage.primary, stage.replica
+    replica.kill()
+    stage.write(primary)
+    for number in range(100):
+        assert stage.call(primary, "SET", number, "x" * 1024) == b"OK"
+    primary.settings |= {"key-load-delay": 20_000, "loading-process-events-interval-bytes": 1024}
+    repair = stage.cut([primary], stage.sentinels)
+    stage.restart(primary)
+    replica.start()
+    assert stage.system.world.run_until(lambda: b"LOADING" in primary.server.stats.errors, 2000, every_ms=0.05)
+    stage.cut([primary], [replica], both_ways=False)
+    repair()
+    stage.expect(lambda: leads(primary), "the end of loading")
     stage.check()
