@@ -392,13 +392,13 @@ def install_compiled(run: Run) -> None:
         run.missing("the compiled build: there is no C compiler with Python's headers")
         return
     if run.step("compilation", COMPILE, sys.executable):
-        share_packages()
+        extra = "" if share_packages() else "[test]"
         [wheel] = WHEELS.glob("trivet-*.whl")
-        run.step(INSTALLATION, COMPILED / "bin/pip", *PIP_INSTALL, f"{wheel}[test]")
+        run.step(INSTALLATION, COMPILED / "bin/pip", *PIP_INSTALL, f"{wheel}{extra}")
 
 
-def share_packages() -> None:
-    """Let .venv-compiled find the packages of this environment after its own, unless its Python is another version.
+def share_packages() -> bool:
+    """Let .venv-compiled find the packages of this environment after its own. Return False if its Python differs.
 
     That saves a second installation. Python ignores the .pth files in a directory that a .pth file adds, so the
     editable Trivet stays out.
@@ -410,6 +410,7 @@ def share_packages() -> None:
         link.write_text(f"{own}\n")
         # `make up` uses that environment too, and its servers must not depend on this one.
         atexit.register(link.unlink, missing_ok=True)
+    return other.exists()
 
 
 def build_image(run: Run) -> None:

@@ -120,6 +120,7 @@ def run(command, variables, status=0):
     return " ".join(done.stdout.split())
 
 
+@pytest.mark.release
 def test_the_example(tmp_path):
     require_docker()
     shutil.copytree(ROOT / "examples/compose", tmp_path / "examples/compose")

@@ -93,6 +93,7 @@ def real():
         assert call(server.port, "KEYS", "*") == [b"precious"]
 
 
+@pytest.mark.nightly(but_every=2)
 @pytest.mark.release
 @pytest.mark.parametrize(
     ("packages", "tests", "options"),
