@@ -373,18 +373,25 @@ def test_it(trivet_server):
 
 
 @pytest.mark.release
-def test_a_lock_that_polls_under_all_faults_is_shrunk_and_reported_soon(project, time_limit):
+def test_a_lock_that_polls_under_all_faults_is_shrunk_and_reported_soon(project):
     tests = f"""{IMPORTS}
 @pytest.mark.trivet_seeds(20)
 def test_it(trivet_server):
     client = connect(trivet_server)
-    with trivet_server.chaos():
-        for _ in range(10):
-            client.lock("seat").acquire()
-            client.delete("seat")
+    started_s = time.monotonic()
+    try:
+        with trivet_server.chaos():
+            for _ in range(10):
+                client.lock("seat").acquire()
+                client.delete("seat")
+    finally:
+        with open("durations", "a") as file:
+            print(time.monotonic() - started_s, file=file)
 """
-    with time_limit(30):
-        output = project.run(tests)
+    output = project.run(tests)
+    # In virtual time, three runs take the whole limit: the failure, the shrunk failure, and its replay.
+    durations_s = sorted(map(float, (project.folder / "durations").read_text().split()))
+    assert durations_s[-4] < 60 and durations_s[-3] > 590, durations_s
     assert "after the limit of 600 s" in output
     assert int(re.search(r"Of its (\d+) faults, it needs", output)[1]) < 40
 
