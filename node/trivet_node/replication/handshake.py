@@ -111,8 +111,8 @@ class Handshake:
         """Handle the reply to the last request: one line, without its CRLF. Raises HandshakeError."""
         text = line.decode(errors="replace")
         if self._last_request == b"in-sync" and line.startswith(b"-LOADING"):
-            # With a password, PING has not shown that. If the load ended before PSYNC, the replica would take this
-            # primary for one without synchronous replication, and never become a member on this link.
+            # With a password, PING gets NOAUTH instead of LOADING. If the load ended before PSYNC, the replica would
+            # take this primary for one without synchronous replication, and never become a member on this link.
             raise HandshakeError(f"Primary cannot synchronize now: {text}")
         if self._check_answer is not None and (self._last_request == b"in-sync" or line.startswith(b"-" + WRONG_NODE)):
             self._check_answer(line)
