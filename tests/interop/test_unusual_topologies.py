@@ -1,12 +1,14 @@
 """Discovery and health rules on systems that an operator has put together by hand."""
 
+import subprocess
 from contextlib import ExitStack
 
 import pytest
 import trio
 
-from tests.support.processes import HOST, start_redis_sentinel, start_redis_server, wait_until
+from tests.support.processes import HOST, TRIVET, start_redis_sentinel, start_redis_server, wait_until
 from trivet_client import Options
+from trivet_deploy import LocalCluster
 from trivet_deploy.admin.monitoring.monitor import open_monitor
 from trivet_deploy.model.health import check
 from trivet_wire.addresses import Address
@@ -14,11 +16,17 @@ from trivet_wire.addresses import Address
 pytestmark = pytest.mark.long
 
 
+@pytest.fixture(autouse=True)
+def search_with_each_sample(monkeypatch):
+    monkeypatch.setattr("trivet_deploy.admin.monitoring.monitor._SEARCH_INTERVAL_S", 0)
+
+
 @pytest.fixture
 def chain(tmp_path):
-    """A primary, its replica, and a replica of that replica."""
+    """A primary, its replica, and a replica of that replica, with rising ports."""
     with ExitStack() as stack:
         nodes = [stack.enter_context(start_redis_server(tmp_path, "--repl-diskless-sync", "no")) for _ in range(3)]
+        nodes.sort(key=lambda node: node.port)
         follow(nodes[1], nodes[0])
         follow(nodes[2], nodes[1])
         yield nodes
@@ -33,16 +41,27 @@ def start_watching(directory, primary):
     return start_redis_sentinel(directory, f"sentinel monitor shard {HOST} {primary.port} 1")
 
 
-def seen_through(server, host=HOST):
-    """Return the ports of all servers that a check finds, and the rules that they break."""
+def seen_through(server, host=HOST, change=None):
+    """Return the ports of all servers that a monitor finds, and the rules that they break.
+
+    With `change`, that function runs after the first search, and the result is that of the third.
+    """
 
     async def take():
         async with open_monitor([Address(host, server.port)], Options(protocol=2)) as monitor:
+            if change:
+                await monitor.sample()
+                await trio.to_thread.run_sync(change)
+                await monitor.sample()
             return await monitor.sample()
 
     sample = trio.run(take)
     findings = check(sample, ("one-host", "no-persistence", "no-failover"))
     return ports(*(each.address for _, each in sample.servers)), {finding.rule.name for finding in findings}
+
+
+def nothing():
+    pass
 
 
 def ports(*servers):
@@ -63,10 +82,52 @@ def test_the_named_replica_is_checked_although_no_other_server_knows_it(chain, t
     primary, replica, refused = chain
     refused.call("CONFIG", "SET", "masterauth", "wrong")
     refused.call("REPLICAOF", HOST, primary.port)
-    assert seen_through(refused) == (ports(*chain), {"not-in-sync"})
+    assert seen_through(refused) == seen_through(refused, change=nothing) == (ports(*chain), {"not-in-sync"})
     with start_watching(tmp_path, primary) as sentinel:
         wait_until(lambda: b"sub=1" in replica.call("CLIENT", "LIST"), 30, "the sentinel watches the replica")
-        assert seen_through(refused) == (ports(*chain, sentinel), {"not-in-sync"})
+        for change in (None, nothing):
+            assert seen_through(refused, change=change) == (ports(*chain, sentinel), {"not-in-sync"})
+
+
+@pytest.mark.parametrize("named", range(3))
+def test_a_monitor_does_not_follow_a_replica_that_leaves(chain, named):
+    def leave():
+        leaver.call("REPLICAOF", "NO", "ONE")
+        wait_until(lambda: len(primary.call("ROLE")[2]) == 1, 30, "the primary has one replica")
+
+    leaver, primary, replica = chain
+    primary.call("REPLICAOF", "NO", "ONE")
+    follow(leaver, primary)
+    wait_until(lambda: len(primary.call("ROLE")[2]) == 2, 30, "the primary has both replicas")
+    wait_until(lambda: replica.call("ROLE")[3] == b"connected", 30, "the other replica has its link again")
+    assert seen_through(chain[named], change=leave)[0] == ports(primary, replica)
+
+
+def test_a_monitor_does_not_follow_a_node_that_is_removed_from_its_cluster():
+    def remove():
+        addresses = [f"{HOST}:{node.port}" for node in (leaver, others[0])]
+        subprocess.run([*TRIVET, "cluster", "remove-node", *addresses, "--yes"], check=True, timeout=120)
+
+    with LocalCluster(primaries=2, replicas=1, sentinels=0, down_after_ms=10_000) as cluster:
+        leaver, *others = sorted(cluster.nodes, key=lambda node: node.port)
+        # The first node of the sample leaves, and as a replica it has no slots to move.
+        for key in ("a", "b"):
+            if cluster.primary_of(key).port == leaver.port:
+                cluster.failover(key)
+        assert seen_through(leaver, change=remove)[0] == ports(*others)
+
+
+def test_a_monitor_keeps_all_groups_of_the_named_sentinel_also_after_its_death(tmp_path):
+    def have_met():
+        return all(each.call("SENTINEL", "SENTINELS", "a") for each in (named, other))
+
+    with start_redis_server(tmp_path) as a, start_redis_server(tmp_path) as b:
+        lines = f"sentinel monitor a {HOST} {a.port} 2", f"sentinel monitor b {HOST} {b.port} 2"
+        with start_redis_sentinel(tmp_path, *lines) as named, start_redis_sentinel(tmp_path, *lines) as other:
+            wait_until(have_met, 30, "the sentinels have met")
+            assert seen_through(a, change=nothing)[0] == ports(a, named, other)
+            for change in (nothing, named.kill):
+                assert seen_through(named, "localhost", change)[0] == ports(a, b, named, other)
 
 
 def test_a_primary_that_refuses_writes(chain):

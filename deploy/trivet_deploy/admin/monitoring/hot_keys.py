@@ -19,7 +19,7 @@ _HEADINGS: Final = ("key", "server", "slot", "ops/s", "type", "size")
 
 async def count_hot_keys(sample: FleetSample, options: Options, seconds: float) -> View:
     """Count on the primaries of a sample. If that fails, the title contains the reason."""
-    primary = next((node.address for node in sample.nodes if node.is_primary), None)
+    primary = next((node.address for node in sample.owners), None)
     if primary is None:
         return View("no primary answers", _HEADINGS)
     wanted = HotKeyOptions(primary, options, seconds, _COUNT, sample_ratio=1, by=COMMANDS)

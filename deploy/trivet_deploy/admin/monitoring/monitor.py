@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from trivet_client import Options
-from trivet_deploy.admin.monitoring.servers import Servers, find_servers
+from trivet_deploy.admin.monitoring.servers import Servers, find_servers, search_order
 from trivet_deploy.admin.queries.connection import (
     SERVER_ERRORS,
     UNREACHABLE,
@@ -55,7 +55,8 @@ class Monitor:
         self._proxies = proxies
         self._options = options
         self._servers = Servers()
-        self._answering: list[Address] = []
+        # The sample cannot always tell, because the other sentinels may list the entry under another address.
+        self._is_entry_sentinel = False
         self._searched_at = -_SEARCH_INTERVAL_S
         self._connections = ConnectionPool(options)
         # The results of _make_trials() since the last search.
@@ -72,16 +73,14 @@ class Monitor:
     def copy(self) -> "Monitor":
         """Return a monitor of the same servers with connections of its own, so that neither waits for the other."""
         other = Monitor(self._entries, self._options, self._proxies)
-        other._servers, other._answering, other._searched_at = self._servers, self._answering, self._searched_at
+        other._servers, other._searched_at = self._servers, self._searched_at
+        other._is_entry_sentinel = self._is_entry_sentinel
         return other
 
     async def sample(self) -> FleetSample:
         """Return the present state of all servers. Raises one of SERVER_ERRORS if none has ever answered."""
         async with self._lock:
-            if trio.current_time() >= self._searched_at + _SEARCH_INTERVAL_S:
-                await self._search()
-            sample = await take_sample(self._connections, self._servers.nodes, self._servers.sentinels, self._proxies)
-            self._answering = [each.address for each in (*sample.nodes, *sample.sentinels) if not each.problem]
+            sample = await self._sample_and_search()
             async with trio.open_nursery() as nursery:
                 for _, server in sample.servers:
                     if not server.problem and server.address not in self._trials:
@@ -119,12 +118,24 @@ class Monitor:
             self._pair = self._pair[1], await self.sample()
         return self._pair
 
-    async def _search(self) -> None:
+    async def _sample_and_search(self) -> FleetSample:
+        known = self._servers
+        is_search_due = trio.current_time() >= self._searched_at + _SEARCH_INTERVAL_S
+        # The sample comes first, because it shows which servers still belong to the system.
+        sample = await self._sample_known() if known.nodes else None
+        if is_search_due:
+            await self._search(search_order(sample, self.entry, self._is_entry_sentinel) if sample else [])
+        return sample if sample and self._servers == known else await self._sample_known()
+
+    async def _sample_known(self) -> FleetSample:
+        return await take_sample(self._connections, self._servers.nodes, self._servers.sentinels, self._proxies)
+
+    async def _search(self, answering: Sequence[Address]) -> None:
         """Ask the first server that answers for all others."""
         failures = []
-        sentinels = sorted(self._servers.sentinels, key=lambda each: each not in self._answering)
-        # The first entries may have failed or left the cluster since.
-        for entry in dict.fromkeys([*self._answering, *self._entries]):
+        known = self._servers.sentinels
+        sentinels = [each for each in dict.fromkeys([*answering, *known]) if each in known]
+        for entry in dict.fromkeys([*answering, *self._entries]):
             try:
                 self._servers = await find_servers(entry, self._options, sentinels)
                 break
@@ -133,6 +144,7 @@ class Monitor:
         else:
             if not self._servers.nodes:
                 raise failures[-1]
+        self._is_entry_sentinel |= self.entry in self._servers.sentinels
         self._searched_at = trio.current_time()
         self._trials.clear()
         await self._connections.close(keep=(*self._servers.nodes, *self._servers.sentinels, *self._proxies))

@@ -11,7 +11,7 @@ import trio
 from trivet_client import Options, open_connection
 from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ConnectionPool, ServerConnection, parsing_replies
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
-from trivet_deploy.model.sample import NodeSample
+from trivet_deploy.model.sample import FleetSample, NodeSample, Sample, SentinelSample
 from trivet_wire import sentinel_endpoints
 from trivet_wire.addresses import Address
 from trivet_wire.pushes import HELLO_CHANNEL
@@ -37,6 +37,36 @@ async def find_servers(entry: Address, options: Options, known_sentinels: Sequen
     with parsing_replies():
         async with ConnectionPool(options) as pool:
             return await _find_servers(pool, entry, options, known_sentinels)
+
+
+def search_order(sample: FleetSample, entry: Address, is_entry_sentinel: bool) -> list[Address]:
+    """Return the servers that answer, beginning with the best one through which to find all servers again.
+
+    Usually that is a primary with slots or replicas, because a node that has left the system knows only itself.
+    Outside a cluster, the user's `entry` can know more: no primary knows a replica without a link, or the other groups
+    of a sentinel.
+    """
+    names = {str(node.address) for node in sample.nodes}
+
+    def node_rank(node: NodeSample) -> tuple[bool, ...]:
+        has_replicas, has_keys = bool(node.numbered("slave")), bool(node.numbered("db"))
+        return bool(node.slots), node.is_primary, has_replicas, has_keys, node.address == entry
+
+    def sentinel_rank(sentinel: SentinelSample) -> tuple[int, bool]:
+        watched = names & {group["address"] for group in sentinel.numbered("master").values()}
+        return len(watched), sentinel.address == entry
+
+    nodes = sorted(sample.nodes, key=node_rank, reverse=True)
+    sentinels = sorted((each for each in sample.sentinels if each.numbered("master")), key=sentinel_rank, reverse=True)
+    preferred: Sequence[Sample]
+    if any(node.view for node in nodes):
+        preferred = ()
+    elif is_entry_sentinel:
+        preferred = sentinels
+    else:
+        answering = {node.address for node in nodes if not node.problem}
+        preferred = [node for node in nodes if node.address == entry and node.followed in answering]
+    return list(dict.fromkeys(each.address for each in (*preferred, *nodes, *sentinels) if not each.problem))
 
 
 async def _find_servers(

@@ -271,7 +271,10 @@ def test_a_plan_for_servers_that_are_no_longer_healthy_is_not_carried_out(proxy,
         started_target(system)
 
 
-def test_a_server_that_names_the_address_of_another_system_is_refused(directory):
+def test_a_server_that_names_the_address_of_another_system_is_refused(directory, monkeypatch):
+    # A later search must not drop the named server, and leave only the healthy ones of the other system.
+    monkeypatch.setattr("trivet_deploy.admin.monitoring.monitor._SEARCH_INTERVAL_S", 0)
+    monkeypatch.setattr("trivet_deploy.drills.targets.survey._SETTLING_S", 3)
     with LocalServer(password=PASSWORD) as other, client_of(other.port) as client:
         with client_of(find(None, directory).state.plan.proxies[0].port) as ours:
             primary = ours.info("server")["tcp_port"]
@@ -279,6 +282,18 @@ def test_a_server_that_names_the_address_of_another_system_is_refused(directory)
         client.config_set("masterauth", "wrong")
         client.replicaof(HOST, primary)
         done = run_trivet("drill", "kill-primary", "--on", f"{HOST}:{other.port}", "--yes")
+        assert done.returncode == 1
+        assert f"replica {HOST}:{other.port} has no link" in done.stderr
+
+
+def test_a_server_whose_announced_address_leads_to_another_server_is_refused():
+    with LocalServer() as primary, LocalServer() as replica, LocalServer() as hidden:
+        call(hidden.port, "CONFIG", "SET", "replica-announce-port", replica.port)
+        ports = replica.port, hidden.port
+        for port in ports:
+            call(port, "REPLICAOF", HOST, primary.port)
+        wait_until(lambda: all(call(port, "ROLE")[3] == b"connected" for port in ports), PATIENCE_S, "both have links")
+        done = run_trivet("drill", "kill-primary", "--on", f"{HOST}:{hidden.port}", "--yes")
     assert done.returncode == 1
     assert "lead to other servers" in done.stderr
 
