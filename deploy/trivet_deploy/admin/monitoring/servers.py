@@ -13,7 +13,7 @@ from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ConnectionPool
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
 from trivet_deploy.model.sample import FleetSample, NodeSample, Sample, SentinelSample
 from trivet_wire import sentinel_endpoints
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, parse_address
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import info_fields
 
@@ -46,15 +46,18 @@ def search_order(sample: FleetSample, entry: Address, is_entry_sentinel: bool) -
     Outside a cluster, the user's `entry` can know more: no primary knows a replica without a link, or the other groups
     of a sentinel.
     """
-    names = {str(node.address) for node in sample.nodes}
+    addresses = {node.address for node in sample.nodes}
 
     def node_rank(node: NodeSample) -> tuple[bool, ...]:
         has_replicas, has_keys = bool(node.numbered("slave")), bool(node.numbered("db"))
         return bool(node.slots), node.is_primary, has_replicas, has_keys, node.address == entry
 
     def sentinel_rank(sentinel: SentinelSample) -> tuple[int, bool]:
-        watched = names & {group["address"] for group in sentinel.numbered("master").values()}
-        return len(watched), sentinel.address == entry
+        watched: set[Address] = set()
+        for group in sentinel.numbered("master").values():
+            with suppress(ValueError):
+                watched.add(parse_address(group["address"]))
+        return len(watched & addresses), sentinel.address == entry
 
     nodes = sorted(sample.nodes, key=node_rank, reverse=True)
     sentinels = sorted((each for each in sample.sentinels if each.numbered("master")), key=sentinel_rank, reverse=True)

@@ -56,3 +56,10 @@ def test_the_named_node_does_not_lead_away_from_the_data(named, first):
     promoted = NodeSample(at("promoted"), {"role": "master", "db0": "keys=1"})
     for nodes in permutations((NodeSample(at("named"), named), promoted, NODES[-1])):
         assert search_order(FleetSample(0, nodes, ()), at("named"), False)[0] == at(first)
+
+
+@pytest.mark.parametrize(("text", "first"), [("::1:1", "watcher"), ("[::1]:1", "watcher"), ("garbage", "foreign")])
+def test_a_sentinel_names_an_ipv6_primary_with_or_without_brackets(text, first):
+    watcher = SentinelSample(at("watcher"), {"master0": f"name=shard,status=ok,address={text}"})
+    sample = FleetSample(0, [NodeSample(at("::1"), {"role": "master"})], [watching("foreign", "elsewhere"), watcher])
+    assert search_order(sample, at("foreign"), True)[0] == at(first)
