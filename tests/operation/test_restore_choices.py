@@ -1,6 +1,7 @@
 """`trivet restore` with --match, --missing and --dry-run."""
 
 import shlex
+import time
 
 import pytest
 import redis
@@ -52,6 +53,44 @@ def restore(server, *arguments, status=0):
     done = run_trivet("restore", *arguments, f"{HOST}:{server.port}")
     assert done.returncode == status, done.stderr
     return done.stderr if status else done.stdout
+
+
+def save_with_short_life(server, *commands):
+    """Return a file with data that have expired in the current second. `{}` in a command stands for that time."""
+
+    def save_in_time():
+        end_s = int(time.time()) + 1
+        send(server, *(command.format(end_s * 1000 + 1) for command in commands))
+        file = save(server)
+        return time.time() < end_s and (file, end_s)
+
+    file, end_s = wait_until(save_in_time, 60, "the data are saved before they expire")
+    wait_until(lambda: time.time() > end_s + 0.003, 60, "the data have expired")
+    return file
+
+
+def test_a_key_that_has_just_expired_does_not_delete_that_of_the_target(server):
+    file = save_with_short_life(server, "SET session old PXAT {}", f"SET lasting old PXAT {LATER_MS}")
+    send(server, "MSET session new lasting new")
+    preview, output = restore(server, file, "--replace", "--dry-run"), restore(server, file, "--replace")
+    assert server.call("MGET", "session", "lasting") == [b"new", b"old"]
+    assert "Would leave out 1 expired keys." in preview and "Left out 1 expired keys." in output
+
+
+@only_trivet
+def test_a_hash_has_expired_only_if_all_its_fields_have(server):
+    file = save_with_short_life(
+        server,
+        *(f"HSET {key} a old b old" for key in ("all", "some", "later")),
+        "HPEXPIREAT all {} FIELDS 2 a b",
+        "HPEXPIREAT some {} FIELDS 1 a",
+        "HPEXPIREAT later {} FIELDS 1 a",
+        f"HPEXPIREAT later {LATER_MS} FIELDS 1 b",
+    )
+    send(server, "FLUSHALL", *(f"HSET {key} c new" for key in ("all", "some", "later")))
+    preview, output = restore(server, file, "--replace", "--dry-run"), restore(server, file, "--replace")
+    assert send(server, "HVALS all", "HVALS some", "HVALS later") == [[b"new"], [b"old"], [b"old"]]
+    assert "Would leave out 1 expired keys." in preview and "Left out 1 expired keys." in output
 
 
 def test_missing_keeps_even_what_is_written_just_before_a_batch(server, monkeypatch):

@@ -147,7 +147,7 @@ def batches_by_owner(
         file, flags = RdbFile(contents.path, reporter), slot_flags(contents.slots)
         for batch in file.batches():
             chosen = contents.choice.among(_in_slots(batch, flags) if contents.foreign_keys else batch)
-            living = [record for record in chosen if record[3] == NO_EXPIRY or record[3] >= now_ms]
+            living = [record for record in chosen if not _has_expired(record, now_ms)]
             if owners == [ALL_SLOTS]:
                 yield [living]
                 continue
@@ -175,6 +175,14 @@ async def verify(files: list[tuple[Path, int]], reporter: Reporter, choice: Choi
         for warning in file.warnings:
             reporter.notify(f"{contents.path}: {warning}")
     return found
+
+
+def _has_expired(record: Record, now_ms: int) -> bool:
+    """A restore must not write such a key, because that would delete the target's key of the same name."""
+    _, _, value, expires_at_ms = record
+    if expires_at_ms != NO_EXPIRY and expires_at_ms < now_ms:
+        return True
+    return isinstance(value, ExpiringHash) and value.all_expired(now_ms)
 
 
 def _in_slots(records: list[Record], flags: bytes) -> list[Record]:

@@ -25,7 +25,7 @@ from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply
 from trivet_wire.slots import SLOT_COUNT
-from trivet_wire.units import MS_PER_S
+from trivet_wire.units import MS_PER_S, US_PER_MS
 
 ALL_SLOTS: Final = range_of_slots(0, SLOT_COUNT - 1)
 # How long a server may be silent during a transfer. It is the default of repl-timeout.
@@ -93,7 +93,8 @@ class Servers:
 
     async def now_ms(self, address: Address) -> int:
         """Return the Unix time of a server. The clock of the target decides which keys have expired."""
-        return int((await self.call(address, "TIME"))[0]) * MS_PER_S
+        seconds, microseconds = await self.call(address, "TIME")
+        return int(seconds) * MS_PER_S + int(microseconds) // US_PER_MS
 
     async def layout(self) -> list[Primary]:
         """Return the primaries, also those without slots. Raises TemporaryError unless they agree on all owners."""
