@@ -307,7 +307,7 @@ async def test_connections_are_used_again_and_limited(shell):
         assert server.connections - before <= 3
 
 
-async def test_a_long_pipeline_waits_for_the_probe_until_the_node_serves(shell):
+async def test_a_long_pipeline_waits_for_the_probe_until_the_node_serves(shell, steady_clock):
     async def node(request):
         if request[0] in (b"INCRBY", b"EXISTS") and server.names().count(b"EXISTS") < 5:
             return b"-CLUSTERDOWN x\r\n"

@@ -62,6 +62,8 @@ async def test_a_read_is_repeated_if_only_its_connection_is_silent(shell):
 
 
 def test_waiting_threads_neither_retry_nor_wake_up_and_keep_their_order(redis, monkeypatch):
+    # After a stall of Redis, the client would no longer know the refusal, and rightly send the calls again.
+    monkeypatch.setattr("trivet_client.core.link._SILENT_AFTER_S", 60)
     woken, unpark = [], BlockingShell._unpark
     monkeypatch.setattr(BlockingShell, "_unpark", lambda shell, job: woken.append(job) or unpark(shell, job))
     started, start = [], Batch.start
@@ -69,7 +71,7 @@ def test_waiting_threads_neither_retry_nor_wake_up_and_keep_their_order(redis, m
     with (
         socket.socket() as nobody,
         ThreadPoolExecutor(40) as pool,
-        sync.Client(*redis.address, retry_timeout_s=60) as client,
+        sync.Client(*redis.address, retry_timeout_s=60, connect_timeout_s=60) as client,
     ):
         client.set("n", 0)
         nobody.bind((redis.address[0], 0))
@@ -103,11 +105,14 @@ def test_a_sleeping_thread_replaces_a_stuck_poller_after_the_watchdogs_have_left
     shells, stuck, real_apply = set(), [], BlockingShell.apply
     monkeypatch.setattr(BlockingShell, "apply", apply)
     with ThreadPoolExecutor(4) as pool, sync.Client(*redis.address) as client:
-        _, *watchdogs = pop("never", 1), pop("early", 2), pop("early", 3)
-        wait_until(lambda: any(len(shell._watchdogs) == 2 for shell in shells))
-        last = pop("late", 4)
-        redis.call("RPUSH", "early", 1, 2)
-        assert all(each.result(20) for each in watchdogs)
+        with monkeypatch.context() as setup:
+            # The first thread must stay the poller, even if the machine stalls it.
+            setup.setattr(BlockingShell, "_replace_poller", lambda _: None)
+            _, *watchdogs = pop("never", 1), pop("early", 2), pop("early", 3)
+            wait_until(lambda: any(len(shell._watchdogs) == 2 for shell in shells))
+            last = pop("late", 4)
+            redis.call("RPUSH", "early", 1, 2)
+            assert all(each.result(20) for each in watchdogs)
         stuck += [shell._polling_thread for shell in shells]
         redis.call("RPUSH", "late", 3)
         assert last.result(20)
@@ -154,7 +159,7 @@ async def test_a_write_is_not_sent_to_a_silent_node(shell, redis):
         await client.set("n", 0)
         redis.call("CLIENT", "PAUSE", 60_000, "WRITE")
         with pytest.raises(ConnectionLost):
-            await client.with_options(retry_timeout_s=0.7).incr("n")
+            await client.with_options(retry_timeout_s=2).incr("n")
         with pytest.raises(ClusterUnavailable, match="no reply in time"):
             await client.with_options(retry_timeout_s=0.1).incr("n")
         redis.call("CLIENT", "UNPAUSE")

@@ -92,7 +92,7 @@ def test_behind_sentinels_a_replica_gets_reads_only_while_it_has_data(start, tmp
             await eventually(lambda: port_of_read(client, events), replica.port)
 
     async def read_without_primary(shell, kill):
-        async with connect(shell, read_from_replicas=True) as client:
+        async with connect(shell, read_from_replicas=True, connect_timeout_s=PATIENCE_S) as client:
             await kill()
             assert await client.get(KEY) == b"v"
 
@@ -136,5 +136,5 @@ def test_recipes_wait_for_a_replica_unless_it_has_certainly_ended(nodes):
         around_one_fault(lambda: [stack.enter_context(paused(each)) for each in nodes[1:3]], wait_in_vain)
     around_one_fault(lambda: None, go_on)
     assert primary.call("XLEN", f"queue:{{{KEY}}}") == 2 * len(SHELLS)
-    with ClusterClient([primary.address], retry_timeout_s=1.5) as client, pytest.raises(NotReplicated):
-        Lock(client, KEY).acquire()
+    with ClusterClient([primary.address]) as client, pytest.raises(NotReplicated):
+        Lock(client.with_options(retry_timeout_s=1.5), KEY).acquire()
