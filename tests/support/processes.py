@@ -5,6 +5,7 @@ before the server listens, or while the server restarts. The process reserves it
 the same time do not share ports.
 """
 
+import atexit
 import contextlib
 import functools
 import itertools
@@ -43,6 +44,8 @@ T = TypeVar("T")
 # Each reservation is an open file, and select() works only with the first 1024.
 _RESERVATIONS_MAX: Final = 300
 _reserved_ports: list[int] = []
+# Otherwise a ResourceWarning for each port can bury the failures in the output.
+atexit.register(release_ports, _reserved_ports)
 _given_ports: set[int] = set()
 
 
