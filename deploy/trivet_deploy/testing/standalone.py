@@ -48,7 +48,7 @@ class LocalServer(BreakableGroup):
     @property
     def port(self) -> int:
         """The port of the node, on 127.0.0.1."""
-        return self.nodes[0].port
+        return self._only_node().port
 
     def _problem(self) -> str:
         return next((f"{server.name} does not answer" for server in self._nodes() if not server.is_ready()), "")

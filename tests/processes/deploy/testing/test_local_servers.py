@@ -130,6 +130,8 @@ def test_errors_name_the_way_out(cluster: LocalCluster) -> None:
             cluster.wait_healthy()
     with pytest.raises(LocalServerError, match=r"no node is running; start\(\)"):
         _ = LocalCluster().url
+    with pytest.raises(LocalServerError, match=r"no server before start\(\) and after close\(\)"):
+        _ = LocalServer().port
     with pytest.raises(LocalServerError, match=r"there are no servers; start\(\)"):
         LocalCluster().wait_healthy()
 
