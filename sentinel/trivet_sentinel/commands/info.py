@@ -168,7 +168,8 @@ def _summary(sentinel: Sentinel, group: Group) -> str:
         status = "sdown"
     address = sentinel.announced_address(group.current_primary().address)
     counts = f"slaves={len(group.replicas)},sentinels={group.voters()}"
-    return f"name={group.name},status={status},address={address},{counts}"
+    # As in Redis, an IPv6 address has no brackets here.
+    return f"name={group.name},status={status},address={address.host}:{address.port},{counts}"
 
 
 _SECTIONS: Final[dict[str, Callable[[Server], Fields]]] = {

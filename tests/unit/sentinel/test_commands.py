@@ -128,6 +128,12 @@ def test_info_tells_every_group_as_redis_does() -> None:
     assert "redis_mode:sentinel\r\n" in SentinelHarness().command("INFO")
 
 
+def test_info_has_an_ipv6_primary_without_brackets() -> None:
+    harness = SentinelHarness()
+    assert harness.command("SENTINEL", "MONITOR", "six", "::1", "7000", "1") == "OK"
+    assert "name=six,status=ok,address=::1:7000," in harness.command("INFO", "sentinel")
+
+
 def test_command_describes_every_row_of_the_table() -> None:
     harness = SentinelHarness()
     names = harness.command("COMMAND", "LIST")

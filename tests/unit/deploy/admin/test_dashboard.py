@@ -11,7 +11,8 @@ import yaml
 from prometheus_client.metrics_core import Metric
 
 from trivet_deploy.admin.monitoring.families import families
-from trivet_deploy.model.sample import FleetSample
+from trivet_deploy.model.sample import FleetSample, SentinelSample
+from trivet_wire.addresses import Address
 
 # `make test` does not install the parsers.
 pytestmark = pytest.mark.long
@@ -65,3 +66,11 @@ def test_names_follow_the_conventions_of_prometheus() -> None:
     for family in all_families():
         assert family.documentation.endswith("."), family.name
         assert not family.name.endswith(("_total", "_count", "_sum", "_ms", "_us", "_kb")), family.name
+
+
+@pytest.mark.parametrize(("text", "label"), [("::1:7", "[::1]:7"), ("[::1]:7", "[::1]:7"), ("garbage", "garbage")])
+def test_the_primary_of_a_sentinel_has_the_label_of_its_node(text, label):
+    info = {"sentinel_tilt": "0", "master0": f"name=shard,status=ok,address={text},slaves=0,sentinels=1"}
+    sample = FleetSample(0, (), [SentinelSample(Address("::1", 1), info)])
+    [family] = (each for each in families(sample) if each.name == "trivet_sentinel_primary_up")
+    assert [each.labels["primary"] for each in family.samples] == [label]
