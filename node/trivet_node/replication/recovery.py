@@ -49,25 +49,25 @@ class EmptyStart:
 
 @final
 class Recovery:
-    """The state after a restart. Times are Unix milliseconds."""
+    """The state after a restart."""
 
     def __init__(self) -> None:
         self.state: int = INACTIVE
         # If the loaded data has writes beyond its last known point: the ID and the offset of that point.
         self.torn_id: bytes = b""
         self.torn_offset: int = 0
-        # The end of the wait for replicas.
-        self.until_ms: int = 0
-        self.ticked_ms: int = 0
+        # How long this node has waited for replicas, up to the Unix time `counted_at_ms`.
+        self.waited_ms: int = 0
+        self.counted_at_ms: int = 0
         # The replicas that have refused to send their data.
         self.refused: set[str] = set()
         # The replicas with newer data whose last write is torn, by name.
         self.offers: dict[str, Offer] = {}
-        # The replica with newer data, its offset, and when this node gives up without progress.
+        # The replica with newer data, its offset, and how long this node has tried to reach it.
         self.host: str = ""
         self.port: int = 0
         self.offset: int = 0
-        self.give_up_at_ms: int = 0
+        self.unreached_ms: int = 0
 
     def name(self) -> str:
         """Return the replica's address for the log."""

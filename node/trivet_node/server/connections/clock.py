@@ -54,9 +54,7 @@ def _move_deadlines(server: Server, jump_ms: int) -> None:
     replication = server.replication
     replication.last_cron_ms += jump_ms
     replication.last_ping_ms += jump_ms
-    replication.recovery.until_ms += jump_ms
-    replication.recovery.ticked_ms += jump_ms
-    replication.recovery.give_up_at_ms += jump_ms
+    replication.recovery.counted_at_ms += jump_ms
     for replica in replication.replicas.connected:
         replica.asked_ms += jump_ms
     for export in server.slot_exports:

@@ -26,7 +26,6 @@ from typing import Final
 
 from trivet_node.clients.pause import BY_RECOVERY, DATA, NO_END_MS
 from trivet_node.command import CommandError
-from trivet_node.metrics.clock import is_wait_over
 from trivet_node.persistence.aux_fields import HistoryPoint
 from trivet_node.replication.handshake import EARLIER_DATA, KEEP_DATA, KEEPS_DATA, OWN_DATA, TAKES_NEWER_DATA, Handshake
 from trivet_node.replication.primary_link import CONNECTED, TRANSFER, PrimaryLinkState
@@ -63,8 +62,7 @@ def begin(server: Server, torn_point: HistoryPoint | None = None) -> None:
     recovery.state = WAITS_FOR_REPLICAS
     if torn_point is not None:
         recovery.torn_id, recovery.torn_offset = torn_point.replication_id, torn_point.offset
-    recovery.ticked_ms = int(server.keyspace.now_ms)
-    recovery.until_ms = recovery.ticked_ms + wait_ms
+    recovery.counted_at_ms = int(server.keyspace.now_ms)
     server.replication.recovery = recovery
     server.log.notice(f"Waiting {wait_ms} ms for replicas, which may have newer data than this primary has loaded")
     pause.pause(server, BY_RECOVERY, DATA, NO_END_MS)
@@ -226,7 +224,8 @@ def _take(server: Server, recovery: Recovery, offer: Offer) -> None:
     recovery.state = TAKES_DATA
     recovery.host, recovery.port = offer.host, offer.port
     recovery.offset = offer.next_offset - 1
-    recovery.give_up_at_ms = int(server.keyspace.now_ms) + _PATIENCE_MS
+    _count_time(server, recovery)
+    recovery.unreached_ms = 0
     server.log.warning(
         f"Replica {name} is at offset {recovery.offset}, but this primary has loaded data of offset {history.offset}. "
         "Taking the newer data before clients are served"
@@ -242,15 +241,14 @@ def tick(server: Server) -> None:
     recovery = server.replication.recovery
     if recovery.state == INACTIVE:
         return
-    now_ms = int(server.keyspace.now_ms)
-    _excuse_absence(server, recovery, now_ms)
+    _count_time(server, recovery)
     link = server.replication.primary_link
     if link is not None and server.role.is_recovering():
-        if not _is_over(server, recovery, link, now_ms):
+        if not _is_over(server, recovery, link):
             return
         recovery.state = WAITS_FOR_REPLICAS
         roles.become_primary(server, Cause.RECOVERY)
-    has_waited = is_wait_over(recovery.until_ms, server.config.replica_recovery_wait, now_ms)
+    has_waited = recovery.waited_ms >= server.config.replica_recovery_wait
     if server.role.is_replica or (has_waited and not _take_best_offer(server, recovery)):
         end(server)
 
@@ -264,26 +262,27 @@ def refused(server: Server) -> None:
         roles.become_primary(server, Cause.RECOVERY)
 
 
-def _excuse_absence(server: Server, recovery: Recovery, now_ms: int) -> None:
+def _count_time(server: Server, recovery: Recovery) -> None:
     """Do not count a time in which the process did not run, or a step of the clock: no replica could connect in it."""
-    gap_ms, recovery.ticked_ms = now_ms - recovery.ticked_ms, now_ms
-    absent_ms = gap_ms - min(max(0, gap_ms), max(_TICK_MAX_MS, MS_PER_S // server.config.hz))
-    recovery.until_ms += absent_ms
-    recovery.give_up_at_ms += absent_ms
+    now_ms = int(server.keyspace.now_ms)
+    gap_ms, recovery.counted_at_ms = now_ms - recovery.counted_at_ms, now_ms
+    passed_ms = min(max(0, gap_ms), max(_TICK_MAX_MS, MS_PER_S // server.config.hz))
+    recovery.waited_ms += passed_ms
+    recovery.unreached_ms += passed_ms
 
 
-def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState, now_ms: int) -> bool:
+def _is_over(server: Server, recovery: Recovery, link: PrimaryLinkState) -> bool:
     """Return whether this node has the newer data, or gives up."""
     if link.state == CONNECTED and server.replication.applied_offset() >= recovery.offset:
         server.log.warning(f"Taken the newer data of replica {recovery.name()}, up to offset {recovery.offset}")
         if recovery.torn_id and server.replication.empty_start is not None:
             # The other replicas were refused during the copy, and may have more.
-            recovery.until_ms = now_ms + server.config.replica_recovery_wait
+            recovery.waited_ms = 0
         recovery.torn_id = b""
         return True
     if link.state >= TRANSFER:
-        recovery.give_up_at_ms = now_ms + _PATIENCE_MS
-    elif is_wait_over(recovery.give_up_at_ms, _PATIENCE_MS, now_ms):
+        recovery.unreached_ms = 0
+    elif recovery.unreached_ms >= _PATIENCE_MS:
         _log_failure(server, recovery, f"it cannot be reached for {_PATIENCE_MS} ms")
         return True
     return False

@@ -126,6 +126,23 @@ def test_an_unreachable_replica_does_not_stop_the_primary() -> None:
     assert primary.send_request("GET", "old") == b"$1\r\n1\r\n"
 
 
+@pytest.mark.parametrize("step_ms", [400, 3_600_000, -3_600_000])
+@pytest.mark.parametrize("is_before_the_offer", [True, False])
+def test_a_stall_or_a_step_of_the_clock_keeps_the_wait_for_newer_data(step_ms: int, is_before_the_offer: bool) -> None:
+    """The replica's request can be the first thing that the primary handles afterwards, before any tick."""
+    replica, snapshot = crashed_pair()
+    primary = restarted(snapshot)
+    if is_before_the_offer:
+        primary.server.set_time(primary.server.keyspace.now_ms + step_ms)
+    with pytest.raises(HandshakeError, match="NOMASTERLINK"):
+        ReplicationLink(replica, primary)
+    primary.tick(1 if is_before_the_offer else step_ms)
+    run_for(primary, 4600)
+    assert primary.replication_info("role") == "slave"
+    run_for(primary, 400)
+    assert primary.replication_info("role") == "master"
+
+
 def test_without_the_wait_a_primary_serves_at_once() -> None:
     _, snapshot = crashed_pair()
     assert restarted(snapshot, replica_recovery_wait=0).send_request("GET", "old") == b"$1\r\n1\r\n"
