@@ -71,6 +71,9 @@ def _restore(gen: Generator) -> Arguments:
     ttl = b"0" if gen.random.random() < 0.5 else gen.time(False, is_absolute)
     if is_absolute:
         options.append(gen.option(b"ABSTTL"))
+    elif ttl in (b"%d" % (2**63 - 1), b"%d" % (2**63 - 2)):
+        # The expiry time overflows in Redis, which then loses the key. Trivet keeps it.
+        ttl = b"%d" % 2**62
     for _ in range(gen.random.choice((0, 1, 1, 1, 2))):
         options += gen.random.choice(
             (

@@ -134,8 +134,8 @@ def _parse_expiry_ms(text: bytes, options: RestoreOptions, now_ms: int) -> int:
         raise CommandError(b"ERR Invalid TTL value, must be >= 0")
     if ttl_ms == 0 or options.is_absolute:
         return ttl_ms
-    # In Redis the sum overflows and becomes negative, so that the key expires at once.
-    return ttl_ms + now_ms if ttl_ms <= INTEGER_MAX - now_ms else -1
+    # MIGRATE can exceed the limit with a key that has the latest expiry time, so an error would stop a slot's move.
+    return ttl_ms + now_ms if ttl_ms <= INTEGER_MAX - now_ms else INTEGER_MAX
 
 
 def _parse_payload(server: Server, payload: bytes, json_limit_bytes: int) -> tuple[object, bool]:

@@ -72,10 +72,15 @@ def test_expired_values_are_not_restored(node: TestNode, payload: bytes) -> None
     assert node.take_stream() == []
     node.call("SET", "k", "v")
     node.take_stream()
-    # Redis overflows with a time to live of this size.
-    assert node.call("RESTORE", "k", 2**63 - 1, payload, "REPLACE") == b"OK"
+    assert node.call("RESTORE", "k", 1, payload, "ABSTTL", "REPLACE") == b"OK"
     assert node.call("EXISTS", "k") == 0
     assert node.take_stream() == [[b"DEL", b"k"]]
+
+
+@pytest.mark.parametrize("command", ["RESTORE", "RESTORE-ASKING"])
+def test_a_time_to_live_beyond_the_latest_time_keeps_the_key(node: TestNode, payload: bytes, command: str) -> None:
+    assert node.call(command, "k", 2**63 - 1, payload) == b"OK"
+    assert (node.call("GET", "k"), node.call("PEXPIRETIME", "k")) == (VALUE, 2**63 - 1)
 
 
 def test_a_time_to_live_is_propagated_as_an_expiry_time(node: TestNode, payload: bytes) -> None:
