@@ -9,7 +9,13 @@ import attrs
 import trio
 
 from trivet_client import Options, open_connection
-from trivet_deploy.admin.queries.connection import SERVER_ERRORS, ConnectionPool, ServerConnection, parsing_replies
+from trivet_deploy.admin.queries.connection import (
+    SERVER_ERRORS,
+    UNREACHABLE,
+    ConnectionPool,
+    ServerConnection,
+    parsing_replies,
+)
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
 from trivet_deploy.model.sample import FleetSample, NodeSample, Sample, SentinelSample
 from trivet_wire import sentinel_endpoints
@@ -173,8 +179,15 @@ async def _hear_sentinel(node: ServerConnection, options: Options, is_outside: b
     _, subscribers = await node.call("PUBSUB", "NUMSUB", HELLO_CHANNEL)
     if not subscribers:
         return []
+    # A sentinel that promotes or demotes the node closes the connections of its clients.
+    with suppress(*UNREACHABLE):
+        return await _listen_for_hello(node.address, options, is_outside)
+    return await _listen_for_hello(node.address, options, is_outside)
+
+
+async def _listen_for_hello(node: Address, options: Options, is_outside: bool) -> list[Address]:
     # A synchronous primary that waits for its members holds all messages back, except hellos to a RESP2 subscriber.
-    connection = await open_connection(node.address, attrs.evolve(options, protocol=2))
+    connection = await open_connection(node, attrs.evolve(options, protocol=2))
     try:
         await connection.call("SUBSCRIBE", HELLO_CHANNEL)
         heard: set[Address] = set()
