@@ -1,6 +1,9 @@
 """`trivet restore` with --match, --missing and --dry-run."""
 
+import os
 import shlex
+import signal
+import threading
 import time
 
 import pytest
@@ -10,6 +13,7 @@ import trio
 from tests.support.commands import run_trivet
 from tests.support.manual import examples, run_block, with_ports
 from tests.support.processes import HOST, start_redis_server, start_trivet_node, wait_until
+from tests.support.servers import paused
 from trivet_client import Options
 from trivet_deploy.admin.backup.layout import ALL_SLOTS, Primary, Servers
 from trivet_deploy.admin.backup.loading import Loader
@@ -293,3 +297,16 @@ def test_keys_whose_replies_were_lost_do_not_count_as_kept(server, monkeypatch):
     monkeypatch.setattr(Loader, "finish", lose_replies)
     output = restore(server, file, "--missing")
     assert output.startswith("Restored 2 keys and 0 function libraries. Kept 1 keys") and "up to 2 of" in output
+
+
+@only_trivet
+def test_a_restore_waits_for_a_server_that_stalls_at_the_first_contact(server, request):
+    send(server, "SET key old")
+    file = save(server)
+    send(server, "FLUSHALL")
+    resumption = threading.Timer(3, os.kill, (server.pid, signal.SIGCONT))
+    request.addfinalizer(resumption.cancel)
+    with paused(server):
+        resumption.start()
+        assert "Restored 1 keys" in restore(server, file)
+    assert server.call("GET", "key") == b"old"

@@ -31,6 +31,8 @@ ALL_SLOTS: Final = range_of_slots(0, SLOT_COUNT - 1)
 # How long a server may be silent during a transfer. It is the default of repl-timeout.
 TRANSFER_TIMEOUT_S: Final = 60.0
 _REPLY_TIMEOUT_S: Final = 10.0
+# The first contact is not repeated. Later logins keep the client's short limit, so that a retry soon sees a failover.
+_FIRST_LOGIN_TIMEOUT_S: Final = 8.0
 _RETRY_DELAY_S: Final = 0.5
 
 T = TypeVar("T")
@@ -99,7 +101,7 @@ class Servers:
     async def layout(self) -> list[Primary]:
         """Return the primaries, also those without slots. Raises TemporaryError unless they agree on all owners."""
         try:
-            entry = await self._sample(self._entries[0])
+            entry = await self._sample(self._connections.get(self._entries[0]))
             return [_primary(node) for node in (await self._primaries(entry.known) if entry.known else [entry])]
         except TemporaryError:
             self._entries.append(self._entries.pop(0))
@@ -115,9 +117,11 @@ class Servers:
     async def retry(self, attempt: Callable[[list[Primary]], Awaitable[T]], timeout_s: float, reporter: Reporter) -> T:
         """Call `attempt` with the layout until it succeeds. None starts later than `timeout_s` after the first failure.
 
-        If the entry does not answer at first, its address is probably wrong. That fails at once.
+        If the entry does not answer at first, its address is probably wrong. That fails without a retry.
         """
-        await self._sample(self._entries[0], ask_info)
+        patient = attrs.evolve(self.options, connect_timeout_s=_FIRST_LOGIN_TIMEOUT_S)
+        async with ConnectionPool(patient, _REPLY_TIMEOUT_S) as pool:
+            await self._sample(pool.get(self._entries[0]), ask_info)
         deadline_s = math.inf
         reason = ""
         while True:
@@ -138,10 +142,11 @@ class Servers:
             await trio.sleep(_RETRY_DELAY_S)
 
     async def _sample(
-        self, address: Address, ask: Callable[[ServerConnection], Awaitable[NodeSample]] = ask_node
+        self, server: ServerConnection, ask: Callable[[ServerConnection], Awaitable[NodeSample]] = ask_node
     ) -> NodeSample:
+        address = server.address
         with errors_of(address):
-            node = await ask(self._connections.get(address))
+            node = await ask(server)
         if "sentinel_masters" in node.info:
             raise BackupError(f"{address} is a sentinel; give the address of a node")
         if node.is_primary and node.info.get("sync_state") in ("waiting", "promoting"):
@@ -155,7 +160,7 @@ class Servers:
             raise TemporaryError(problem)
         listed = [node for node in known if node.is_usable and not node.is_replica]
         listed.sort(key=lambda node: (node.ranges[-1:], node.id))
-        primaries = [await self._sample(node.address) for node in listed]
+        primaries = [await self._sample(self._connections.get(node.address)) for node in listed]
         if problem := readiness.slots_problem(known, primaries):
             raise TemporaryError(problem)
         for entry, node in zip(listed, primaries, strict=True):
