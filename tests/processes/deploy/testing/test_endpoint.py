@@ -38,7 +38,9 @@ def test_the_endpoint_moves_and_ends_its_connections(server, fault):
     release_ports([port := free_port()])
     program = newer_server(server) if server == "valkey" else server
     # With the default timeout, a stall of the machine would cause a further failover.
-    with LocalSentinels(1, 3, 4000, server=program, endpoint_port=port, password="p", sentinel_password="s") as group:
+    with LocalSentinels(
+        down_after_ms=4000, server=program, endpoint_port=port, password="p", sentinel_password="s"
+    ) as group:
         assert group.url == f"redis://:p@127.0.0.1:{port}"
         old = group.primary
         with connect(group.url) as client, client.pubsub() as listener:
