@@ -79,7 +79,8 @@ async def test_a_backup_takes_no_replica_with_an_open_slot_for_a_primary(monkeyp
     """Valkey's replicas list the open slots of their primary."""
     nodes = NODES.replace("myself,", "").replace("1 connected\n", "1 connected [100-<-b]\n")
 
-    async def sample(_servers, address):
+    async def sample(_servers, server):
+        address = server.address
         own = nodes.replace(f"@1{address.port} ", f"@1{address.port} myself,")
         return read_node(address, {"role": "master" if address.port < 3 else "slave"}, b"", own.encode())
 
