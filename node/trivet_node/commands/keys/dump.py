@@ -134,7 +134,7 @@ def _parse_expiry_ms(text: bytes, options: RestoreOptions, now_ms: int) -> int:
         raise CommandError(b"ERR Invalid TTL value, must be >= 0")
     if ttl_ms == 0 or options.is_absolute:
         return ttl_ms
-    # MIGRATE can exceed the limit with a key that has the latest expiry time, so an error would stop a slot's move.
+    # In Redis 7.4 the sum overflows, and the key is lost. MIGRATE can cause that, so an error would stop a slot's move.
     return ttl_ms + now_ms if ttl_ms <= INTEGER_MAX - now_ms else INTEGER_MAX
 
 

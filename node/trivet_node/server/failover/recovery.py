@@ -263,7 +263,7 @@ def refused(server: Server) -> None:
 
 
 def _count_time(server: Server, recovery: Recovery) -> None:
-    """Do not count a time in which the process did not run, or a step of the clock: no replica could connect in it."""
+    """A stall or a step of the clock counts as one slow tick at most, because no replica could connect in it."""
     now_ms = int(server.keyspace.now_ms)
     gap_ms, recovery.counted_at_ms = now_ms - recovery.counted_at_ms, now_ms
     passed_ms = min(max(0, gap_ms), max(_TICK_MAX_MS, MS_PER_S // server.config.hz))
