@@ -199,7 +199,9 @@ def test_an_edit_holds_if_a_synchronous_primary_loads_for_longer_than_its_replic
 
 
 def test_the_others_keep_running_until_a_damaged_primary_is_repaired(launcher):
-    launcher.up(replicas=1)
+    # The replica tries to connect once a second, so the default wait leaves only half a second for a stall.
+    patient = "--set", "replica-recovery-wait=4000"
+    launcher.up(*patient, replicas=1)
     assert call(launcher.port, "SET", "kept", "yes") == b"OK"
     folder = launcher.home() / "appendonlydir"
     assert "stop it first" in checked(run_forked("aof", "--repair", str(folder)), 1)
@@ -209,10 +211,10 @@ def test_the_others_keep_running_until_a_damaged_primary_is_repaired(launcher):
     damaged = path.read_bytes().split(b"es\r\n#")[0] + bytes(4096)
     path.write_bytes(damaged)
     other.write_bytes(other.read_bytes() + bytes(4096))
-    assert f"trivet aof --repair {folder}" in launcher.up(replicas=1, status=1)
+    assert f"trivet aof --repair {folder}" in launcher.up(*patient, replicas=1, status=1)
     assert list(launcher.running()) == [launcher.home(1).name]
     assert "The original files are in" in checked(run_forked("aof", "--repair", str(folder)), 0)
     assert (launcher.home() / "appendonlydir.damaged-1" / path.name).read_bytes() == damaged
     assert "need no repair" in checked(run_forked("aof", "--repair", str(folder)), 0)
-    launcher.up(replicas=1)
+    launcher.up(*patient, replicas=1)
     assert [call(launcher.port + number, "GET", "kept") for number in (0, 1)] == [b"yes", b"yes"]
