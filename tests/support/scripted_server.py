@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 import anyio
-from anyio.abc import SocketAttribute, SocketStream
+from anyio.abc import SocketAttribute, SocketListener, SocketStream
 
 from tests.support.processes import HOST
 from trivet_wire.addresses import Address
@@ -70,9 +70,16 @@ async def scripted(answer: Handler) -> AsyncIterator[ScriptedServer]:
     """Run a fake node on a free port. If `answer` returns UNKNOWN for HELLO or CLUSTER SHARDS, the normal reply is
     sent.
     """
+
+    async def accept(listener: SocketListener) -> None:
+        while True:
+            # If accept() itself waits, asyncio logs an error for a connection that arrives with the cancellation.
+            await anyio.wait_readable(listener.extra(SocketAttribute.raw_socket))
+            tasks.start_soon(server.serve, await listener.accept())
+
     server = ScriptedServer(answer)
     async with await anyio.create_tcp_listener(local_host=HOST) as listener, anyio.create_task_group() as tasks:
         server.address = Address(HOST, listener.extra(SocketAttribute.local_port))
-        tasks.start_soon(listener.serve, server.serve)
+        tasks.start_soon(accept, *listener.listeners)
         yield server
         tasks.cancel_scope.cancel()
