@@ -55,7 +55,15 @@ def fetched(name, folder):
 @pytest.mark.nightly(but_every=2)
 @pytest.mark.whole_path
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize(("name", "server"), [("walrus", "embedded"), ("walrus", "simulated"), ("rq", "embedded")])
+@pytest.mark.parametrize(
+    ("name", "server"),
+    [
+        ("walrus", "embedded"),
+        ("walrus", "simulated"),
+        # Some tests of rq order the jobs of two workers by short sleeps, so they need free processors.
+        pytest.param("rq", "embedded", marks=pytest.mark.alone),
+    ],
+)
 def test_a_public_suite_passes_unchanged(tmp_path, name, server):
     if sys.platform != "linux" or subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
         if os.environ.get("CI") == "true":
