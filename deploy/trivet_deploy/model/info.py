@@ -6,14 +6,29 @@ from typing import Final
 
 import attrs
 
-from trivet_wire.addresses import Address
+from trivet_wire.addresses import Address, parse_address
 from trivet_wire.replaced_files import Replaced, kind_of
 from trivet_wire.reply_parsing import as_dict, entry_fields
+from trivet_wire.units import MS_PER_S, US_PER_MS
 
 
 def pairs(flat: list[bytes]) -> dict[str, str]:
     """Return a flat list of names and values as a dict."""
     return {name.decode(): value.decode() for name, value in as_dict(flat).items()}
+
+
+def unix_ms(reply: list[bytes]) -> int:
+    """Return the reply to TIME in milliseconds."""
+    seconds, microseconds = reply
+    return int(seconds) * MS_PER_S + int(microseconds) // US_PER_MS
+
+
+def watched_primary(group: Mapping[str, str]) -> Address | None:
+    """Return the primary in an entry such as `master0` of a sentinel's INFO, or None if its address is invalid."""
+    try:
+        return parse_address(group["address"])
+    except ValueError:
+        return None
 
 
 # Synchronous replication.

@@ -18,14 +18,13 @@ from trivet_deploy.admin.queries.connection import ConnectionPool, ServerConnect
 from trivet_deploy.admin.queries.sampling import ask_info, ask_node
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView
-from trivet_deploy.model.info import key_counts
+from trivet_deploy.model.info import key_counts, unix_ms
 from trivet_deploy.model.sample import NodeSample
 from trivet_node.cluster.slots import range_of_slots
 from trivet_node.persistence.rdb_reader import Record
 from trivet_wire.addresses import Address
 from trivet_wire.connection import Argument, Reply
 from trivet_wire.slots import SLOT_COUNT
-from trivet_wire.units import MS_PER_S, US_PER_MS
 
 ALL_SLOTS: Final = range_of_slots(0, SLOT_COUNT - 1)
 # How long a server may be silent during a transfer. It is the default of repl-timeout.
@@ -95,8 +94,7 @@ class Servers:
 
     async def now_ms(self, address: Address) -> int:
         """Return the Unix time of a server. The clock of the target decides which keys have expired."""
-        seconds, microseconds = await self.call(address, "TIME")
-        return int(seconds) * MS_PER_S + int(microseconds) // US_PER_MS
+        return unix_ms(await self.call(address, "TIME"))
 
     async def layout(self) -> list[Primary]:
         """Return the primaries, also those without slots. Raises TemporaryError unless they agree on all owners."""

@@ -4,7 +4,6 @@ Times are in seconds and sizes in bytes. Counters begin at zero when a server st
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Final, TypeVar
 
 import attrs
@@ -13,9 +12,8 @@ from prometheus_client.metrics_core import Metric
 
 from trivet_deploy.admin.monitoring.load import operation_counts
 from trivet_deploy.model.health import RULES, check
-from trivet_deploy.model.info import primary_of, seconds_left, sentinels_of
+from trivet_deploy.model.info import primary_of, seconds_left, sentinels_of, watched_primary
 from trivet_deploy.model.sample import FleetSample, NodeSample
-from trivet_wire.addresses import parse_address
 from trivet_wire.units import US_PER_S
 
 # The ends of the histogram's buckets in microseconds: every second one of LATENCY HISTOGRAM, except the shortest.
@@ -242,10 +240,8 @@ def _sentinel_families(sample: FleetSample) -> Iterator[Metric]:
         if "sentinel_last_save_status" in sentinel.info:
             write_ok.add_metric([name], _number(sentinel.info["sentinel_last_save_status"]))
         for shard in sentinel.numbered("master").values():
-            primary = shard["address"]
-            with suppress(ValueError):
-                # The labels of nodes have IPv6 addresses in brackets.
-                primary = str(parse_address(primary))
+            # The labels of nodes have IPv6 addresses in brackets.
+            primary = str(watched_primary(shard) or shard["address"])
             primary_up.add_metric([name, shard["name"], primary], shard["status"] == "ok")
             replicas.add_metric([name, shard["name"]], int(shard["slaves"]))
             others.add_metric([name, shard["name"]], int(shard["sentinels"]))

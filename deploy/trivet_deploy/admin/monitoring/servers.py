@@ -17,9 +17,10 @@ from trivet_deploy.admin.queries.connection import (
     parsing_replies,
 )
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_groups, ask_info, internal_address
+from trivet_deploy.model.info import watched_primary
 from trivet_deploy.model.sample import FleetSample, NodeSample, Sample, SentinelSample
 from trivet_wire import sentinel_endpoints
-from trivet_wire.addresses import Address, parse_address
+from trivet_wire.addresses import Address
 from trivet_wire.pushes import HELLO_CHANNEL
 from trivet_wire.reply_parsing import info_fields
 
@@ -59,10 +60,7 @@ def search_order(sample: FleetSample, entry: Address, is_entry_sentinel: bool) -
         return bool(node.slots), node.is_primary, has_replicas, has_keys, node.address == entry
 
     def sentinel_rank(sentinel: SentinelSample) -> tuple[int, bool]:
-        watched: set[Address] = set()
-        for group in sentinel.numbered("master").values():
-            with suppress(ValueError):
-                watched.add(parse_address(group["address"]))
+        watched = {watched_primary(group) for group in sentinel.numbered("master").values()}
         return len(watched & addresses), sentinel.address == entry
 
     nodes = sorted(sample.nodes, key=node_rank, reverse=True)

@@ -25,6 +25,7 @@ import trio
 from trivet_deploy.admin.monitoring.comparison.pieces import STEP_BYTES, Piece, Unreadable, in_steps, is_refusal
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.admin.queries.runtime import Request
+from trivet_deploy.model.info import unix_ms
 from trivet_deploy.model.sample import CLOCK_TOLERANCE_S
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import info_fields
@@ -166,8 +167,7 @@ class Copy:
             requests = [request for _, request in step]
             before, *replies, after, time = await self.ask([_POSITION, *requests, _POSITION, ("TIME",)])
             reading.offsets |= {self._offset_in(before), self._offset_in(after)}
-            seconds, microseconds = self._accepted(time)
-            reading.time_ms = int(seconds) * MS_PER_S + int(microseconds) // 1000
+            reading.time_ms = unix_ms(self._accepted(time))
             for (piece, request), reply in zip(step, replies, strict=True):
                 reading.contents[piece].add(piece, request, reply)
         return reading
