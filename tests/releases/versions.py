@@ -28,6 +28,7 @@ COMMITS = {
     "0.5": "bbe72956",
     "0.6": "6f954c9d",
     "0.7": "6fdf364a",
+    "0.8": "4b394ba2",
 }
 RELEASES = tuple(COMMITS)
 # git ignores this directory.
