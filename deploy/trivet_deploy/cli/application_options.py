@@ -5,11 +5,14 @@ from typing import Any, Final
 
 import click
 
-from trivet_deploy.drills.application.probe import check_url
+from trivet_deploy.drills.application.probe import RATE, check_url, parse_header
 from trivet_deploy.drills.application.runner import Application
 
 _DEFAULT: Final = Application()
 _TIMEOUT_MAX_S: Final = 86400
+# More would slow the drill's own workers, which share a process with the probes.
+_RATE_MAX: Final = 200
+_RATE_MIN: Final = 0.01
 
 
 def _command(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> str:
@@ -25,13 +28,26 @@ def _line(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -
     return (value or "").strip()
 
 
-def _url(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> str:
-    if value is not None and not value.startswith("/"):
-        try:
-            check_url(value)
-        except ValueError as error:
-            raise click.BadParameter(str(error)) from error
-    return value or ""
+def _urls(_ctx: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> tuple[str, ...]:
+    try:
+        for url in values:
+            check_url(f"http://localhost{url}" if url.startswith("/") else url)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
+    return values
+
+
+def _headers(_ctx: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> list[tuple[str, str]]:
+    try:
+        return [parse_header(each) for each in values]
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
+
+
+def _rate(_ctx: click.Context, _parameter: click.Parameter, value: float | None) -> float | None:
+    if value is not None and not _RATE_MIN <= value <= _RATE_MAX:
+        raise click.BadParameter(f"expected {_RATE_MIN} to {_RATE_MAX} probes a second; use --load for more")
+    return value
 
 
 def _seconds(_ctx: click.Context, _parameter: click.Parameter, value: float | None) -> float | None:
@@ -72,20 +88,55 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
         click.option(
             "--probe",
             metavar="URL",
-            callback=_url,
-            help="Endpoint to poll. With only a path, the application gets a free port as $PORT.",
+            multiple=True,
+            callback=_urls,
+            help="Page to request again and again. With only a path, the application gets a free port as $PORT. "
+            "Can be repeated.",
+        ),
+        click.option(
+            "--must-work",
+            metavar="URL",
+            multiple=True,
+            callback=_urls,
+            help="Like --probe, for a page that may not fail even during the outage.",
+        ),
+        click.option(
+            "--probe-rate",
+            metavar="N",
+            type=float,
+            callback=_rate,
+            help="Probes a second, for all URLs together, whether or not earlier ones have returned.  "
+            f"[default: {RATE:g}, or fewer for a slow application]",
+        ),
+        click.option(
+            "--probe-header",
+            "probe_headers",
+            metavar="'NAME: VALUE'",
+            multiple=True,
+            callback=_headers,
+            help="Header of each probe. Can be repeated. Probes keep their cookies anyway.",
+        ),
+        click.option(
+            "--load",
+            metavar="COMMAND",
+            callback=_command,
+            help="Shell command of your load tool. It gets $PORT, and SIGTERM at the end. Its status counts.",
         ),
         click.option(
             "--check", metavar="COMMAND", callback=_command, help="Shell command that must succeed at the end."
         ),
-        click.option("--until-exit", is_flag=True, help="Wait for the end of the application, instead of stopping it."),
+        click.option(
+            "--until-exit",
+            is_flag=True,
+            help="Wait for the end of the load, or else of the application, instead of stopping it.",
+        ),
         click.option(
             "--allow-errors",
             "allowed_errors",
             metavar="N",
             type=click.IntRange(0),
-            default=0,
-            help="How many probes may fail.",
+            help="How many probes may fail. With a scenario and without --probe-rate, each probe then waits for the "
+            "one before.  [default: 0 with a scenario, else no limit]",
         ),
         click.option(
             "--probe-timeout",
@@ -94,7 +145,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             default=_DEFAULT.probe_timeout_s,
             show_default=True,
             callback=_seconds,
-            help="A slower probe fails.",
+            help="A slower probe fails, and counts as a hang.",
         ),
         click.option(
             "--timeout",
@@ -123,13 +174,22 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
 def make_application(options: Mapping[str, Any], is_running: bool = False) -> Application:
     """Raises UsageError if the options do not fit together. With `is_running`, the user may have started it."""
     application = Application(**options)
-    needs_start = application.probe.startswith("/") if is_running else application.probe
-    if (needs_start or application.until_exit) and not application.run:
-        raise click.UsageError("--probe and --until-exit need --run, which starts the application with $REDIS_URL")
+    has_path = any(url.startswith("/") for url in application.urls)
+    needs_start = has_path or (not is_running and (application.urls or application.load))
+    if (needs_start or (application.until_exit and not application.load)) and not application.run:
+        raise click.UsageError(
+            "--probe, --must-work, --load and --until-exit need --run, which starts the application with $REDIS_URL"
+        )
     if (application.ready or application.learn_s or application.may_end) and not application.run:
         raise click.UsageError("--ready, --learn and --may-end need --run")
     if (application.learn_s or application.may_end) and is_running:
         raise click.UsageError("--learn and --may-end are about traffic, which the drill does not see with --on")
-    if application.allowed_errors and not application.probe:
-        raise click.UsageError("--allow-errors needs --probe")
+    for_probes = {
+        "--allow-errors": application.allowed_errors,
+        "--probe-rate": application.probe_rate,
+        "--probe-header": application.probe_headers,
+    }
+    for flag, value in for_probes.items():
+        if value and not application.urls:
+            raise click.UsageError(f"{flag} needs --probe")
     return application

@@ -4,12 +4,14 @@ All times are seconds since the start of the drill, except those in the relay's 
 """
 
 import json
+import math
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import Any, Self
+from typing import Self
 
 import attrs
+import msgspec
 
 from trivet_deploy.faults.activities import Activity
 from trivet_deploy.faults.traffic import Summary
@@ -25,6 +27,8 @@ MINORITY = "minority"
 FAULT = "fault"
 REPAIR = "repair"
 NOTE = "note"
+# The error of a probe that has hung begins with this.
+NO_RESPONSE = "no response"
 
 
 @attrs.frozen
@@ -77,15 +81,21 @@ class Line:
 
 @attrs.frozen
 class Probe:
-    """A request to the user's application. `error` is empty if it succeeded."""
+    """A request to `url`, as the user has written it. `error` is empty if it succeeded. `status` is 0 without one."""
 
     started_s: float
     ended_s: float
     error: str = ""
+    url: str = ""
+    status: int = 0
 
     @property
     def latency_ms(self) -> float:
         return (self.ended_s - self.started_s) * 1000
+
+    @property
+    def has_hung(self) -> bool:
+        return self.error.startswith(NO_RESPONSE)
 
 
 @attrs.define
@@ -182,25 +192,44 @@ class TrafficRecord:
 
 @attrs.define
 class ApplicationRecord:
-    """The results of --run, --check and --probe, which asked `url`.
+    """The results of --run, --load, --check and the probes.
 
+    url                  the first one that the probes have asked
+    allowed_errors       how many probes may fail, or None for any number
+    probes               in the order of their starts
     is_unobserved        the servers had no relay that could show the `traffic`
-    has_probe_timed_out  the drill has kept a fault until the timeout, because no probe succeeded
+    has_probe_timed_out  the drill has waited in vain for the probes of the `unrecovered` URLs to succeed
+    must_work            the URLs whose probes may never fail
+    probe_rate           probes a second, or None if each has waited for the one before
+    unsent_probes        how many were left out, because too many others were waiting for their responses
     """
 
     run: CommandRecord | None = None
     check: CommandRecord | None = None
     url: str = ""
-    allowed_errors: int = 0
+    allowed_errors: int | None = 0
     probes: list[Probe] = attrs.Factory(list)
     traffic: TrafficRecord | None = None
     is_unobserved: bool = False
     has_probe_timed_out: bool = False
+    unrecovered: list[str] = attrs.Factory(list)
+    load: CommandRecord | None = None
+    must_work: list[str] = attrs.Factory(list)
+    probe_rate: float | None = None
+    probe_timeout_s: float = 10.0
+    unsent_probes: int = 0
 
     @property
     def commands(self) -> dict[str, CommandRecord]:
         """Return the commands that have started, by their names in reports."""
-        return {name: each for name, each in (("application", self.run), ("check", self.check)) if each is not None}
+        commands = {"application": self.run, "load": self.load, "check": self.check}
+        return {name: each for name, each in commands.items() if each is not None}
+
+    def probes_by_url(self) -> dict[str, list[Probe]]:
+        by_url: dict[str, list[Probe]] = {}
+        for probe in self.probes:
+            by_url.setdefault(probe.url or self.url, []).append(probe)
+        return by_url
 
 
 @attrs.define
@@ -220,6 +249,8 @@ class Recording:
     application     the user's own application, if the drill had one
     uses_sync       whether replication was synchronous
     key_prefix      the beginning of all keys that the drill has written
+    has_budget      it belongs to the standard drill, in which a hang fails, and a quick error during the outage does not
+    outage_ended_s  when the application could reach working servers again; `outage_started_s` is the first fault
     """
 
     scenario: str
@@ -238,6 +269,9 @@ class Recording:
     application: ApplicationRecord | None = None
     uses_sync: bool = False
     key_prefix: str = ""
+    has_budget: bool = False
+    outage_started_s: float | None = None
+    outage_ended_s: float | None = None
 
     @property
     def target_text(self) -> str:
@@ -254,6 +288,13 @@ class Recording:
     def fault_s(self) -> float | None:
         """Return the time of the first fault, or None if there was none."""
         return self.faults[0].time_s if self.faults else None
+
+    @property
+    def baseline_s(self) -> float:
+        """Return until when no fault has disturbed the application. A lost reply is noted only after it has struck."""
+        traffic = self.application.traffic if self.application else None
+        learned_s = traffic.before.time_s + traffic.offset_s if traffic and traffic.before.time_s else None
+        return min((each for each in (learned_s, self.fault_s) if each is not None), default=math.inf)
 
     @property
     def repaired_s(self) -> float | None:
@@ -281,36 +322,8 @@ class Recording:
     @classmethod
     def from_json(cls, text: str) -> Self:
         """Return the recording that to_json() wrote."""
-        fields: dict[str, Any] = json.loads(text)
-        fields["shards"] = [(first, last) for first, last in fields["shards"]]
-        fields["operations"] = [Operation(**{**each, "kind": Kind(each["kind"])}) for each in fields["operations"]]
-        fields["events"] = [Event(**each) for each in fields["events"]]
-        fields["roles"] = [RoleChange(**{**each, "role": Role(each["role"])}) for each in fields["roles"]]
-        fields["double_writes"] = [DoublePrimary(**each) for each in fields.get("double_writes", [])]
-        if fields.get("application"):
-            fields["application"] = _application_from(fields["application"])
-        return cls(**fields)
-
-
-def _application_from(fields: dict[str, Any]) -> ApplicationRecord:
-    for name in ("run", "check"):
-        if command := fields[name]:
-            fields[name] = CommandRecord(**{**command, "output": [Line(**each) for each in command["output"]]})
-    if fields.get("traffic"):
-        fields["traffic"] = _traffic_from(fields["traffic"])
-    return ApplicationRecord(**{**fields, "probes": [Probe(**each) for each in fields["probes"]]})
-
-
-def _traffic_from(fields: dict[str, Any]) -> TrafficRecord:
-    for name in ("expected", "spared"):
-        fields[name] = [Activity.from_fields(each) for each in fields[name]]
-    for name, kind in (("gaps", Gap), ("samples", Sample)):
-        fields[name] = [kind(**each) for each in fields[name]]
-    for name in ("before", "final"):
-        fields[name] = Summary.from_fields(fields[name])
-    if wait := fields["wait"]:
-        fields["wait"] = Wait(**{**wait, "summary": Summary.from_fields(wait["summary"])})
-    return TrafficRecord(**fields)
+        # The decoder of msgspec refuses the lone surrogates that stand for bytes of a command line.
+        return msgspec.convert(json.loads(text), cls)
 
 
 def shard_of(slot: int, shards: Sequence[tuple[int, int]]) -> int:

@@ -3,5 +3,5 @@
 runner   starts, probes, stops and checks it, and records the results
 watcher  follows its traffic through the relay
 shell    runs one shell command with all its child processes
-probe    one HTTP request
+probe    HTTP requests at a steady rate
 """

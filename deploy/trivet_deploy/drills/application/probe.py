@@ -1,19 +1,52 @@
-"""One request to the application's HTTP endpoint. It uses no proxy and follows no redirect."""
+"""Probes: GET requests to the application at a steady rate, as from one browser. They follow no redirect.
 
+Each probe has a connection of its own, and leaves whether or not earlier ones have returned. Otherwise an outage would
+meet only one request, and no pool of the application would run empty.
+"""
+
+import ssl
 import string
-from contextlib import closing
+from collections import defaultdict, deque
+from collections.abc import Sequence
+from email.message import Message
+from functools import cache
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Final
+from http.cookiejar import CookieJar, DefaultCookiePolicy
+from io import BytesIO
+from itertools import cycle
+from typing import Any, Final
 from urllib.parse import quote, urlsplit
+from urllib.request import Request
+from urllib.response import addinfourl
 
+import attrs
+import h11
 import trio
 
+from trivet_deploy.drills.recorder import Recorder
+from trivet_deploy.drills.recording import NO_RESPONSE, ApplicationRecord, Probe
+
+RATE: Final = 10.0
+# Each probe that waits has a socket, and macOS gives a process 256 files by default.
+WAITING_MAX: Final = 150
+# By default, probes keep an application that serves one request at a time busy for at most this share of the time.
+_BUSY_SHARE: Final = 0.5
+# The first request can begin a session, and the second can fill a cache.
+_WARM_UP_ROUNDS: Final = 3
+_TURN_PAUSE_S: Final = 0.05
 _BODY_BYTES_MAX: Final = 1024 * 1024
 
 
+@attrs.frozen
+class Response:
+    """`error` is empty for a whole response with a status below 400. `status` is 0 without one."""
+
+    status: int
+    error: str = ""
+
+
 def check_url(url: str) -> None:
-    """Raise ValueError unless request() can use this URL."""
+    """Raise ValueError unless a Browser can use this URL."""
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0:
         raise ValueError("expected a URL such as http://127.0.0.1:8000/health, or a path such as /health")
@@ -21,27 +54,190 @@ def check_url(url: str) -> None:
         raise ValueError("the URL cannot have a user or a password")
 
 
-async def request(url: str, timeout_s: float) -> str:
-    """Send a GET request. Return what went wrong, or an empty text for a status below 400."""
+def parse_header(text: str) -> tuple[str, str]:
+    """Return the name and the value. Raises ValueError, without quoting what may be a secret."""
+    name, colon, value = (each.strip() for each in text.partition(":"))
     try:
-        with trio.fail_after(timeout_s):
-            return await trio.to_thread.run_sync(_get, url, timeout_s, abandon_on_cancel=True)
-    except (trio.TooSlowError, TimeoutError):
-        return f"no response within {timeout_s:g} s"
-    except (OSError, HTTPException, UnicodeError) as error:
-        return f"{type(error).__name__}: {error}".strip()
+        h11.Request(method="GET", target="/", headers=[(name, value.encode())], http_version="1.0")
+    except (h11.ProtocolError, UnicodeError):
+        colon = ""
+    if not colon:
+        raise ValueError("expected one line such as 'Authorization: Bearer abc'")
+    if name.lower() in ("content-length", "transfer-encoding"):
+        raise ValueError("a probe has no body; use --load for such requests")
+    return name, value
 
 
-def _get(url: str, timeout_s: float) -> str:
-    parts = urlsplit(url)
-    path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    connect = HTTPSConnection if parts.scheme == "https" else HTTPConnection
-    with closing(connect(parts.netloc, timeout=timeout_s)) as connection:
-        connection.request("GET", quote(path, safe=string.punctuation))
-        with connection.getresponse() as response:
-            # With a limit, read() raises no error if the connection closes early.
-            if len(response.read(_BODY_BYTES_MAX)) < _BODY_BYTES_MAX and response.length:
-                return f"the response ended {response.length} bytes early"
-            return (
-                "" if response.status < HTTPStatus.BAD_REQUEST else f"HTTP {response.status} {response.reason}".strip()
-            )
+class Browser:
+    """Sends `headers` with each request, and the cookies that it has got. Those replace given ones of the same name."""
+
+    def __init__(self, timeout_s: float, headers: Sequence[tuple[str, str]] = ()) -> None:
+        self._timeout_s = timeout_s
+        self._headers = [(name, value) for name, value in headers if name.lower() != "cookie"]
+        self._given_cookies = "; ".join(value for name, value in headers if name.lower() == "cookie")
+        # An application with the settings of production marks its cookies as secure, but runs without TLS here.
+        self._jar = CookieJar(DefaultCookiePolicy(secure_protocols=("http", "https")))
+
+    async def get(self, url: str) -> Response:
+        try:
+            with trio.fail_after(self._timeout_s):
+                return await self._get(url)
+        except trio.TooSlowError:
+            return Response(0, f"{NO_RESPONSE} within {self._timeout_s:g} s")
+        except h11.ProtocolError as error:
+            return Response(0, f"invalid response: {error}")
+        except (OSError, trio.BrokenResourceError, UnicodeError) as error:
+            cause = error.__cause__ or error
+            while isinstance(cause, BaseExceptionGroup):
+                cause = cause.exceptions[0]
+            return Response(0, f"{type(cause).__name__}: {getattr(cause, 'strerror', None) or cause}")
+
+    async def _get(self, url: str) -> Response:
+        parts, http = urlsplit(url), h11.Connection(h11.CLIENT)
+        host = parts.netloc.encode("idna").decode()
+        target = quote((parts.path or "/") + (f"?{parts.query}" if parts.query else ""), safe=string.punctuation)
+        own = {"host": host, "accept-encoding": "identity", "connection": "close"}
+        given = {name.lower(): value for name, value in self._headers}
+        # The jar decides by the host and the path which cookies belong to a request.
+        place = Request(f"http://{host}{target}", headers={"Host": given.get("host", host)})
+        headers = [(name.title(), value.encode()) for name, value in (own | given).items()] + self._cookies(place)
+        request = http.send(h11.Request(method="GET", target=target, headers=headers))
+
+        is_tls = parts.scheme == "https"
+        stream: trio.abc.Stream = await trio.open_tcp_stream(
+            parts.hostname or "", parts.port or (443 if is_tls else 80)
+        )
+        if is_tls:
+            stream = trio.SSLStream(stream, _tls_context(), server_hostname=parts.hostname, https_compatible=True)
+        try:
+            await stream.send_all(request)
+            head = await _receive(stream, http)
+        finally:
+            await trio.aclose_forcefully(stream)
+        if head is None:
+            return Response(0, "the connection closed before the end of the response")
+        self._keep_cookies(head, place)
+        error = f"HTTP {head.status_code} {head.reason.decode('latin-1')}".strip()
+        return Response(head.status_code, error if head.status_code >= HTTPStatus.BAD_REQUEST else "")
+
+    def _cookies(self, place: Request) -> list[tuple[str, bytes]]:
+        self._jar.add_cookie_header(place)
+        kept = [each.strip().encode("latin-1") for each in place.get_header("Cookie", "").split(";")]
+        given = [each.strip().encode() for each in self._given_cookies.split(";")]
+        names = {each.partition(b"=")[0] for each in kept}
+        cookies = [each for each in given if each.partition(b"=")[0] not in names] + kept
+        return [("Cookie", b"; ".join(filter(None, cookies)))] if any(cookies) else []
+
+    def _keep_cookies(self, head: h11.Response, place: Request) -> None:
+        message = Message()
+        for name, value in head.headers:
+            if name == b"set-cookie":
+                message["Set-Cookie"] = value.decode("latin-1")
+        response: Any = addinfourl(BytesIO(), message, place.full_url)
+        self._jar.extract_cookies(response, place)
+
+
+_tls_context: Final = cache(ssl.create_default_context)
+
+
+async def _receive(stream: trio.abc.Stream, http: h11.Connection) -> h11.Response | None:
+    """Return the head of a response when its body has ended or is long enough, or None if the stream ends before."""
+    head, size, data = None, 0, None
+    while size < _BODY_BYTES_MAX:
+        try:
+            event = http.next_event()
+        except h11.RemoteProtocolError:
+            if data == b"":
+                return None
+            raise
+        if event is h11.NEED_DATA:
+            data = bytes(await stream.receive_some())
+            http.receive_data(data)
+        elif isinstance(event, h11.Response):
+            head = event
+        elif isinstance(event, h11.Data):
+            size += len(event.data)
+        elif not isinstance(event, h11.InformationalResponse):
+            break
+    return head
+
+
+class Prober:
+    """Asks the `urls` in turn. `origin` is where those lead that are only a path.
+
+    A probe joins the record only when all earlier ones have. So the record never shows a success after a request that
+    still hangs.
+    """
+
+    def __init__(self, urls: Sequence[str], browser: Browser, recorder: Recorder, record: ApplicationRecord) -> None:
+        self.origin = ""
+        self._urls = urls
+        self._browser = browser
+        self._recorder = recorder
+        self._record = record
+        # The statuses of each URL before the fault.
+        self._usual: dict[str, set[int]] = defaultdict(set)
+        # For each probe that is not in the record, a list that gets it at its end.
+        self._pending: deque[list[Probe]] = deque()
+        self._waiting = 0
+
+    def address(self, url: str) -> str:
+        return self.origin + url if url.startswith("/") else url
+
+    async def first_error(self) -> str:
+        """Ask the URLs until one fails, and return its address and error, or an empty text."""
+        for url in self._urls:
+            if error := (await self._browser.get(self.address(url))).error:
+                return f"{self.address(url)}: {error}"
+        return ""
+
+    async def bearable_rate(self) -> float:
+        """Return RATE, or less if the application responds too slowly for it."""
+        rounds_s = []
+        while len(rounds_s) < _WARM_UP_ROUNDS:
+            started_s = trio.current_time()
+            await self.first_error()
+            rounds_s.append(trio.current_time() - started_s)
+            if rounds_s[-1] * RATE <= _BUSY_SHARE * len(self._urls):
+                return RATE
+        return float(f"{_BUSY_SHARE * len(self._urls) / min(rounds_s):.2g}")
+
+    async def run(self, stop: trio.Event) -> None:
+        """Send probes at the rate of the record until `stop`, and wait for their responses."""
+        rate, due_s = self._record.probe_rate, trio.current_time()
+        async with trio.open_nursery() as nursery:
+            for url in cycle(self._urls):
+                if rate is None:
+                    await self._probe(url)
+                elif self._waiting < WAITING_MAX:
+                    nursery.start_soon(self._probe, url)
+                else:
+                    self._record.unsent_probes += 1
+                # After a stall of the machine, the probes that were due do not leave all at once.
+                due_s = max(due_s + 1 / rate, trio.current_time()) if rate else trio.current_time() + _TURN_PAUSE_S
+                with trio.move_on_at(due_s):
+                    await stop.wait()
+                if stop.is_set():
+                    return
+
+    async def _probe(self, url: str) -> None:
+        started_s, place = self._recorder.now_s(), list[Probe]()
+        self._pending.append(place)
+        self._waiting += 1
+        response = await self._browser.get(self.address(url))
+        self._waiting -= 1
+        error = response.error or self._unusual(url, response.status)
+        place.append(Probe(started_s, self._recorder.now_s(), error, url, response.status))
+        while self._pending and self._pending[0]:
+            self._record.probes += self._pending.popleft()
+
+    def _unusual(self, url: str, status: int) -> str:
+        """Return an error if a page has turned into a redirect, as to the login when its session is gone."""
+        usual = self._usual[url]
+        if status in usual:
+            return ""
+        if self._recorder.now_s() < self._recorder.recording.baseline_s:
+            usual.add(status)
+        elif usual and max(usual) < HTTPStatus.MULTIPLE_CHOICES <= status != HTTPStatus.NOT_MODIFIED:
+            return f"HTTP {status}, a redirect instead of {min(usual)}"
+        return ""

@@ -1,7 +1,7 @@
 """Runs the user's application during a drill. The drill calls, in this order:
 
 started()   runs the setup, starts the command, and waits until it is ready
-probing()   polls its endpoint while the scenario runs, and while the servers come back
+probing()   sends probes and runs the load while the scenario runs, and while the servers come back
 recovered() waits until it works again, while the drill keeps a fault
 settle()    looks at it once more, when all servers are back
 finish()    stops the command and runs the check
@@ -18,13 +18,14 @@ import attrs
 import trio
 
 from trivet_deploy.admin.queries.connection import ServerConnection
-from trivet_deploy.drills.application.probe import request
+from trivet_deploy.drills.application.probe import Browser, Prober
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import BRIEF_LEARN_S, OWN_NAME, Watcher
 from trivet_deploy.drills.checkers.application import ending, has_failed
+from trivet_deploy.drills.checkers.responses import CALM_S, has_outrun_limit, works_again
 from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord, Probe
+from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord
 from trivet_deploy.drills.targets.target import Target
 from trivet_deploy.faults.traffic import Layout
 from trivet_deploy.network import LOOPBACK, free_port, release_ports
@@ -41,15 +42,19 @@ _NODE_TIMEOUT_S: Final = 10.0
 _LINES_IN_ERROR: Final = 10
 
 
+def _several(urls: str | Sequence[str]) -> Sequence[str]:
+    return tuple(filter(None, [urls] if isinstance(urls, str) else urls))
+
+
 @attrs.frozen
 class Application:
     """The options of `trivet drill` for the user's application. An empty text leaves that part out."""
 
     run: str = ""
-    probe: str = ""
+    probe: Sequence[str] = attrs.field(default=(), converter=_several)
     check: str = ""
     until_exit: bool = False
-    allowed_errors: int = 0
+    allowed_errors: int | None = None
     probe_timeout_s: float = 10.0
     timeout_s: float = 60.0
     recovery_timeout_s: float | None = None
@@ -57,6 +62,14 @@ class Application:
     ready: str = ""
     may_end: Sequence[str] = ()
     learn_s: float | None = None
+    must_work: Sequence[str] = ()
+    probe_rate: float | None = None
+    probe_headers: Sequence[tuple[str, str]] = attrs.field(default=(), repr=False)
+    load: str = ""
+
+    @property
+    def urls(self) -> list[str]:
+        return list(dict.fromkeys([*self.probe, *self.must_work]))
 
     @property
     def recovery_limit_s(self) -> float:
@@ -73,25 +86,35 @@ class ApplicationRunner:
         self._application = application
         self._target = target
         self._recorder = recorder
-        self._record = ApplicationRecord(url=application.probe, allowed_errors=application.allowed_errors)
+        self._has_budget = recorder.recording.has_budget
+        self._calm_s = CALM_S if self._has_budget else 0.0
+        self._record = ApplicationRecord(
+            allowed_errors=application.allowed_errors if self._has_budget else application.allowed_errors or 0,
+            must_work=list(application.must_work),
+            probe_rate=application.probe_rate,
+            probe_timeout_s=application.probe_timeout_s,
+        )
+        browser = Browser(application.probe_timeout_s, application.probe_headers)
+        self._prober = Prober(application.urls, browser, recorder, self._record)
         self._variables: dict[str, str] = {}
         self._command: ShellCommand | None = None
         self._exited = trio.Event()
+        self._load_exited = trio.Event()
         self._awaits_ready_text = bool(application.ready)
         self._passwords = {password for each in target.processes if (password := target.options_of(each).password)}
         self.watcher: Watcher | None = None
         if target.has_relay and (application.run or needs_watcher):
             layout = _layout(target, OWN_NAME if application.run else "")
-            self.watcher = Watcher(relay_of(target.group), layout, recorder, application.timeout_s, self._exited.is_set)
+            self.watcher = Watcher(relay_of(target.group), layout, recorder, application.timeout_s, self._has_run_out)
             self.watcher.record.may_end = list(application.may_end)
             if application.learn_s is not None:
                 self.watcher.learn_s = application.learn_s
-            elif application.until_exit:
+            elif application.until_exit and not application.load:
                 self.watcher.learn_s = BRIEF_LEARN_S
             self._record.traffic = self.watcher.record if application.run else None
         self._record.is_unobserved = not target.has_relay
-        self.can_recover = self.watcher is not None or bool(application.probe)
-        if application.run or application.probe or application.check:
+        self.can_recover = self.watcher is not None or bool(application.urls)
+        if application.run or application.urls or application.load or application.check:
             recorder.recording.application = self._record
 
     @asynccontextmanager
@@ -109,11 +132,12 @@ class ApplicationRunner:
             return
         run = self._record.run = CommandRecord(without_passwords(self._application.run, self._passwords))
         async with AsyncExitStack() as stack:
-            if self._record.url.startswith("/"):
+            urls = self._application.urls
+            if any(url.startswith("/") for url in urls) or (self._application.load and not urls):
                 port = free_port()
                 stack.callback(release_ports, [port])
                 self._variables["PORT"] = str(port)
-                self._record.url = f"http://{LOOPBACK}:{port}{self._record.url}"
+                self._prober.origin = f"http://{LOOPBACK}:{port}"
             variables = await self._environment()
             has_connected = await self._connection_test(stack)
             async with (
@@ -122,7 +146,7 @@ class ApplicationRunner:
                     self._application.run, variables, partial(self._add_application_line, run)
                 ) as self._command,
             ):
-                nursery.start_soon(self._record_exit, self._command, run)
+                nursery.start_soon(self._record_exit, self._command, run, self._exited)
                 problem = await self._wait_until_ready(has_connected)
                 if not problem:
                     yield
@@ -131,13 +155,21 @@ class ApplicationRunner:
 
     @asynccontextmanager
     async def probing(self) -> AsyncIterator[None]:
-        """Poll the endpoint during the block, and afterwards until it responds or the timeout passes."""
-        has_ended = trio.Event()
-        async with trio.open_nursery() as nursery:
-            if self._record.url:
-                nursery.start_soon(self._poll, has_ended)
+        """Send probes and run the load during the block, and afterwards until the probes succeed or time is up."""
+        stop = trio.Event()
+        async with self._loading(), trio.open_nursery() as nursery:
+            if self._application.urls:
+                nursery.start_soon(self._prober.run, stop)
             yield
-            has_ended.set()
+            since_s = self._recorder.now_s() - self._calm_s
+            with trio.move_on_after(self._application.recovery_limit_s):
+                while self.can_recover and self._failing(since_s) and not self._is_hopeless():  # noqa: ASYNC110
+                    await trio.sleep(_INTERVAL_S)
+            if not (failing := self._failing(since_s)):
+                nursery.cancel_scope.cancel()
+            elif self.can_recover and self._has_budget:
+                self._give_up(failing)
+            stop.set()
 
     async def recovered(self) -> None:
         """Wait until the application works again, has ended, or is out of time. Call it when the servers work."""
@@ -146,14 +178,14 @@ class ApplicationRunner:
             limit_s += round(2 * self.watcher.slowest_pause_s)
         has_noted = False
         while self.can_recover:
-            has_exited, is_late = self._exited.is_set(), self._recorder.now_s() > started_s + limit_s
+            is_over = self._is_hopeless() or self._recorder.now_s() > started_s + limit_s
+            has_run_out = self._has_run_out()
             works = self.watcher is None or await self.watcher.has_recovered(limit_s)
-            probes = self._record.probes
-            responds = not self._record.url or any(each.started_s > started_s and not each.error for each in probes)
-            if works and responds:
+            failing = self._failing(started_s)
+            if works and not failing:
                 return
-            if has_exited or is_late:
-                self.can_recover, self._record.has_probe_timed_out = False, not responds
+            if is_over or (has_run_out and not failing):
+                self._give_up(failing)
             elif not has_noted and self._recorder.now_s() > started_s + _NOTE_AFTER_S:
                 self._recorder.add_event(
                     "drill", NOTE, f"the servers work; the application has {limit_s:g} s to follow"
@@ -163,7 +195,7 @@ class ApplicationRunner:
 
     async def settle(self, has_waited: bool) -> None:
         """Wait for the application if the servers have only now recovered, or if a node's return has misled it."""
-        if self._record.url:
+        if self._application.urls:
             await trio.sleep(_AFTER_RETURN_S)
         if not has_waited or (self.watcher is not None and await self.watcher.is_refused()):
             await self.recovered()
@@ -171,16 +203,51 @@ class ApplicationRunner:
             await self.watcher.finish()
 
     async def finish(self) -> None:
-        """Stop the command and run the check. An application with an endpoint still runs during the check."""
-        if self._application.until_exit and self._record.run is not None:
+        """Stop the command and run the check. With probes or a load, the application still runs during the check."""
+        if self._application.until_exit and self._record.run is not None and not self._application.load:
             with trio.move_on_after(self._application.timeout_s):
                 await self._exited.wait()
             self._record.run.timed_out = not self._exited.is_set()
-        if not self._record.url:
+        if not (self._application.urls or self._application.load):
             await self._stop()
         if self._application.check:
             self._record.check = await self._run_to_end(self._application.check)
         await self._stop()
+
+    def _has_run_out(self) -> bool:
+        """Return whether the application has ended, or the load that has given it work."""
+        return self._exited.is_set() or self._load_exited.is_set()
+
+    def _is_hopeless(self) -> bool:
+        # A rate limit can last for a minute, and the standard drill is not judged after it anyway.
+        return self._exited.is_set() or (self._has_budget and has_outrun_limit(self._record))
+
+    def _failing(self, since_s: float) -> list[str]:
+        """Return the URLs whose probes have not yet shown that they work after this time."""
+        urls = self._application.urls
+        return [url for url in urls if not works_again(self._record.probes, url, since_s, self._calm_s)]
+
+    def _give_up(self, failing: list[str]) -> None:
+        self.can_recover, self._record.has_probe_timed_out, self._record.unrecovered = False, bool(failing), failing
+
+    @asynccontextmanager
+    async def _loading(self) -> AsyncIterator[None]:
+        if not (text := self._application.load):
+            yield
+            return
+        load = self._record.load = CommandRecord(without_passwords(text, self._passwords))
+        variables = await self._environment()
+        async with (
+            trio.open_nursery() as nursery,
+            run_in_shell(text, variables, partial(self._add_line, load)) as shell,
+        ):
+            nursery.start_soon(self._record_exit, shell, load, self._load_exited)
+            yield
+            if self._application.until_exit:
+                with trio.move_on_after(self._application.timeout_s):
+                    await self._load_exited.wait()
+                load.timed_out = not self._load_exited.is_set()
+            load.was_stopped = not self._load_exited.is_set()
 
     def _add_line(self, command: CommandRecord, text: str) -> None:
         self._recorder.add_line(command, without_passwords(text, self._passwords))
@@ -211,47 +278,45 @@ class ApplicationRunner:
     async def _environment(self) -> dict[str, str]:
         return await trio.to_thread.run_sync(self._target.environment) | self._variables
 
-    async def _record_exit(self, command: ShellCommand, run: CommandRecord) -> None:
-        run.status = await command.wait()
-        run.ended_s = self._recorder.now_s()
-        self._exited.set()
+    async def _record_exit(self, command: ShellCommand, record: CommandRecord, exited: trio.Event) -> None:
+        record.status = await command.wait()
+        record.ended_s = self._recorder.now_s()
+        exited.set()
 
     async def _wait_until_ready(self, has_connected: Callable[[], Awaitable[bool]] | None) -> str:
-        """Wait for the text of --ready, and then for a response or a new connection. Return why there was none."""
-        url = self._record.url
-        reason = f"{url} does not respond" if url else "it has not connected to $REDIS_URL"
-        with trio.move_on_after(self._application.timeout_s):
+        """Wait for the text of --ready, and then for responses or a new connection. Return why there was none."""
+        urls = self._application.urls
+        reason = f"{self._prober.address(urls[0])} does not respond" if urls else ""
+        with trio.move_on_after(self._application.timeout_s) as waiting:
             while self._awaits_ready_text and not self._exited.is_set():  # noqa: ASYNC110
                 await trio.sleep(_INTERVAL_S)
-            while not self._exited.is_set():
-                if url:
-                    error = await request(url, self._application.probe_timeout_s)
-                    if not error:
-                        return ""
-                    reason = f"{url}: {error}"
-                elif has_connected is None or await has_connected():
-                    return ""
+            while not self._exited.is_set() and (reason := await self._why_not_ready(has_connected)):  # noqa: ASYNC110
                 await trio.sleep(_INTERVAL_S)
-            assert self._record.run is not None
+        if self._record.run is not None and self._exited.is_set():
             return f"the application ended with status {self._record.run.status} before the first fault"
         if self._awaits_ready_text:
             reason = "it has not printed a line with the text of --ready, or has not flushed its output"
-        return f"the application is not ready after {self._application.timeout_s:g} s (--timeout): {reason}"
+        if waiting.cancelled_caught:
+            reason = reason or "it has not connected to $REDIS_URL"
+            return f"the application is not ready after {self._application.timeout_s:g} s (--timeout): {reason}"
+        if urls:
+            self._record.url = self._prober.address(urls[0])
+            # With a named scenario, --allow-errors counts the errors of one caller, who waits for each response.
+            if self._record.probe_rate is None and (self._has_budget or self._application.allowed_errors is None):
+                self._record.probe_rate = await self._prober.bearable_rate()
+        return ""
 
-    async def _poll(self, has_ended: trio.Event) -> None:
-        while not has_ended.is_set():
-            await self._probe()
-        deadline = trio.current_time() + (self._application.recovery_limit_s if self.can_recover else 0)
-        while not await self._probe():
-            if self._exited.is_set() or trio.current_time() > deadline:
-                return
-
-    async def _probe(self) -> bool:
-        started_s = self._recorder.now_s()
-        error = await request(self._record.url, self._application.probe_timeout_s)
-        self._record.probes.append(Probe(started_s, self._recorder.now_s(), error))
-        await trio.sleep(_INTERVAL_S)
-        return not error
+    async def _why_not_ready(self, has_connected: Callable[[], Awaitable[bool]] | None) -> str:
+        application = self._application
+        if application.urls:
+            return await self._prober.first_error()
+        if application.load and application.run:
+            # Many services connect to Redis only for the first request, which the load has yet to send.
+            if application.ready or await _is_listening(int(self._variables["PORT"])):
+                return ""
+            if "PORT" in application.run + application.load or (has_connected and not await has_connected()):
+                return "it does not listen on $PORT; if it has another port, add --probe or --ready"
+        return "" if has_connected is None or await has_connected() else "it has not connected to $REDIS_URL"
 
     async def _stop(self) -> None:
         if self._command is not None and self._record.run is not None and not self._exited.is_set():
@@ -268,6 +333,14 @@ class ApplicationRunner:
         record.status = await command.wait()
         record.ended_s = self._recorder.now_s()
         return record
+
+
+async def _is_listening(port: int) -> bool:
+    try:
+        async with await trio.open_tcp_stream(LOOPBACK, port):
+            return True
+    except OSError:
+        return False
 
 
 def _start_error(problem: str, command: CommandRecord) -> LocalServerError:

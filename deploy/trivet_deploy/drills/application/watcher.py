@@ -204,7 +204,8 @@ class Watcher:
         if wait is not None and wait.faulty_ports and missing:
             # If the application comes to the node that has returned, that tells the cause of its failure.
             has_come = partial(needs_faulty_node, missing[0], wait)
-            if not await self._until(has_come, _RETURN_S) and not missing[0].stuck_at:
+            is_patient = not (missing[0].stuck_at or self._recorder.recording.has_budget)
+            if not await self._until(has_come, _RETURN_S) and is_patient:
                 await self._until(lambda now: has_come(now) or missing[0].id not in _unanswered(now), self._timeout_s)
         self.record.final = await self._ask()
 

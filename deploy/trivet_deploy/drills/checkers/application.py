@@ -1,8 +1,10 @@
 """Judges the user's application by its traffic, its exit status, its responses and its check.
 
-comparison.py finds the work that is missing. docs/specification/drills.md has the rules in words.
+comparison.py finds the work that is missing, and responses.py judges the probes.
+docs/specification/drills.md has the rules in words.
 """
 
+import math
 import signal
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
@@ -12,6 +14,7 @@ import attrs
 
 from trivet_deploy.drills.checkers.availability import Outage, unavailable_s
 from trivet_deploy.drills.checkers.comparison import Comparison, Loss
+from trivet_deploy.drills.checkers.responses import Responses, UrlResult
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording, TrafficRecord, Wait
 from trivet_deploy.faults.activities import NEVER, Activity, Work
 from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Summary
@@ -70,8 +73,8 @@ CAUSES: Final = {
     ),
     "refused": ("the servers refuse its commands", "Handle the error that they reply, which this report lists."),
     "gave-up": (
-        "it has stopped trying, perhaps because an error has ended a thread",
-        "Catch errors inside the loop, and connect again. If this work ends on purpose, name it with --may-end.",
+        "it no longer sends these commands, and the traffic does not show why",
+        "Look in its output for a thread or process that has ended. If this work ends on purpose, use --may-end.",
     ),
     "repeated-write": (
         "it has sent a write again that had already run",
@@ -85,7 +88,44 @@ CAUSES: Final = {
         "its callers get errors, or wait too long, during the fault",
         "Give the client a short timeout, and let it retry for longer than a failover takes. Or use --allow-errors.",
     ),
+    "no-fallback": (
+        "a page that must work without Redis fails with it",
+        "Give the client a short timeout, catch its errors, and serve the page without Redis.",
+    ),
+    "hangs": (
+        "its requests keep waiting while Redis is away",
+        "Give the client timeouts for connecting and for reading, and limit its retries and its queue of commands.",
+    ),
+    "queue": (
+        "its first requests in the outage end in time, but later ones wait longer and longer",
+        "Shorten the client's timeouts, stop asking Redis after an error, or add workers. Or lower --probe-rate.",
+    ),
+    "stuck": (
+        "new requests hang although Redis is back, as when errors have emptied a pool",
+        "Return each connection to its pool after an error, too, and limit the wait for a free one.",
+    ),
+    "rate-limit": (
+        "the probes exceed the application's rate limit",
+        "Raise the limit for the drill, or lower --probe-rate.",
+    ),
+    "unrelated-errors": (
+        "the application had the same errors before the fault",
+        "Mend them first. If the probes overload the application, lower --probe-rate.",
+    ),
+    "short-load": (
+        "the load has ended before the application could show its recovery",
+        "Let the load run until the drill stops it.",
+    ),
 }
+# Where the usual remedy does not fit, by scenario and cause.
+_REMEDIES: Final = {
+    ("endpoint-read-only", "old-primary"): "Close a connection that answers READONLY, or limit the age of connections. "
+    "If your address closes connections at a failover, add --skip endpoint-read-only.",
+    ("kill-seed-node", "dead-node"): "Give the client all nodes: $REDIS_CLUSTER_NODES lists them.",
+}
+# These causes rest on silence alone. The first that applies says most: work also falls silent if the work fails that it
+# depends on, and a subscription is not to blame if other work has ended with it, as in a process that has crashed.
+_SILENT: Final = ("gave-up", "not-resubscribed", "no-notifications")
 _CAUSES_OF_SILENCE: Final = {
     Work.SUBSCRIPTION: "not-resubscribed",
     Work.TRACKING: "lost-state",
@@ -125,6 +165,10 @@ class Judgement:
     shard_outage_s  for how long the broken shard took no write of the drill's workers
     errors          error replies by their codes, without redirections
     resent_writes   writes that it sent again after a lost reply, by command and key
+    urls            what the probes have met
+    notes           like remarks, but they do not change the verdict
+    slower_rate     a rate of probes that the application's limit permits, if they have exceeded it
+    outage_ended_s  when it could reach working servers again
     """
 
     result: Result
@@ -141,24 +185,88 @@ class Judgement:
     reconnections: int | None = None
     resent_writes: dict[str, int] | None = None
     missing: list[Missing] = attrs.Factory(list)
+    urls: list[UrlResult] = attrs.Factory(list)
+    notes: list[str] = attrs.Factory(list)
+    slower_rate: float | None = None
+    outage_ended_s: float | None = None
 
 
 def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
     """Return None if the drill had no application. `outages` are those of the workers."""
     if (application := recording.application) is None:
         return None
-    failures, traffic = list(_failures(application, recording.fault_s)), application.traffic
-    if traffic is not None and traffic.expected and traffic.wait is not None:
-        later = [each for each in outages if each.until_s(recording.ended_s) > (recording.fault_s or 0)]
-        return _judge_traffic(application, traffic, failures, unavailable_s(later, traffic.shard, recording.ended_s))
+    later = [each for each in outages if each.until_s(recording.ended_s) > (recording.fault_s or 0)]
+    ended_s = recording.outage_ended_s
+    if ended_s is None:
+        ended_s = max([recording.fault_s or 0, *(each.until_s(recording.ended_s) for each in later)])
+    responses, traffic = Responses(recording, application, ended_s), application.traffic
+    wait = traffic.wait if traffic is not None and traffic.expected else None
+    missing = Comparison(traffic, wait).missing() if traffic and wait else []
+    result, failures, cause = _decide(recording, application, responses, missing, ended_s)
+    explanation, remedy = CAUSES[cause] if cause else (None, None)
+    slower_rate = responses.slower_rate if cause == "rate-limit" else None
+    if slower_rate:
+        remedy = f"Raise the limit for the drill, or add --probe-rate {slower_rate:g}."
+    notes = [f"Note: {each}." for each in responses.unrelated() if each not in failures]
+    outage_s = ended_s - (recording.outage_started_s or recording.fault_s or ended_s)
+    notes += _notes(application, 0.0 if failures or recording.has_budget else outage_s)
+    remedy = _REMEDIES.get((recording.scenario, cause or ""), remedy)
+    judgement = Judgement(
+        result,
+        failures,
+        cause,
+        explanation,
+        remedy,
+        urls=responses.urls,
+        notes=notes,
+        slower_rate=slower_rate,
+        outage_ended_s=ended_s,
+    )
+    if traffic is None or wait is None:
+        return judgement
+    return _with_traffic(judgement, recording, traffic, missing, unavailable_s(later, traffic.shard, recording.ended_s))
+
+
+def _decide(
+    recording: Recording, application: ApplicationRecord, responses: Responses, missing: list[Loss], ended_s: float
+) -> tuple[Result, list[str], str | None]:
+    """Return the result, its reasons and its cause. `ended_s` is the end of the outage."""
+    traffic, load, has_losses = application.traffic, application.load, bool(missing)
+    wait = traffic.wait if traffic is not None and traffic.expected else None
+    has_load_ended = load is not None and not load.was_stopped and (load.ended_s or math.inf) < recording.ended_s
+    is_load_short = has_load_ended and load is not None and (has_losses or (load.ended_s or 0) < ended_s)
+    # Work that gets no requests is silent for a good reason.
+    if has_load_ended:
+        missing = []
+    elif responses.is_limited and traffic and wait:
+        missing = [each for each in missing if _cause_of(each, wait, traffic.final) not in _SILENT]
+    failures = [*_command_failures(application, recording.fault_s), *responses.failures()]
+    if missing and wait:
+        limit = "before it ended" if wait.has_exited else f"within {wait.timeout_s:g} s of the servers' recovery"
+        failures.append(f"the application's {_listed(each.text for each in missing)} did not work again {limit}")
     if failures:
-        return Judgement(Result.FAILED, failures)
-    if traffic is not None:
-        return Judgement(Result.NOT_REACHED, [f"the fault has not reached the application: {_why_spared(traffic)}"])
-    if application.is_unobserved and not application.probes and application.check is None:
+        return Result.FAILED, failures, _cause(application, responses, missing)
+    if any(responses.failures(with_unrelated=True)) or (responses.is_limited and (recording.has_budget or has_losses)):
+        return Result.NOT_JUDGED, [*responses.unrelated()], "rate-limit" if responses.is_limited else "unrelated-errors"
+    if is_load_short:
+        return Result.NOT_JUDGED, ["the load ended too early"], "short-load"
+    if traffic is not None and wait is None:
+        return Result.NOT_REACHED, [f"the fault has not reached the application: {_why_spared(traffic)}"], None
+    if application.is_unobserved and not (application.probes or load or application.check):
         reason = "the drill cannot see the application's traffic on these servers; add --probe or --check"
-        return Judgement(Result.NOT_JUDGED, [reason])
-    return Judgement(Result.PASSED, [])
+        return Result.NOT_JUDGED, [reason], None
+    return Result.PASSED, [], None
+
+
+def _notes(application: ApplicationRecord, outage_s: float) -> Iterator[str]:
+    load = application.load
+    if (application.probes or load) and 0 < outage_s < application.probe_timeout_s:
+        remedy = "" if application.is_unobserved else f" Try --outage {1.5 * application.probe_timeout_s:g}."
+        yield f"The outage of {outage_s:.1f} s was too short to show a hang.{remedy}"
+    if application.unsent_probes:
+        yield f"{application.unsent_probes} probes were not sent, because too many were waiting for their responses."
+    if load is not None and load.status in _STOPPED and not has_failed(load):
+        yield "The load was stopped, and gave no status of its own. --until-exit waits for its end."
 
 
 def activities_text(activities: Sequence[Activity]) -> str:
@@ -182,21 +290,11 @@ def ending(command: CommandRecord) -> str:
     return f"ended with status {command.status}" + (" when the drill stopped it" if command.was_stopped else "")
 
 
-def _failures(application: ApplicationRecord, fault_s: float | None) -> Iterator[str]:
-    run, probes, check = application.run, application.probes, application.check
-    if run is not None and fault_s is not None and run.ended_s is not None and run.ended_s < fault_s:
-        yield f"the application {ending(run)} before the first fault"
-    elif run is not None and has_failed(run):
-        yield f"the application {ending(run)}"
-    errors = sum(bool(probe.error) for probe in probes)
-    if errors > application.allowed_errors:
-        yield f"{errors} of {len(probes)} probes failed (--allow-errors is {application.allowed_errors})"
-    if probes and probes[-1].error:
-        yield f"the application did not recover: {probes[-1].error}"
-    elif application.has_probe_timed_out:
-        yield "no probe succeeded while the fault lasted, although the servers had recovered"
-    if check is not None and has_failed(check):
-        yield f"the check {ending(check)}"
+def _command_failures(application: ApplicationRecord, fault_s: float | None) -> Iterator[str]:
+    for name, command in application.commands.items():
+        is_early = fault_s is not None and command.ended_s is not None and command.ended_s < fault_s
+        if has_failed(command) or (is_early and command is application.run):
+            yield f"the {name} {ending(command)}" + (" before the first fault" if is_early else "")
 
 
 def _why_spared(traffic: TrafficRecord) -> str:
@@ -207,24 +305,21 @@ def _why_spared(traffic: TrafficRecord) -> str:
     return "it does not keep using the servers. Give it work, or name an endpoint that uses them with --probe"
 
 
-def _judge_traffic(
-    application: ApplicationRecord, traffic: TrafficRecord, failures: list[str], shard_outage_s: float
+def _with_traffic(
+    judgement: Judgement, recording: Recording, traffic: TrafficRecord, missing: list[Loss], shard_outage_s: float
 ) -> Judgement:
     wait, before, final = traffic.wait, traffic.before, traffic.final
     assert wait is not None
-    if missing := Comparison(traffic, wait).missing():
-        limit = "before it ended" if wait.has_exited else f"within {wait.timeout_s:g} s of the servers' recovery"
-        failures = [*failures, f"the application's {_listed(each.text for each in missing)} did not work again {limit}"]
     stopped_s = {each.text: max(wait.began_s, NEVER if each.detail else each.activity.worked_s) for each in missing}
-    cause = _cause(application, missing, wait, final) if failures else None
-    explanation, remedy = (None, None) if cause is None else CAUSES[cause]
-    return Judgement(
-        Result.FAILED if failures else Result.PASSED,
-        failures,
-        cause,
-        explanation,
-        remedy,
-        list(_remarks(traffic, wait)),
+    reached = {each.text for each in traffic.expected}
+    untested = activities_text([each for each in traffic.spared if each.text not in reached])
+    spared = [f"The fault has not reached its {untested}. --key chooses another shard."] if untested else []
+    # The standard drill has several faults, which break different nodes.
+    remarks, notes = ([], spared) if recording.has_budget else (spared, [])
+    return attrs.evolve(
+        judgement,
+        remarks=[*_remarks(traffic, wait), *remarks],
+        notes=[*judgement.notes, *notes],
         has_recovered=not missing,
         outage_s=sum(end_s - start_s for start_s, end_s in outage_periods(traffic)),
         shard_outage_s=shard_outage_s,
@@ -244,9 +339,6 @@ def _remarks(traffic: TrafficRecord, wait: Wait) -> Iterator[str]:
         yield f"Not tested, because first seen after the fault: {activities_text(new)}. Raise --learn."
     if len(traffic.before.activities) > ACTIVITIES_MAX:
         yield f"It has more than {ACTIVITIES_MAX} activities. The others were compared only by their kind."
-    reached = {each.text for each in traffic.expected}
-    if untested := [each for each in traffic.spared if each.text not in reached]:
-        yield f"The fault has not reached its {activities_text(untested)}. --key chooses another shard."
 
 
 def outage_periods(traffic: TrafficRecord) -> list[tuple[float, float]]:
@@ -276,23 +368,35 @@ def _has_connected_to_faulty(wait: Wait, summary: Summary) -> bool:
     return any(summary.connected_s.get(str(port), NEVER) > since_s for port in wait.faulty_ports)
 
 
-def _cause(application: ApplicationRecord, missing: Sequence[Loss], wait: Wait, final: Summary) -> str | None:
-    if missing:
-        if wait.has_exited:
-            return "exited"
-        causes = [each.cause or _cause_of(each.activity, wait, final) for each in missing]
-        # Work also falls silent when the work that it depends on fails, so any other cause says more.
-        return min(causes, key=lambda cause: (cause == "no-notifications", cause == "gave-up"))
-    if application.check is not None and has_failed(application.check):
-        if final.resent:
-            return "repeated-write"
-        if any("pop" in command and "push" not in command for command in final.lost_replies):
-            return "lost-job"
-    has_failed_probes = sum(bool(probe.error) for probe in application.probes) > application.allowed_errors
-    return "no-retry" if has_failed_probes and not application.has_probe_timed_out else None
+def _cause(application: ApplicationRecord, responses: Responses, missing: Sequence[Loss]) -> str | None:
+    """Return the cause with the best evidence, or None if there is none."""
+    traffic, run = application.traffic or TrafficRecord(), application.run
+    wait, final = traffic.wait, traffic.final
+    has_crashed = run is not None and not run.was_stopped and has_failed(run) and application.has_probe_timed_out
+    if has_crashed or (missing and wait and wait.has_exited):
+        return "exited"
+    causes = [_cause_of(each, wait, final) for each in missing] if wait else []
+    if telling := [each for each in causes if each not in _SILENT]:
+        return telling[0]
+    of_hangs = responses.cause_of_hangs()
+    if causes and of_hangs != "stuck":
+        return min(causes, key=_SILENT.index)
+    if application.check is not None and has_failed(application.check) and (cause := _cause_of_wrong_data(final)):
+        return cause
+    return (of_hangs or responses.cause_of_errors()) if any(responses.failures()) else None
 
 
-def _cause_of(activity: Activity, wait: Wait, final: Summary) -> str:
+def _cause_of_wrong_data(final: Summary) -> str | None:
+    if final.resent:
+        return "repeated-write"
+    return "lost-job" if any("pop" in command and "push" not in command for command in final.lost_replies) else None
+
+
+def _cause_of(loss: Loss, wait: Wait, final: Summary) -> str:
+    return loss.cause or _cause_of_silence(loss.activity, wait, final)
+
+
+def _cause_of_silence(activity: Activity, wait: Wait, final: Summary) -> str:
     summary = wait.summary
     # An early refusal that has not come again is no reason for the silence since then.
     if activity.refused_s > max(wait.since_s, summary.time_s - wait.timeout_s):

@@ -54,14 +54,18 @@ class Findings:
 
     @property
     def passed(self) -> bool:
-        """Return whether all slots are served again, the application has not failed, and no write is lost.
+        return self.have_servers_passed and not self.application_failures
+
+    @property
+    def have_servers_passed(self) -> bool:
+        """Return whether all slots are served again, and no write is lost.
 
         Some scenarios always lose writes of the workers. Without WAIT, that does not fail the drill of an application.
         With synchronous replication, every anomaly fails the drill.
         """
         if self.recording.uses_sync and self.anomalies:
             return False
-        if self.unreadable_writes or self.unserved_slots or self.application_failures:
+        if self.unreadable_writes or self.unserved_slots:
             return False
         return not self.lost_writes or (self.recording.application is not None and not self.recording.uses_wait)
 

@@ -13,10 +13,11 @@ import attrs
 
 from trivet_deploy.drills.checkers.application import activities_text, ending
 from trivet_deploy.drills.checkers.findings import Findings
+from trivet_deploy.drills.checkers.responses import SLOW_PROBE_MS
 from trivet_deploy.drills.recording import ApplicationRecord, Probe, Recording, RoleChange, TrafficRecord
 from trivet_deploy.drills.report.marks import Marks, make_marks
-from trivet_deploy.drills.report.series import Bin, make_bins
-from trivet_deploy.drills.report.timeline import SLOW_PROBE_MS, Entry, make_timeline, slots_text
+from trivet_deploy.drills.report.series import Bin, make_bins, make_probe_bins
+from trivet_deploy.drills.report.timeline import Entry, make_timeline, slots_text
 from trivet_deploy.tables import printable
 
 _TICKS_MAX: Final = 8
@@ -70,6 +71,9 @@ class Chart:
     plots: Sequence[Plot]
     readouts: Sequence[Span]
     lanes: Sequence[Lane]
+    # What the application's callers have met. The page begins with these.
+    probe_lanes: Sequence[Lane] = ()
+    probe_plots: Sequence[Plot] = ()
 
 
 def make_chart(findings: Findings) -> Chart:
@@ -86,10 +90,14 @@ def make_chart(findings: Findings) -> Chart:
             _rate_plot("worker ops/s", "operations", [each.operations_per_s for each in bins], bins, axis),
             _rate_plot("worker errors/s", "errors", [each.errors_per_s for each in bins], bins, axis),
             _latency_plot("worker latency", bins, axis),
-            *_probe_plots(application.probes, axis),
         ],
         readouts=[axis.span(each.start_s, each.end_s, "readout", "", _readout(each)) for each in bins],
         lanes=[*_application_lanes(application, bins, axis), *_lanes(findings, axis)],
+        probe_lanes=[
+            Lane(printable(url), list(_probe_spans(probes, axis)))
+            for url, probes in application.probes_by_url().items()
+        ],
+        probe_plots=list(_probe_plots(application.probes, axis)),
     )
 
 
@@ -151,18 +159,21 @@ def _traffic_plots(traffic: TrafficRecord | None, axis: _Axis) -> Iterator[Plot]
             steps.append(Bin(first.time_s, last.time_s, *rates, None, None))
     if steps:
         for plot in (
-            _rate_plot("application ops/s", "operations", [each.operations_per_s for each in steps], steps, axis),
-            _rate_plot("application errors/s", "errors", [each.errors_per_s for each in steps], steps, axis),
+            _rate_plot("its commands/s", "operations", [each.operations_per_s for each in steps], steps, axis),
+            _rate_plot("failed commands/s", "errors", [each.errors_per_s for each in steps], steps, axis),
         ):
             yield attrs.evolve(plot, has_readouts=False)
 
 
 def _probe_plots(probes: Sequence[Probe], axis: _Axis) -> Iterator[Plot]:
-    """Yield a plot with a step for each request to the user's application, if there were any."""
+    """Yield plots of the requests to the user's application, if there were any."""
     if probes:
-        steps = [Bin(each.started_s, each.ended_s, 0, 0, each.latency_ms, each.latency_ms) for each in probes]
-        plot = _latency_plot("probe", steps, axis)
-        yield attrs.evolve(plot, paths=plot.paths[-1:], has_readouts=False)
+        bins = make_probe_bins(probes, axis.end_s)
+        for plot in (
+            _rate_plot("failed probes/s", "errors", [each.errors_per_s for each in bins], bins, axis),
+            _latency_plot("probe delay", bins, axis),
+        ):
+            yield attrs.evolve(plot, has_readouts=False)
 
 
 def _latency_plot(name: str, bins: Sequence[Bin], axis: _Axis) -> Plot:
@@ -206,11 +217,9 @@ def _readout(each: Bin, source: str = "workers") -> str:
 
 
 def _application_lanes(application: ApplicationRecord, bins: Sequence[Bin], axis: _Axis) -> Iterator[Lane]:
-    """Yield lanes for the process of the user's application, its responses and its output."""
+    """Yield lanes for the process of the user's application, its activities and its output."""
     run, end_s = application.run, axis.end_s
     if run is None:
-        if application.probes:
-            yield Lane("your application", list(_probe_spans(application.probes, axis)), is_shard=True)
         return
     spans = [axis.span(0, end_s, "served", "runs", run.command)]
     if run.ended_s is not None and run.ended_s < end_s:
@@ -218,8 +227,6 @@ def _application_lanes(application: ApplicationRecord, bins: Sequence[Bin], axis
     yield Lane("your application", spans, is_shard=True)
     if application.traffic is not None:
         yield from _activity_lanes(application.traffic, min(bins[-1].end_s, run.ended_s or end_s), axis)
-    if application.probes:
-        yield Lane("probes", list(_probe_spans(application.probes, axis)))
     output = []
     for from_s, until_s in pairwise([*(each.start_s for each in bins), bins[-1].end_s, end_s]):
         if lines := [printable(line.text) for line in run.output if from_s <= line.time_s < until_s]:
@@ -241,16 +248,15 @@ def _activity_lanes(traffic: TrafficRecord, end_s: float, axis: _Axis) -> Iterat
 
 def _probe_spans(probes: Sequence[Probe], axis: _Axis) -> Iterator[Span]:
     """Yield a span for each series of probes with the same result."""
-    start_s = 0.0
-    for (kind, label), series in groupby(probes, _probe_result):
-        *others, last = series
-        yield axis.span(start_s, last.ended_s, kind, label, f"{len(others) + 1} x {label}")
-        start_s = last.ended_s
+    series = [(result, list(each)) for result, each in groupby(probes, _probe_result)]
+    ends_s = [*(each[0].started_s for _, each in series[1:]), probes[-1].ended_s]
+    for ((kind, label), each), end_s in zip(series, ends_s, strict=True):
+        yield axis.span(each[0].started_s, end_s, kind, label, f"{len(each)} x {label}")
 
 
 def _probe_result(probe: Probe) -> tuple[str, str]:
     if probe.error:
-        return "unserved", probe.error
+        return "unserved", printable(probe.error)
     return ("paused", "slow") if probe.latency_ms >= SLOW_PROBE_MS else ("served", "OK")
 
 

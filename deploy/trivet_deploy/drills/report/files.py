@@ -11,6 +11,7 @@ from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.report.chart import Chart, make_chart
 from trivet_deploy.drills.report.tables import (
     APPLICATION,
+    RESPONSES,
     TIMELINE,
     SummaryRow,
     Table,
@@ -39,6 +40,7 @@ class Section:
     time_digits: int = 2
     advice: list[str] = attrs.Factory(list)
     application: Table | None = None
+    responses: Table | None = None
 
 
 class Report:
@@ -68,9 +70,10 @@ class Report:
                 [*map(printable, findings.application_failures), *printed_errors(findings)],
                 make_chart(findings),
                 # The chart has its own list of the events.
-                [table for table in tables if table.title not in (APPLICATION, TIMELINE)],
+                [table for table in tables if table.title not in (RESPONSES, APPLICATION, TIMELINE)],
                 advice=findings.advice,
                 application=next((table for table in tables if table.title == APPLICATION), None),
+                responses=next((table for table in tables if table.title == RESPONSES), None),
             )
         )
         name = f"{len(self._rows):02}-{recording.scenario}-{recording.target}.json"

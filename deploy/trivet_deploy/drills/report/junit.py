@@ -28,7 +28,9 @@ class JUnitFile:
         case = self._add_case(name, duration_s)
         if not findings.passed:
             reasons = [*findings.application_failures, *printed_errors(findings), *findings.advice]
-            _add_problem(case, "failure", "\n".join([verdict(findings), *reasons]))
+            # Many CI systems show only the message.
+            message = "; ".join([verdict(findings), *findings.application_failures[:1], *findings.advice[:1]])
+            _add_problem(case, "failure", "\n".join([verdict(findings), *reasons]), message)
         lines = [f"{verdict(findings)}, seed {findings.recording.seed}"]
         for table in make_tables(findings, _LOST_WRITES_MAX):
             lines += ["", table.title, "  ".join(table.headings), *("  ".join(row.cells) for row in table.rows)]
@@ -57,7 +59,7 @@ class JUnitFile:
         ElementTree.ElementTree(self._root).write(self._path, encoding="utf-8", xml_declaration=True)
 
 
-def _add_problem(case: ElementTree.Element, kind: str, text: str) -> None:
+def _add_problem(case: ElementTree.Element, kind: str, text: str, message: str = "") -> None:
     # XML cannot hold control characters.
     text = printable_lines(text)
-    ElementTree.SubElement(case, kind, message=text.partition("\n")[0]).text = text
+    ElementTree.SubElement(case, kind, message=printable_lines(message or text).partition("\n")[0]).text = text

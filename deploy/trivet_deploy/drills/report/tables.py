@@ -7,14 +7,15 @@ from typing import Final
 import attrs
 
 from trivet_deploy.drills.checkers.application import Judgement, Result, activities_text, ending, has_failed
-from trivet_deploy.drills.checkers.availability import percentile
 from trivet_deploy.drills.checkers.findings import Findings
+from trivet_deploy.drills.checkers.responses import SLOW_PROBE_MS, Phase, UrlResult
 from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Line, TrafficRecord
-from trivet_deploy.drills.report.timeline import SLOW_PROBE_MS, make_timeline, slots_text
+from trivet_deploy.drills.report.timeline import make_timeline, slots_text
 from trivet_deploy.tables import printable
 from trivet_wire.units import MS_PER_S
 
+RESPONSES: Final = "What your users meet"
 APPLICATION: Final = "Your application"
 TIMELINE: Final = "Timeline"
 _ERRORS_SHOWN: Final = 10
@@ -53,6 +54,13 @@ def make_tables(findings: Findings, lost_writes_max: int) -> list[Table]:
     """Return all tables of one drill that have rows. They name up to `lost_writes_max` lost writes."""
     application = findings.recording.application or ApplicationRecord()
     tables = (
+        Table(
+            RESPONSES,
+            ("URL", "outage", "failed", "median", "slowest", ""),
+            [row for each in (findings.application.urls if findings.application else ()) for row in _url_rows(each)],
+            is_numeric=False,
+            note=_probes_note(findings),
+        ),
         Table(APPLICATION, ("", ""), list(_application_rows(application, findings)), is_numeric=False),
         Table("Data of the drill's workers", ("", ""), list(data_rows(findings)), note=data_note(findings)),
         Table(
@@ -98,7 +106,27 @@ def summary_row(findings: Findings) -> SummaryRow:
         "failed probes": f"{sum(bool(probe.error) for probe in probes)} of {len(probes)}" if probes else "",
         "seed": str(recording.seed),
     }
+    if recording.has_budget:
+        cells = {"fault": recording.scenario, **budget_cells(findings), "result": verdict(findings)}
     return SummaryRow(cells, not findings.passed)
+
+
+def budget_cells(findings: Findings) -> dict[str, str]:
+    """Return what the application's callers have met, by headings. Without probes, its traffic tells the recovery."""
+    judgement = findings.application or Judgement(Result.PASSED, [])
+    phases = [phase for each in judgement.urls for phase in (each.during, each.after)]
+    recoveries_s = [each.recovery_s for each in judgement.urls]
+    application, ended_s = findings.recording.application, judgement.outage_ended_s
+    if not phases and application and application.traffic and ended_s is not None:
+        recoveries_s = [max([0.0, *(gap.ended_s - ended_s for gap in application.traffic.gaps)])]
+    slowest = delay_text(max(each.slowest_ms for each in phases)) if phases else ""
+    has_recovered = judgement.has_recovered is not False and None not in recoveries_s
+    longest_s = max((each for each in recoveries_s if each is not None), default=None)
+    return {
+        "errors": f"{sum(each.failed for each in phases)} of {sum(each.probes for each in phases)}" if phases else "",
+        "slowest": "hangs" if any(each.hangs for each in judgement.urls) else slowest,
+        "recovery": "never" if not has_recovered else "" if longest_s is None else f"{longest_s:.1f} s",
+    }
 
 
 def verdict(findings: Findings) -> str:
@@ -139,10 +167,13 @@ def _problems(findings: Findings) -> list[str]:
     application = findings.application or Judgement(Result.PASSED, [])
     found = {
         f"application {application.result}": application.failures,
-        "writes sent again": application.resent_writes,
+        # The next request can equal one that has failed, so this is only a hint.
+        "writes sent again": application.resent_writes and not findings.recording.has_budget,
         "only partly tested": application.remarks and not application.failures,
     }
-    return [*(problem for problem, evidence in found.items() if evidence), *server_problems(findings)]
+    # The standard drill is about the application. The servers matter only if they fail the drill.
+    of_servers = [] if findings.recording.has_budget and findings.have_servers_passed else server_problems(findings)
+    return [*(problem for problem, evidence in found.items() if evidence), *of_servers]
 
 
 def server_problems(findings: Findings) -> list[str]:
@@ -164,6 +195,38 @@ def _counts_text(counts: Mapping[str, int]) -> str:
     return ", ".join(f"{times} x {printable(name)}" for name, times in Counter(counts).most_common(_ERRORS_SHOWN))
 
 
+def delay_text(delay_ms: float) -> str:
+    return f"{delay_ms:.0f} ms" if delay_ms < MS_PER_S else f"{delay_ms / MS_PER_S:.1f} s"
+
+
+def recovery_text(result: UrlResult) -> str:
+    return "did not recover" if result.recovery_s is None else f"recovered after {result.recovery_s:.1f} s"
+
+
+def _url_rows(result: UrlResult) -> Iterator[Row]:
+    def row(url: str, name: str, phase: Phase, *remarks: str) -> Row:
+        delays = [delay_text(each) if phase.probes else "" for each in (phase.median_ms, phase.slowest_ms)]
+        details = "; ".join(filter(None, [*remarks, _counts_text(phase.errors)]))
+        is_bad = result.recovery_s is None if name == "after" else name == "during" and result.hangs > 0
+        return Row((url, name, f"{phase.failed} of {phase.probes}", *delays, details), is_bad)
+
+    yield row(printable(result.url), "before", result.before)
+    yield row("", "during", result.during)
+    yield row("", "after", result.after, recovery_text(result))
+
+
+def _probes_note(findings: Findings) -> str:
+    recording, sentences = findings.recording, []
+    if recording.fault_s is not None and findings.application and (ended_s := findings.application.outage_ended_s):
+        sentences.append(f"The outage lasted {ended_s - recording.fault_s:.1f} s.")
+    if recording.application is not None:
+        rate = recording.application.probe_rate
+        sentences.append(f"Probes a second: {rate:g}." if rate else "Each probe waited for the one before.")
+    return " ".join(
+        [*sentences, "A probe counts in the phase in which it left. The recovery counts from the outage's end."]
+    )
+
+
 def traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
     shard = f"its shard was out for {seconds_text(judgement.shard_outage_s)}"
     yield Row(("outage", f"{_outage_text(judgement)}; {shard}"), not judgement.has_recovered)
@@ -182,20 +245,12 @@ def _application_rows(application: ApplicationRecord, findings: Findings) -> Ite
     for name, command in application.commands.items():
         yield Row((name, command.command))
         yield Row(("", ending(command)), has_failed(command))
-    if application.probes:
-        errors = Counter(probe.error for probe in application.probes if probe.error)
-        latencies = sorted(probe.latency_ms for probe in application.probes)
-        yield Row(("probe", application.url))
-        yield Row(("", f"{errors.total()} of {len(latencies)} failed"), errors.total() > application.allowed_errors)
-        for error, times in errors.most_common(_ERRORS_SHOWN):
-            yield Row(("", f"{times} x {error}"))
-        yield Row(("", f"median {percentile(latencies, 0.5):.1f} ms, slowest {latencies[-1]:.1f} ms"))
-        longest_s = max((duration_s for each in _outage_durations(findings) for duration_s in each), default=0.0)
-        longer_ms = latencies[-1] - longest_s * MS_PER_S
-        if longest_s and longer_ms >= SLOW_PROBE_MS:
-            longer = seconds_text(longer_ms / MS_PER_S)
-            advice = "Look at the timeouts and retries of your client."
-            yield Row(("", f"The slowest took {longer} longer than the workers' longest outage. {advice}"))
+    yield from (Row(("", printable(note))) for note in (findings.application.notes if findings.application else ()))
+    slowest_ms = max((probe.latency_ms for probe in application.probes), default=0.0)
+    longest_s = max((duration_s for each in _outage_durations(findings) for duration_s in each), default=0.0)
+    if longest_s and (longer_ms := slowest_ms - longest_s * MS_PER_S) >= SLOW_PROBE_MS:
+        longer, advice = seconds_text(longer_ms / MS_PER_S), "Look at the timeouts and retries of your client."
+        yield Row(("probes", f"The slowest took {longer} longer than the workers' longest outage. {advice}"))
 
 
 def _output_table(name: str, command: CommandRecord) -> Table:

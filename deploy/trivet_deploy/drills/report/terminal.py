@@ -16,12 +16,15 @@ from rich.text import Text
 
 from trivet_deploy.drills.checkers.application import ending, has_failed
 from trivet_deploy.drills.checkers.findings import Findings
+from trivet_deploy.drills.checkers.responses import UrlResult
 from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recording import ApplicationRecord
 from trivet_deploy.drills.report.tables import (
     data_note,
     data_rows,
+    delay_text,
     printed_errors,
+    recovery_text,
     seconds_text,
     server_problems,
     summary_row,
@@ -45,7 +48,8 @@ def print_findings(console: Console, findings: Findings, page: Path | None = Non
         return [_shortened(text, style, _LINE_ROWS_MAX * width) for text in texts]
 
     figures, servers = lines([*_application_lines(findings)]), lines([*_server_lines(findings)])
-    remarks = lines(judgement.remarks if judgement else [], "yellow")
+    urls = lines([_url_line(each) for each in judgement.urls] if judgement else [])
+    remarks = lines([*judgement.remarks, *judgement.notes] if judgement else [], "yellow")
     failures, advice = lines(findings.application_failures, "red"), lines(findings.advice, "bold")
     errors = lines([*printed_errors(findings), *_check_lines(recording.application)])
     last = Text.assemble(
@@ -53,14 +57,14 @@ def print_findings(console: Console, findings: Findings, page: Path | None = Non
         f": {recording.scenario} on {recording.target_text}",
     )
     details = styled(f"The report is {page}" if page else "--report DIRECTORY keeps all details.", "dim")
-    first = [*failures[:1], *errors[:1], *advice, *failures[1:4], *errors[1:], *servers[:1], *remarks[:1]]
-    rest = [*failures[4:], *figures, *servers[1:], *remarks[1:]]
+    first = [*failures[:1], *errors[:1], *advice, *urls[:2], *failures[1:4], *errors[1:], *servers[:1], *remarks[:1]]
+    rest = [*urls[2:], *failures[4:], *remarks[1:], *figures, *servers[1:]]
     omission = styled(f"Not shown: {len(first + rest)} more. ", "dim")
     room = _RESULT_ROWS_MAX - _rows(last, width) - _rows(omission + details, width)
     shown = {id(line) for line in _fitting(first + rest, room, width)}
     if omitted := len(first + rest) - len(shown):
         details = styled(f"Not shown: {omitted} more. ", "dim") + details
-    for line in (*servers, *figures, *remarks, *failures, *errors, *advice):
+    for line in (*urls, *servers, *figures, *remarks, *failures, *errors, *advice):
         if id(line) in shown:
             console.print(line, soft_wrap=True)
     console.print(details, last, sep="\n", soft_wrap=True)
@@ -93,19 +97,28 @@ def _application_lines(findings: Findings) -> Iterator[str]:
     if application.traffic and judgement.outage_s is not None:
         rows = (row.cells for row in traffic_rows(application.traffic, judgement))
         yield from (f"{label}: {text}" for label, text in rows if label and text != "none")
-    if probes := application.probes:
-        errors = Counter(probe.error for probe in probes if probe.error)
-        usual = "".join(f" ({times} x {error})" for error, times in errors.most_common(1))
-        slowest = seconds_text(max(probe.ended_s - probe.started_s for probe in probes))
-        yield f"probes: {errors.total()} of {len(probes)} failed{usual}; the slowest took {slowest}"
-    if application.check is not None and not has_failed(application.check):
-        yield f"the check {ending(application.check)}"
+    for name, command in application.commands.items():
+        if command is not application.run and not has_failed(command):
+            yield f"the {name} {ending(command)}"
+
+
+def _url_line(result: UrlResult) -> str:
+    """Return, for example, "/cart: before 0 of 55 failed, up to 9 ms; during 150 of 150 failed (HTTP 500), ..."."""
+    parts = []
+    for name, phase in result.phases.items():
+        usual = f" ({next(iter(phase.errors))})" if phase.errors and name == "during" else ""
+        if phase.probes:
+            parts.append(f"{name} {phase.failed} of {phase.probes} failed{usual}, up to {delay_text(phase.slowest_ms)}")
+    return f"{result.url or 'probes'}: {'; '.join(parts)}; {recovery_text(result)}"
 
 
 def _check_lines(application: ApplicationRecord | None) -> Iterator[str]:
-    if application and (check := application.check) and (output := [each for each in check.output if each.text]):
-        error = likely_error(find_errors(output)) if has_failed(check) else None
-        yield f"the check printed: {(error or output[-1]).text}"
+    """Yield what the check has printed last, or its error, and the same for a load that has failed."""
+    for name, command in application.commands.items() if application else ():
+        output = [each for each in command.output if each.text]
+        if output and (name == "check" or (name == "load" and has_failed(command))):
+            error = likely_error(find_errors(output)) if has_failed(command) else None
+            yield f"the {name} printed: {(error or output[-1]).text}"
 
 
 def _server_lines(findings: Findings) -> Iterator[str]:
@@ -115,7 +128,7 @@ def _server_lines(findings: Findings) -> Iterator[str]:
         yield f"writes stopped for {summary_row(findings).cells['writes stopped']}"
         yield from (": ".join(row.cells) for row in (lost, *others) if row is lost or row.is_bad)
         yield from filter(None, [data_note(findings)])
-    elif server_problems(findings):
+    elif server_problems(findings) and not (findings.recording.has_budget and findings.have_servers_passed):
         worst = next(row for row in (lost, *others) if row.is_bad)
         yield f"the servers, in the drill's own test: {': '.join(worst.cells)}"
 

@@ -11,12 +11,12 @@ import attrs
 from trivet_deploy.admin.watch.sentences import SentinelSentences
 from trivet_deploy.drills.checkers.application import ending, outage_periods
 from trivet_deploy.drills.checkers.findings import Findings
-from trivet_deploy.drills.recording import FAULT, NOTE, REPAIR, Event, Recording, Role
+from trivet_deploy.drills.checkers.responses import CALM_S, SLOW_PROBE_MS
+from trivet_deploy.drills.recording import FAULT, NOTE, REPAIR, Event, Probe, Recording, Role
 from trivet_wire.addresses import Address
 
 # Several sentinels report the same event within this time. Votes can arrive after the announcement of the leader.
 _SAME_EVENT_S: Final = 1.0
-SLOW_PROBE_MS: Final = 500
 # The other events of sentinels are routine.
 _NOTABLE_EVENTS: Final = ("+odown", "-failover-abort-no-good-slave", "-failover-abort-slave-timeout")
 _DATA_ROLES: Final = (Role.PRIMARY, Role.REPLICA)
@@ -96,14 +96,18 @@ def _traffic_entries(recording: Recording) -> Iterator[Entry]:
 
 
 def _probe_entries(recording: Recording) -> Iterator[Entry]:
-    """Yield the times when the result of the probes changes, and the slow ones."""
-    error = ""
-    for probe in recording.application.probes if recording.application is not None else ():
-        if probe.error != error:
-            error = probe.error
-            yield Entry(probe.ended_s, "application", f"probes fail: {error}" if error else "probes succeed again")
-        elif not error and probe.latency_ms >= SLOW_PROBE_MS:
-            yield Entry(probe.ended_s, "application", f"a probe succeeds after {probe.latency_ms / 1000:.2f} s")
+    """Yield the beginning and the end of each period in which the probes of a URL have failed or were slow."""
+    for url, probes in recording.application.probes_by_url().items() if recording.application else ():
+        last_bad: Probe | None = None
+        for probe in probes:
+            if probe.error or probe.latency_ms >= SLOW_PROBE_MS:
+                if last_bad is None:
+                    text = probe.error or f"a response takes {probe.latency_ms / 1000:.2f} s"
+                    yield Entry(probe.started_s, "application", f"probes of {url}: {text}")
+                last_bad = probe
+            elif last_bad and (probe.started_s - last_bad.started_s >= CALM_S or probe is probes[-1]):
+                yield Entry(last_bad.ended_s, "application", f"probes of {url} succeed again")
+                last_bad = None
 
 
 def _sentinel_entries(recording: Recording) -> Iterator[Entry]:

@@ -262,10 +262,11 @@ def test_the_figures_of_the_workers_and_of_the_application_are_told_apart(findin
     text = " ".join(console.file.getvalue().split())
     assert "worker" not in text
     assert "the servers, in the drill's own test: acknowledged writes lost: 1 of 80" in text
-    assert "probes: 0 of 2 failed; the slowest took 3.50 s" in text
+    assert "probes: during 0 of 1 failed, up to 3.5 s; after 0 of 1 failed, up to 1.0 s; recovered after" in text
     assert "The slowest took 1.40 s longer than the workers' longest outage" in str(make_tables(findings, 1))
     chart = make_chart(findings)
-    assert [plot.name for plot in chart.plots] == ["worker ops/s", "worker errors/s", "worker latency", "probe"]
+    assert [plot.name for plot in chart.plots] == ["worker ops/s", "worker errors/s", "worker latency"]
+    assert [plot.name for plot in chart.probe_plots] == ["failed probes/s", "probe delay"]
     # The probes continue when the workers have ended.
     assert chart.ticks[-1] == (100, "12 s")
 
