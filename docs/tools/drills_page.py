@@ -32,7 +32,7 @@ def results_table(findings: dict[tuple[str, str], Findings], former: str) -> str
     chosen = {name for name, _ in findings}
     lines = [f"| scenario | {' | '.join(_TARGETS.values())} | version |", "| --- | --- |" + " --- |" * len(_TARGETS)]
     for name, scenario in SCENARIOS.items():
-        if scenario.has_duration:
+        if not scenario.is_in_all:
             continue
         cells = [_cell(scenario, target, findings.get((name, target))) for target in _TARGETS]
         row = f"| {name} | {' | '.join(cells)} | {version('trivet')} |"

@@ -12,7 +12,7 @@ from trivet_deploy.drills.scenarios import SCENARIOS
 pytestmark = pytest.mark.long
 
 REPORTS = Path(__file__).resolve().parents[2] / "build/drills"
-CASES = [name for name, each in SCENARIOS.items() if not each.has_duration]
+CASES = [name for name, each in SCENARIOS.items() if each.is_in_all]
 
 
 @pytest.mark.nightly(but_every=6)

@@ -2,6 +2,9 @@
 
 The exit status is 1 if a drill has not passed (see Findings.passed), or cannot run to its end.
 
+Without a scenario, it is the *standard drill*: the few faults that the user's kind of servers meets in production, each
+on new servers and with an outage of a real length.
+
 `trivet demo` is the scenario `kill-primary` with a short result. Its exit status is 0 if all slots are served again,
 and with --sync only if the drill has passed, no operation has failed, and the counters are exact.
 """
@@ -19,14 +22,18 @@ from typing import Any
 
 import attrs
 import click
+from click.core import ParameterSource
 from rich.console import Console
 from rich.padding import Padding
+from rich.table import Table
 
 from trivet_deploy.cli import drill_frameworks
 from trivet_deploy.cli.application_options import application_options, make_application
 from trivet_deploy.cli.directory_options import errors_shown
 from trivet_deploy.cli.drill_on import OnChoice, aimed_keys, on_options
 from trivet_deploy.cli.server_options import ServerChoice, program_option, server_options
+from trivet_deploy.drills.application.runner import Application
+from trivet_deploy.drills.checkers.application import Result
 from trivet_deploy.drills.checkers.findings import Findings, evaluate
 from trivet_deploy.drills.drill import DrillOptions, run_drill
 from trivet_deploy.drills.faults import DURATION_S
@@ -34,8 +41,9 @@ from trivet_deploy.drills.progress import Progress
 from trivet_deploy.drills.recording import Recording
 from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
+from trivet_deploy.drills.report.tables import budget_cells, verdict, verdict_color
 from trivet_deploy.drills.report.terminal import print_findings, print_outcome, print_summary
-from trivet_deploy.drills.scenarios import SCENARIOS, Scenario
+from trivet_deploy.drills.scenarios import OUTAGE_S, SCENARIOS, Scenario, standard_scenarios
 from trivet_deploy.drills.targets.kinds import MISSING, TARGETS, TargetKind
 from trivet_deploy.drills.targets.running import NotRestored, RunningKind
 from trivet_deploy.drills.targets.safety import obstacle
@@ -44,15 +52,31 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.table import spelled_as
 from trivet_deploy.internal.frameworks.drill import Plan as FrameworksPlan
 from trivet_deploy.signals import Interrupted, interrupt_delayed, run_until_signal
-from trivet_deploy.tables import Terminal
+from trivet_deploy.tables import Terminal, print_table, styled
 from trivet_deploy.testing.layout import DOWN_AFTER_MS
 from trivet_wire.failures import unwrap_group
+from trivet_wire.units import MS_PER_S
 
 _ALL = "all"
 # A drill keeps all operations in memory.
 _DURATION_MAX_S = 7200
 # docker-compose.yml decides about the rest.
 _OPTIONS_OF_DOCKER = ("--cluster", "--sync", "--port", "--set")
+# With one of these, the user has chosen the kind of servers. --endpoint-port implies the standard drill's own choice.
+_LAYOUT_FLAGS = frozenset(["--cluster", "--no-cluster", "--primaries", "--replicas", "--sentinels", "--proxy"])
+_OUTAGE_RANGE_S = (1, 600)
+# Clients that double their pauses need up to as long again as the outage. Four faults must fit into four minutes.
+_RECOVERY_BEYOND_OUTAGE_S = 5
+# The sections of the help, each by its first option.
+_HEADINGS = {
+    "run": "Your application",
+    "outage_s": "The faults",
+    "target": "The servers",
+    "report": "The results",
+    "on": "Your own servers",
+    "faults": "Only for the drill frameworks",
+    "help": "Help",
+}
 
 _Kind = TargetKind | RunningKind
 
@@ -83,34 +107,54 @@ class _ScenarioChoice(click.Choice):  # type: ignore[type-arg]  # It is generic 
         return super().convert(spelled_as(value, SCENARIOS), param, ctx)
 
 
-@click.command("drill")
+class _GroupedCommand(click.Command):
+    """Its help lists the options under _HEADINGS."""
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        sections: dict[str, list[tuple[str, str]]] = {}
+        heading = ""
+        for parameter in self.get_params(ctx):
+            heading = _HEADINGS.get(parameter.name or "", heading)
+            if record := parameter.get_help_record(ctx):
+                sections.setdefault(heading, []).append(record)
+        for heading, records in sections.items():
+            with formatter.section(heading):
+                formatter.write_dl(records)
+
+
+def _seconds_of_outage(_ctx: click.Context, _parameter: click.Parameter, value: float | None) -> float | None:
+    # FloatRange would accept nan.
+    if value is not None and not _OUTAGE_RANGE_S[0] <= value <= _OUTAGE_RANGE_S[1]:
+        raise click.BadParameter("expected {} to {} seconds".format(*_OUTAGE_RANGE_S))
+    return value
+
+
+@click.command("drill", cls=_GroupedCommand)
 @click.argument(
-    "scenarios",
-    metavar="SCENARIO...",
-    nargs=-1,
-    type=_ScenarioChoice([*SCENARIOS, drill_frameworks.NAME, _ALL]),
-    required=True,
+    "scenarios", metavar="[SCENARIO]...", nargs=-1, type=_ScenarioChoice([*SCENARIOS, drill_frameworks.NAME, _ALL])
+)
+@application_options
+@click.option(
+    "--outage",
+    "outage_s",
+    type=float,
+    metavar="SECONDS",
+    callback=_seconds_of_outage,
+    help="How long an outage lasts. It replaces --down-after-ms.  "
+    f"[default: {OUTAGE_S:g}; a named scenario has its own]",
+)
+@click.option(
+    "--skip",
+    "skipped",
+    metavar="SCENARIO",
+    multiple=True,
+    type=_ScenarioChoice(list(SCENARIOS)),
+    help="Leave out a fault that your production cannot have. Repeatable.",
 )
 @click.option(
     "--list", is_flag=True, is_eager=True, expose_value=False, callback=_show_list, help="List the scenarios."
 )
-@click.option(
-    "--target",
-    type=click.Choice(list(TARGETS)),
-    default="processes",
-    show_default=True,
-    help="The servers to break, unless the next options change them. "
-    + "; ".join(f"{name}: {kind.explanation}" for name, kind in TARGETS.items())
-    + ".",
-)
-@server_options(
-    cluster="--cluster, unless there is --proxy or --endpoint",
-    sentinels="3, or none in a cluster of Redis or Valkey",
-    port=0,
-    down_after_ms=DOWN_AFTER_MS,
-)
-@program_option
-@on_options
+@click.option("--key", metavar="KEY", help="Break the shard of this key, instead of a random one.")
 @click.option("--rounds", type=click.IntRange(1), default=1, help="How often each scenario runs.")
 @click.option("--seed", type=int, help="Number that repeats the random choices of an earlier run.")
 @click.option("--wait", is_flag=True, help="Count a write as acknowledged only when a replica has it, by WAIT.")
@@ -122,17 +166,34 @@ class _ScenarioChoice(click.Choice):  # type: ignore[type-arg]  # It is generic 
     help=f"How long the scenario random causes faults.  [default: {DURATION_S:.0f}]",
 )
 @click.option(
+    "--target",
+    type=click.Choice(list(TARGETS)),
+    default="processes",
+    show_default=True,
+    help="The servers to break, unless the next options change them. "
+    + "; ".join(f"{name}: {kind.explanation}" for name, kind in TARGETS.items())
+    + ".",
+)
+@server_options(
+    cluster="--cluster for a named scenario, and otherwise --endpoint",
+    sentinels="3, or none in a cluster of Redis or Valkey",
+    port=0,
+    down_after_ms=DOWN_AFTER_MS,
+)
+@program_option
+@click.option(
     "--report",
     type=click.Path(file_okay=False, writable=True, path_type=Path),
     help="Folder for the reports.",
 )
 @click.option("--junit", type=click.Path(dir_okay=False, path_type=Path), help="File for the results as JUnit XML.")
-@click.option("--key", metavar="KEY", help="Break the shard of this key, instead of a random one.")
+@on_options
 @drill_frameworks.framework_options
-@application_options
 def drill(
     *,
     scenarios: tuple[str, ...],
+    outage_s: float | None,
+    skipped: tuple[str, ...],
     target: str,
     rounds: int,
     seed: int | None,
@@ -150,23 +211,38 @@ def drill(
 ) -> None:
     """Break servers on purpose, and see what an application notices.
 
-    Name one or more scenarios, or `all`, which leaves out `random` and `frameworks`. The servers are temporary, unless
+    Begin with `trivet drill --run COMMAND`. Your application then meets the few faults that it will meet in production,
+    with outages of a real length. By default it reaches the servers at one address, as with --endpoint.
+
+    For other faults, name one or more scenarios, or `all` for most of them. The servers are temporary, unless
     --on names your own. With --sync, a drill also fails if operations are not linearizable.
     """
     drill_frameworks.check_options(click.get_current_context(), scenarios)
     if drill_frameworks.NAME in scenarios:
         plan = FrameworksPlan(faults, outages, restarts)
         raise SystemExit(0 if drill_frameworks.run(target, frameworks, arq_directory, plan, _first_seed(seed)) else 1)
-    named = _named(scenarios)
-    if duration_s is not None and not any(scenario.has_duration for scenario in named):
-        raise click.UsageError("--duration is only for the scenario random; --rounds repeats the others")
-    servers, own = ServerChoice.take(others), OnChoice.take(others)
+    servers, own, is_standard = ServerChoice.take(others), OnChoice.take(others), not scenarios
     application = make_application(others, is_running=own.on is not None)
+    is_timed = own.on is None and not TARGETS[target].in_docker
+    if is_standard:
+        servers, application, outage_s = _standard(servers, application, outage_s, is_timed, own.on is not None)
+    servers = servers if outage_s is None else _slow_to_notice(servers, outage_s, is_timed)
+    if duration_s is not None and not any(scenario.has_duration for scenario in _named(scenarios)):
+        raise click.UsageError("--duration is only for the scenario random; --rounds repeats the others")
     kind = _kind_of(target, servers) if own.on is None else own.find(servers, application)
+    named = _without(standard_scenarios(kind.abilities) if is_standard else _named(scenarios), skipped)
     if wait and Ability.REPLICAS not in kind.abilities:
         raise click.UsageError(f"--wait cannot run on {kind.name}: {MISSING[Ability.REPLICAS]}")
     shard_key = None if key is None else os.fsencode(key)
-    options = DrillOptions(wait, shard_key, application, bool(servers.sync), duration_s or DURATION_S)
+    options = DrillOptions(
+        wait,
+        shard_key,
+        application,
+        bool(servers.sync),
+        duration_s or DURATION_S,
+        outage_s=outage_s,
+        is_standard=is_standard,
+    )
     console = Terminal()
     with _write_errors_shown(report):
         files = None if report is None else Report(report)
@@ -176,24 +252,24 @@ def drill(
     drills = list(_drills(chosen, kind, rounds, _first_seed(seed), options))
     if isinstance(kind, RunningKind):
         own.confirm(kind, [each.scenario for each in drills], console)
+    elif is_standard:
+        console.print(f"The faults: {', '.join(each.name for each in chosen)}", highlight=False)
     all_findings = []
-    for each in drills:
-        started_s = time.monotonic()
-        console.rule(f"{each.scenario.name} on {kind.name}, seed {each.seed}")
-        console.print(f"The servers: {kind.explanation}", no_wrap=True, overflow="ellipsis", highlight=False)
-        result = _try(each.scenario, kind, each.seed, each.options, console, is_brief=True)
+    for each, result, took_s in _results(drills, kind, console):
         if cases is not None:
             with _write_errors_shown(junit):
-                _add_case(cases, each.name, result, time.monotonic() - started_s)
-        if isinstance(result, NotRestored):
-            break
+                _add_case(cases, each.name, result, took_s)
         if isinstance(result, Findings):
             all_findings.append(result)
             print_findings(console, result, files.page if files else None)
             if files is not None:
                 with _write_errors_shown(report):
                     files.add(result)
-    _conclude(console, all_findings, len(drills))
+        elif is_standard or isinstance(result, NotRestored):
+            # An application that cannot start would only keep the user waiting for each further fault.
+            break
+    (_conclude_standard if is_standard else _conclude)(console, all_findings, len(drills))
+    raise SystemExit(0 if sum(findings.passed for findings in all_findings) == len(drills) else 1)
 
 
 @click.command("demo")
@@ -233,8 +309,41 @@ def _first_seed(seed: int | None) -> int:
 
 def _named(names: Sequence[str]) -> list[Scenario]:
     if _ALL in names:
-        return [each for each in SCENARIOS.values() if each.name in names or not each.has_duration]
+        return [each for each in SCENARIOS.values() if each.name in names or each.is_in_all]
     return [SCENARIOS[name] for name in names]
+
+
+def _without(scenarios: list[Scenario], skipped: Sequence[str]) -> list[Scenario]:
+    names = [each.name for each in scenarios]
+    if unknown := [name for name in skipped if name not in names]:
+        raise click.UsageError(f"--skip {unknown[0]}: this drill has only {', '.join(names)}")
+    return [each for each in scenarios if each.name not in skipped]
+
+
+def _standard(
+    servers: ServerChoice, application: Application, outage_s: float | None, is_timed: bool, is_running: bool
+) -> tuple[ServerChoice, Application, float | None]:
+    """Fill in the defaults of the standard drill. Unless it `is_timed`, the servers stay as they are."""
+    if not (application.run or (is_running and (application.urls or application.load or application.check))):
+        raise click.UsageError("give --run the command of your application, or name a scenario of --list")
+    if not is_timed:
+        return servers, application, outage_s
+    has_target = click.get_current_context().get_parameter_source("target") is not ParameterSource.DEFAULT
+    if not has_target and _LAYOUT_FLAGS.isdisjoint(servers.flags):
+        # Every client works with one address, and most applications have one.
+        servers = attrs.evolve(servers, endpoint=True)
+    outage_s = outage_s or OUTAGE_S
+    limit_s = application.recovery_timeout_s or max(outage_s, OUTAGE_S) + _RECOVERY_BEYOND_OUTAGE_S
+    return servers, attrs.evolve(application, recovery_timeout_s=limit_s), outage_s
+
+
+def _slow_to_notice(servers: ServerChoice, outage_s: float, is_timed: bool) -> ServerChoice:
+    """Return servers whose failovers take as long as the outage. Raises UsageError."""
+    if not is_timed:
+        raise click.UsageError("--outage cannot change the servers of --on or --target docker, which keep their timing")
+    if servers.down_after_ms is not None:
+        raise click.UsageError(f"--outage replaces --down-after-ms, and is {outage_s:g} s in this drill")
+    return attrs.evolve(servers, down_after_ms=round(outage_s * MS_PER_S))
 
 
 def _kind_of(target: str, choice: ServerChoice) -> TargetKind:
@@ -260,6 +369,28 @@ def _drills(
             yield _Drill(name, scenario, first_seed + number, attrs.evolve(options, key=key))
 
 
+def _results(
+    drills: Sequence[_Drill], kind: _Kind, console: Console
+) -> Iterator[tuple[_Drill, Findings | Exception, float]]:
+    """Run the drills one by one. Yield each with its result and the seconds that it has taken."""
+    application = drills[0].options.application
+    for each in drills:
+        started_s = time.monotonic()
+        console.rule(f"{each.scenario.name} on {kind.name}, seed {each.seed}")
+        console.print(f"The servers: {kind.explanation}", no_wrap=True, overflow="ellipsis", highlight=False)
+        attempt = partial(_try, each.scenario, kind, each.seed, console=console, is_brief=True)
+        result = attempt(attrs.evolve(each.options, application=application))
+        rate = result.application.slower_rate if isinstance(result, Findings) and result.application else None
+        # On the user's own servers, only the faults of the confirmed plan may happen.
+        if rate and each.options.is_standard and application.probe_rate is None and isinstance(kind, TargetKind):
+            console.print(
+                f"The application limits its rate of requests. The drill begins again with --probe-rate {rate:g}."
+            )
+            application = attrs.evolve(application, probe_rate=rate)
+            result = attempt(attrs.evolve(each.options, application=application))
+        yield each, result, time.monotonic() - started_s
+
+
 def _add_case(cases: JUnitFile, name: str, result: Findings | Exception, duration_s: float) -> None:
     if isinstance(result, Findings):
         cases.add(name, result, duration_s)
@@ -268,7 +399,6 @@ def _add_case(cases: JUnitFile, name: str, result: Findings | Exception, duratio
 
 
 def _conclude(console: Console, all_findings: list[Findings], planned: int) -> None:
-    """Show the summary of all drills, and exit."""
     failures = planned - len(all_findings)
     if len(all_findings) > 1:
         print_summary(console, all_findings)
@@ -281,7 +411,37 @@ def _conclude(console: Console, all_findings: list[Findings], planned: int) -> N
             style="bold green" if passed == planned else "bold red",
             highlight=False,
         )
-    raise SystemExit(0 if passed == planned else 1)
+
+
+def _conclude_standard(console: Console, all_findings: list[Findings], planned: int) -> None:
+    """Show one table and one verdict."""
+    if all_findings:
+        console.print()
+        print_table(console, _standard_table(all_findings))
+    bad = [each for each in all_findings if not each.passed]
+    # A failure says more than a fault that has proved nothing.
+    bad = [each for each in bad if each.application and each.application.result is Result.FAILED] or bad
+    if bad:
+        names = dict.fromkeys(each.recording.scenario for each in bad)
+        text = f"{verdict(bad[0])}: {', '.join(names)}"
+    elif len(all_findings) < planned:
+        text = f"no verdict: {len(all_findings)} of {planned} faults have a result"
+    else:
+        console.print("\npassed", style="bold green")
+        return
+    console.print(f"\n{text}", style="bold red", highlight=False, soft_wrap=True)
+
+
+def _standard_table(all_findings: Sequence[Findings]) -> Table:
+    rows = [{"fault": each.recording.scenario, **budget_cells(each)} for each in all_findings]
+    headings = [heading for heading in rows[0] if any(row[heading] for row in rows)]
+    table = Table(box=None, pad_edge=False)
+    for heading in headings:
+        table.add_column(heading, min_width=max(len(heading), *(len(row[heading]) for row in rows)))
+    table.add_column("result")
+    for row, findings in zip(rows, all_findings, strict=True):
+        table.add_row(*(row[heading] for heading in headings), styled(verdict(findings), verdict_color(findings)))
+    return table
 
 
 def _chosen(scenarios: Sequence[Scenario], kind: _Kind, console: Console, cases: JUnitFile | None) -> list[Scenario]:
@@ -328,7 +488,7 @@ def _run(
     relay = kind.abilities & Ability.LINKS if options.application.run else Ability.NONE
     target = kind.make(scenario.settings, scenario.needs | relay)
     # Beside an application, the workers measure how long the shard is out. Alone, they stand for the application.
-    target.workers_use_proxy = not (options.application.run or options.application.probe)
+    target.workers_use_proxy = not (options.application.run or options.application.urls or options.application.load)
     recording = Recording(scenario.name, kind.name, seed, target.shards)
     # By default, SIGTERM would end this process without target.close(), and containers or faults would stay.
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))

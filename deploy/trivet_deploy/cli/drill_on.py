@@ -109,7 +109,7 @@ class OnChoice:
             wrong.append("--target")
         if wrong:
             raise click.UsageError(f"--on takes the servers as they are, and cannot take {wrong[0]}")
-        if application.run and not (application.probe or application.check):
+        if application.run and not (application.urls or application.load or application.check):
             raise click.UsageError(
                 "with --on, the drill does not see the application's traffic: add --probe or --check"
             )
@@ -125,7 +125,7 @@ def aimed_keys(kind: RunningKind, scenario: Scenario, options: DrillOptions) -> 
     Without the relay, nobody knows which shards the application uses. If the fault hit only a random one, a broken
     application could pass. So without --key, each shard gets the fault in turn.
     """
-    has_application = options.application.probe or options.application.check
+    has_application = options.application.urls or options.application.load or options.application.check
     if has_application and options.key is None and scenario.name not in _ON_ALL_SHARDS:
         return kind.key_of_each_shard()
     return [options.key]

@@ -31,6 +31,7 @@ def run(context: click.Context, /, *, command: tuple[str, ...], faults: FaultOpt
     By default there is one node. Without --cluster or --primaries, any of --replicas, --sentinels, --proxy, --endpoint
     and --sync gives a primary with replicas and sentinels, and also sets REDIS_SENTINELS and REDIS_SENTINEL_SERVICE.
     REDIS_URL contains the password, and names the proxy or the endpoint if there is one.
+    In a cluster it names one node, and REDIS_CLUSTER_NODES lists all.
     With --tls, REDIS_CA_FILE names the authority that clients must trust.
     Inside COMMAND, `trivet status`, `trivet kill` and the other commands mean these servers.
     COMMAND gets the signals of this process, which ends with the exit status of COMMAND.

@@ -20,7 +20,7 @@ from trivet_deploy.drills.rivals import watch_rivals
 from trivet_deploy.drills.roles import RoleObserver
 from trivet_deploy.drills.scenarios import Scenario
 from trivet_deploy.drills.targets.target import GroupTarget, Target
-from trivet_deploy.drills.workers.load import run_workers
+from trivet_deploy.drills.workers.load import run_timers, run_workers
 from trivet_deploy.drills.workers.store import ClientStore
 from trivet_deploy.errors import LocalServerError
 from trivet_wire.slots import key_slot
@@ -44,6 +44,8 @@ class DrillOptions:
     key        the drill breaks the shard of this key; with None, one that the application uses, or any
     use_sync   the servers replicate synchronously
     duration_s how long `random` causes faults
+    outage_s   how long the faults last that end by themselves; None for the usual time of each
+    is_standard the user has named no scenario, so the application is judged by a budget
     is_patient the workers use the client's default options, so with `use_sync` they wait for each true reply
     """
 
@@ -53,6 +55,8 @@ class DrillOptions:
     use_sync: bool = False
     duration_s: float = DURATION_S
     is_patient: bool = False
+    outage_s: float | None = None
+    is_standard: bool = False
 
 
 async def run_drill(
@@ -60,24 +64,29 @@ async def run_drill(
 ) -> None:
     """Run a scenario on a target that has started, and bring all its processes back. Fill in the recording."""
     recording.uses_wait, recording.uses_sync = options.use_wait, options.use_sync
-    recording.key_prefix = target.key_prefix
+    recording.key_prefix, recording.has_budget = target.key_prefix, options.is_standard
     recording.ports = {process.name: process.address.port for process in target.processes}
     client_options, stop = _NAMED if options.is_patient else WORKER_OPTIONS | _NAMED, trio.Event()
     make_store = ReplicatedStore if options.use_wait else ClientStore
     recorder = Recorder(recording)
     rng = random.Random(recording.seed)
-    roles = RoleObserver(target, recorder)
+    # The standard drill judges only the application, and leaves the processors to it.
+    is_frugal = options.is_standard and not (options.use_wait or options.use_sync)
+    roles = RoleObserver(target, recorder, is_frugal)
     application = ApplicationRunner(options.application, target, recorder, scenario.breaks_connections)
     faults = Faults(target, recorder, roles, rng, make_store, application=application)
-    faults.duration_s = options.duration_s
+    faults.duration_s, faults.outage_s = options.duration_s, options.outage_s
+    shard = None if options.key is None else target.shard_of(int(key_slot(options.key)))
     async with application.started(), trio.open_nursery() as observers:
         recorder.restart_clock()
         observers.start_soon(show, recorder)
         _observe_servers(observers, target, roles, recorder)
         async with application.probing():
             async with worker_client(target.client, client_options) as client, trio.open_nursery() as load:
-                load.start_soon(partial(run_workers, stop=stop), make_store(client), rng, recorder)
-                await faults.aim(None if options.key is None else target.shard_of(int(key_slot(options.key))))
+                load.start_soon(
+                    partial(run_timers if is_frugal else run_workers, stop=stop), make_store(client), rng, recorder
+                )
+                await faults.aim(shard if scenario.shard is None else scenario.shard)
                 if application.watcher is None:
                     await trio.sleep(_STEADY_S)
                 else:

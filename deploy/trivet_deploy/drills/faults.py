@@ -13,6 +13,7 @@ from trivet_client import BaseClient, ClusterUnavailable, ConnectionLost, Connec
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe
 from trivet_deploy.drills.application.runner import ApplicationRunner
 from trivet_deploy.drills.application.watcher import Watcher
+from trivet_deploy.drills.checkers.availability import find_outages, measure_failovers
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import FAULT, MINORITY, NOTE, REPAIR, Role, shard_of
 from trivet_deploy.drills.roles import RoleObserver
@@ -22,6 +23,7 @@ from trivet_deploy.drills.workers.store import Store
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.handover import hand_over
 from trivet_deploy.histories.operations import Kind
+from trivet_deploy.testing.standalone import LocalSentinels
 from trivet_wire.connection import Argument, ErrorReply, Reply
 from trivet_wire.failures import unwrap_group
 
@@ -70,6 +72,7 @@ class Faults:
     """The faults of one drill. `shard` is the index of the shard that it breaks. `rng` has chosen it.
 
     `make_store` returns how workers use a client. `duration_s` is for scenarios without a length of their own.
+    `outage_s` is the value of --outage, or None.
     """
 
     def __init__(
@@ -85,6 +88,7 @@ class Faults:
         self.target = target
         self.shard = rng.randrange(len(target.shards))
         self.duration_s = DURATION_S
+        self.outage_s: float | None = None
         self._rng = rng
         self._make_store = make_store
         self._recorder = recorder
@@ -170,6 +174,7 @@ class Faults:
                 latest = takewhile(lambda each: each.started_s > since_s, reversed(recording.operations))
                 slots = {each.slot for each in latest if each.kind is kind and each.succeeded}
                 if len({shard_of(slot, recording.shards) for slot in slots}) == len(recording.shards):
+                    self._note_outage()
                     return True
                 await trio.sleep(_POLL_INTERVAL_S)
         return False
@@ -221,6 +226,19 @@ class Faults:
         self._recorder.add_event(node.name, REPAIR, "hanging connections are reset")
         await self._watcher.heal()
 
+    @asynccontextmanager
+    async def endpoint_failing(self, how: str, text: str) -> AsyncIterator[None]:
+        """Let the endpoint fail during the block, which is the application's outage. `text` is for the event."""
+        group = self.target.group
+        assert isinstance(group, LocalSentinels)
+        self._recorder.add_event("the endpoint", FAULT, text)
+        async with group.endpoint_failing(how):
+            self._changed(self.nodes)
+            yield
+        self._recorder.recording.outage_ended_s = self._recorder.now_s()
+        self._recorder.add_event("the endpoint", REPAIR, "leads new connections to the primary")
+        self._changed(self.nodes)
+
     async def restore(self) -> None:
         """End all faults. Raises LocalServerError."""
         await self._in_thread(self.target.restore)
@@ -242,6 +260,11 @@ class Faults:
         """End processes at once with SIGKILL."""
         self._stopped.update(processes)
         await self._do(FAULT, "killed", processes, self.target.kill)
+
+    async def kill_seed_node(self) -> None:
+        """Kill the node of REDIS_URL. That concerns all work of the application, also on other shards."""
+        await self.kill(self.nodes[0])
+        self._changed(self.nodes)
 
     async def pause(self, *processes: Process) -> None:
         """Stop processes with SIGSTOP. Their connections stay open."""
@@ -308,6 +331,10 @@ class Faults:
         """Let the fault last."""
         await trio.sleep(seconds)
 
+    async def outage(self, usual_s: float) -> None:
+        """Let the fault last as long as --outage says, or else for its usual time."""
+        await trio.sleep(self.outage_s or usual_s)
+
     async def ask(self, process: Process, *arguments: Argument) -> Reply:
         """Return a server's reply to a command. Raises ErrorReply, or one of UNREACHABLE."""
         connection = ServerConnection(process.name, process.address, _REPLY_TIMEOUT_S, self.target.options_of(process))
@@ -321,6 +348,14 @@ class Faults:
         if self._application.watcher is None:
             raise LocalServerError("this fault needs the relay in front of the servers")
         return self._application.watcher
+
+    def _note_outage(self) -> None:
+        """Record from when to when the faults so far have stopped the servers. A failing endpoint can end later."""
+        recording = self._recorder.recording
+        failovers = measure_failovers(recording, find_outages(recording))
+        if ends_s := [each.fault.time_s + (each.recovered_s or 0) for each in failovers]:
+            recording.outage_started_s = recording.fault_s
+            recording.outage_ended_s = max(*ends_s, recording.outage_ended_s or 0)
 
     def _has_successor(self, old: Process) -> bool:
         return any(node != old and self._roles.role_of(node) is Role.PRIMARY for node in self.shard_nodes)

@@ -11,16 +11,18 @@ from trivet_deploy.model.sample import read_role
 from trivet_wire.connection import ErrorReply
 
 _POLL_INTERVAL_S = 0.05
+_FRUGAL_INTERVAL_S = 0.3
 _TIMEOUT_S = 0.5
 
 
 class RoleObserver:
     """Asks each node for its role. Its connections do not use the links that a drill can cut.
 
-    `paused` are the processes that the drill has paused.
+    `paused` are the processes that the drill has paused. If it `is_frugal`, it asks less often.
     """
 
-    def __init__(self, target: Target, recorder: Recorder) -> None:
+    def __init__(self, target: Target, recorder: Recorder, is_frugal: bool = False) -> None:
+        self._interval_s = _FRUGAL_INTERVAL_S if is_frugal else _POLL_INTERVAL_S
         self.paused: set[Process] = set()
         self._target = target
         self._recorder = recorder
@@ -63,7 +65,7 @@ class RoleObserver:
                     self._set(process, Role.PAUSED if process in self.paused else Role.DOWN)
                 else:
                     self._set(process, _ROLES[sample.info["role"]], follows=sample.is_linked)
-                await trio.sleep(_POLL_INTERVAL_S)
+                await trio.sleep(self._interval_s)
         finally:
             await connection.close()
 

@@ -3,11 +3,14 @@
 When a scenario returns, the drill waits until all shards take writes and the user's application works. Then it brings
 all processes back. A scenario that brings back a replaced primary by itself waits for the application first, because
 the old primary would redirect an application that cannot find the new one.
+
+With --outage, the servers take that long to notice a failure. So a failover is slow for the same reason as in
+production, and only a fault that ends by itself has to ask for its length, by `faults.outage()`.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 import attrs
 import trio
@@ -21,8 +24,10 @@ from trivet_deploy.drills.keys import keys_between
 from trivet_deploy.drills.targets.target import Ability, Process
 
 Run = Callable[[Faults], Awaitable[None]]
+# A failover in production takes 15 to 30 seconds. The default of Redis for cluster-node-timeout is 15.
+OUTAGE_S: Final = 15.0
 _PROCESSES_PER_TASK: Final = 3
-# Some faults end before the servers notice them, some during the failover, and some after it.
+# Some faults end before the servers notice them, some during the failover, and some after it. --outage multiplies it.
 _FAULT_S: Final = (0.2, 4.0)
 _REST_S: Final = (0.0, 6.0)
 _MOVE_REST_S: Final = (10.0, 30.0)
@@ -34,8 +39,9 @@ _MOVE_TIMEOUT_S = 20.0
 class Scenario:
     """A scenario, what its target must be able to do, and further settings of the nodes.
 
-    One that `has_duration` runs as long as the user says, and is not part of `all`. One that `breaks_connections`
-    aims at those of the user's application, or without one at those of the workers.
+    One that `has_duration` runs as long as the user says. One that `breaks_connections` aims at those of the user's
+    application, or without one at those of the workers. With a `shard`, it strikes there, whatever --key says.
+    Users' CI relies on the time and the verdict of `all`, so no new scenario `is_in_all`.
     """
 
     name: str
@@ -45,21 +51,36 @@ class Scenario:
     settings: Mapping[str, str]
     has_duration: bool = False
     breaks_connections: bool = False
+    shard: int | None = None
+    is_in_all: bool = True
 
 
 SCENARIOS: dict[str, Scenario] = {}
 
 
+def standard_scenarios(abilities: Ability) -> list[Scenario]:
+    """Return the few faults that such servers meet in production. They run if the user names no scenario."""
+    if Ability.FAILOVER not in abilities:
+        names = ["restart-everything", "pause-everything"]
+    elif Ability.ENDPOINT in abilities:
+        names = ["endpoint-resets", "endpoint-refuses", "endpoint-silent", "endpoint-read-only"]
+    elif Ability.CLUSTER in abilities:
+        names = ["kill-seed-node", "kill-primary", "pause-primary", "planned-failover"]
+    elif Ability.MAJORITY in abilities:
+        # A sentinel often shares its host with a node, and some clients know only the first sentinel.
+        names = ["kill-primary-and-sentinel", "pause-primary", "planned-failover"]
+    else:
+        names = ["kill-primary", "pause-primary", "planned-failover"]
+    return [SCENARIOS[name] for name in names]
+
+
 def _scenario(
-    needs: Ability = Ability.NONE,
-    settings: Mapping[str, str] | None = None,
-    has_duration: bool = False,
-    breaks_connections: bool = False,
+    needs: Ability = Ability.NONE, settings: Mapping[str, str] | None = None, **traits: Any
 ) -> Callable[[Run], Run]:
     def add(run: Run) -> Run:
         name = getattr(run, "__name__", "").replace("_", "-")
         explanation = " ".join((run.__doc__ or "").split())
-        SCENARIOS[name] = Scenario(name, explanation, run, needs, settings or {}, has_duration, breaks_connections)
+        SCENARIOS[name] = Scenario(name, explanation, run, needs, settings or {}, **traits)
         return run
 
     return add
@@ -85,6 +106,16 @@ async def kill_primary_and_sentinel(faults: Faults) -> None:
     await faults.hold_outage()
 
 
+@_scenario(Ability.CLUSTER | Ability.FAILOVER, shard=0, is_in_all=False)
+async def kill_seed_node(faults: Faults) -> None:
+    """The node of a cluster that REDIS_URL names is killed.
+
+    A client that knows only this node cannot find the others.
+    """
+    await faults.kill_seed_node()
+    await faults.hold_outage()
+
+
 @_scenario(Ability.FAILOVER)
 async def pause_primary(faults: Faults) -> None:
     """A primary stops, as a virtual machine can, and continues after its replica has replaced it.
@@ -107,6 +138,52 @@ async def planned_failover(faults: Faults) -> None:
     It stays up as a replica, so clients must notice that it refuses writes.
     """
     await faults.fail_over(await faults.primary())
+
+
+@_scenario(Ability.ENDPOINT | Ability.FAILOVER, is_in_all=False)
+async def endpoint_resets(faults: Faults) -> None:
+    """A primary is killed, and for 15 seconds the endpoint resets each connection.
+
+    So does a load balancer without a healthy server.
+    """
+    await _lose_primary_behind_endpoint(faults, "resets", "resets each connection")
+
+
+@_scenario(Ability.ENDPOINT | Ability.FAILOVER, is_in_all=False)
+async def endpoint_refuses(faults: Faults) -> None:
+    """A primary is killed, and for 15 seconds nothing listens at the endpoint.
+
+    A client that gives up after a few attempts never returns.
+    """
+    await _lose_primary_behind_endpoint(faults, "refuses", "refuses connections")
+
+
+@_scenario(Ability.ENDPOINT | Ability.FAILOVER, is_in_all=False)
+async def endpoint_silent(faults: Faults) -> None:
+    """A primary is killed, and for 15 seconds the endpoint answers nothing, like a host that has failed.
+
+    A client without a timeout hangs.
+    """
+    await _lose_primary_behind_endpoint(faults, "silent", "goes silent")
+
+
+async def _lose_primary_behind_endpoint(faults: Faults, how: str, text: str) -> None:
+    old = await faults.primary()
+    async with faults.endpoint_failing(how, text):
+        await faults.kill(old)
+        await faults.outage(OUTAGE_S)
+        await faults.replaced(old)
+        await faults.served()
+
+
+@_scenario(Ability.ENDPOINT | Ability.FAILOVER, is_in_all=False)
+async def endpoint_read_only(faults: Faults) -> None:
+    """After a failover, the endpoint leads to the old primary for 15 seconds.
+
+    Open connections then stay on that replica, and get READONLY for ever.
+    """
+    async with faults.endpoint_failing("read-only", "stays with the old primary, which becomes a replica"):
+        await faults.outage(OUTAGE_S)
 
 
 @_scenario(Ability.LINKS, breaks_connections=True)
@@ -200,7 +277,7 @@ async def disk_full(faults: Faults) -> None:
     """
     primary = await faults.primary()
     await faults.fill_disk(primary)
-    await faults.wait(3)
+    await faults.outage(3)
     await faults.free_disk(primary)
 
 
@@ -235,7 +312,7 @@ async def kill_all_replicas(faults: Faults) -> None:
     """
     replicas = await faults.all_replicas()
     await faults.kill(*replicas)
-    await faults.wait(2)
+    await faults.outage(2)
     await faults.restart(*replicas)
 
 
@@ -268,7 +345,7 @@ async def kill_during_full_sync(faults: Faults) -> None:
     await faults.ask(primary, "CLIENT", "KILL", "TYPE", "replica")
     await faults.wait(1)
     await faults.kill(primary)
-    await faults.wait(3)
+    await faults.outage(3)
     await faults.application_recovered()
     await faults.restart(primary)
 
@@ -294,12 +371,23 @@ async def restart_everything(faults: Faults) -> None:
     All acknowledged writes are in the append-only files.
     """
     await faults.kill(*faults.target.processes)
-    await faults.wait(1)
+    await faults.outage(1)
     await faults.hold_outage()
     await faults.restart(*faults.target.processes)
 
 
-@_scenario(Ability.LINKS | Ability.DISK | Ability.PEERS, has_duration=True)
+@_scenario(is_in_all=False)
+async def pause_everything(faults: Faults) -> None:
+    """All processes stop for 15 seconds, as a virtual machine can, and then continue.
+
+    A client without a timeout hangs.
+    """
+    await faults.pause(*faults.target.processes)
+    await faults.outage(OUTAGE_S)
+    await faults.resume(*faults.target.processes)
+
+
+@_scenario(Ability.LINKS | Ability.DISK | Ability.PEERS, has_duration=True, is_in_all=False)
 async def random(faults: Faults) -> None:
     """Kills, restarts, pauses, partitions, slow links, full disks and slot moves overlap.
 
@@ -348,9 +436,13 @@ async def _rest(seconds: float, until_s: float) -> bool:
     return trio.current_time() < until_s
 
 
+async def _let_fault_last(faults: Faults, rng: Random) -> None:
+    await faults.wait(rng.uniform(*_FAULT_S) * (faults.outage_s or 1))
+
+
 async def _kill(faults: Faults, process: Process, rng: Random) -> None:
     await faults.kill(process)
-    await faults.wait(rng.uniform(*_FAULT_S))
+    await _let_fault_last(faults, rng)
     await faults.restart(process)
 
 
@@ -360,40 +452,40 @@ async def _restart(faults: Faults, process: Process, _rng: Random) -> None:
 
 async def _pause(faults: Faults, process: Process, rng: Random) -> None:
     await faults.pause(process)
-    await faults.wait(rng.uniform(*_FAULT_S))
+    await _let_fault_last(faults, rng)
     await faults.resume(process)
 
 
 async def _fill_disk(faults: Faults, node: Process, rng: Random) -> None:
     await faults.fill_disk(node)
-    await faults.wait(rng.uniform(*_FAULT_S))
+    await _let_fault_last(faults, rng)
     await faults.free_disk(node)
 
 
 async def _isolate(faults: Faults, node: Process, rng: Random) -> None:
     async with faults.clients_of(node):
         cut = await faults.cut([node], [CLIENTS, *faults.others(node)])
-        await faults.wait(rng.uniform(*_FAULT_S))
+        await _let_fault_last(faults, rng)
     await faults.heal(cut)
 
 
 async def _cut_some(faults: Faults, process: Process, rng: Random) -> None:
     others = faults.others(process)
     cut = await faults.cut([process], rng.sample(others, rng.randint(1, len(others))))
-    await faults.wait(rng.uniform(*_FAULT_S))
+    await _let_fault_last(faults, rng)
     await faults.heal(cut)
 
 
 async def _cut_one_way(faults: Faults, process: Process, rng: Random) -> None:
     senders, receivers = rng.sample([[process], faults.others(process)], 2)
     cut = await faults.cut(senders, receivers, one_way=True)
-    await faults.wait(rng.uniform(*_FAULT_S))
+    await _let_fault_last(faults, rng)
     await faults.heal(cut)
 
 
 async def _slow(faults: Faults, process: Process, rng: Random) -> None:
     delay = await faults.slow([process], faults.others(process), rng.randint(*_DELAY_MS))
-    await faults.wait(rng.uniform(*_FAULT_S))
+    await _let_fault_last(faults, rng)
     await faults.heal(delay)
 
 

@@ -36,6 +36,8 @@ class End(asyncio.Protocol):
         self.has_ended = False
         self.is_closed = False
         self.is_full = False
+        # Whether some data that have arrived are not, or never were, passed on to an open socket.
+        self.has_undelivered = False
         self._opened = opened
         self._closed = closed
         self._loop = asyncio.get_running_loop()
@@ -101,6 +103,8 @@ class End(asyncio.Protocol):
                 break
             _, data = self._waiting.popleft()
             self._waiting_bytes -= len(data or b"")
+            if data and not self._waiting_bytes and not self.other.has_ended:
+                self.has_undelivered = False
             self.other.write(data)
         if self.transport is None or self.has_ended:
             return
@@ -126,6 +130,7 @@ class End(asyncio.Protocol):
     def _send(self, data: bytes | None) -> None:
         self._waiting.append((self._loop.time(), data))
         self._waiting_bytes += len(data or b"")
+        self.has_undelivered |= bool(data)
         self.deliver()
 
 

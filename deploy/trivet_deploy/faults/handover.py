@@ -15,9 +15,10 @@ from contextlib import suppress
 from typing import Final
 
 from trivet_deploy.errors import LocalServerError
-from trivet_deploy.model.info import pairs
+from trivet_deploy.model.info import pairs, stream_offset
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
+from trivet_wire.reply_parsing import info_fields
 from trivet_wire.units import MS_PER_S
 
 # Sends one command to a server. Raises ErrorReply, or OSError if there is no reply within a few seconds.
@@ -52,8 +53,10 @@ def hand_over(old: Call, replicas: Mapping[Address, Call], sentinels: Sequence[C
     paused_s = time.monotonic()
     try:
         old("CLIENT", "PAUSE", _PAUSE_MS, "WRITE")
-        role = old("ROLE")
-        if not _wait(lambda: all(_has_all_writes(each("ROLE"), role) for each in replicas.values()), patience_s):
+        primary = _replication(old)
+        if not _wait(
+            lambda: all(_has_all_writes(_replication(each), primary) for each in replicas.values()), patience_s
+        ):
             raise TimeoutError("a replica does not have all writes of the primary")
         new = _promote(sentinels[0], name, replicas)
         # Clients should leave for the new primary before the demotion, whose errors would end a worker of Celery.
@@ -77,8 +80,13 @@ def hand_over(old: Call, replicas: Mapping[Address, Call], sentinels: Sequence[C
         _disconnect_clients(old)
 
 
-def _has_all_writes(replica_role: Reply, primary_role: Reply) -> bool:
-    return (replica_role[0], primary_role[0]) == (b"slave", b"master") and bool(replica_role[4] >= primary_role[1])
+def _replication(node: Call) -> Mapping[str, str]:
+    return info_fields(node("INFO", "replication"))
+
+
+def _has_all_writes(replica: Mapping[str, str], primary: Mapping[str, str]) -> bool:
+    is_linked = primary["role"] == "master" and replica.get("master_link_status") == "up"
+    return is_linked and stream_offset(replica) >= stream_offset(primary)
 
 
 def _promote(sentinel: Call, name: str, replicas: Mapping[Address, Call]) -> Address:
@@ -92,7 +100,7 @@ def _promote(sentinel: Call, name: str, replicas: Mapping[Address, Call]) -> Add
             has_ended = "failover_in_progress" not in pairs(sentinel("SENTINEL", "MASTER", name))["flags"]
         for address, replica in replicas.items():
             try:
-                if replica("ROLE")[0] == b"master":
+                if _replication(replica)["role"] == "master":
                     return address
             except (OSError, ErrorReply):
                 # A promotion closes the connections of clients.

@@ -5,9 +5,9 @@ loopback address, and connects from that address. So the relay knows both ends o
 servers share one address, the relay asks the system which process has opened a connection.
 
 The relay can also listen at an endpoint (endpoint.py). A connection there is one to the current primary, with all
-faults of that node, and is reset when another node takes over. With TLS, the relay decrypts what clients send, so
-faults and drills work as without it. The servers' ports also accept plain connections, which the servers and the tools
-use. The endpoint does not.
+faults of that node, and is reset when another node takes over, unless a rule lets the endpoint fail in another way.
+With TLS, the relay decrypts what clients send, so faults and drills work as without it. The servers' ports also accept
+plain connections, which the servers and the tools use. The endpoint does not.
 
 Its owner (links.py) sends the servers, delays and rules as one line of JSON. The reply has the number of lost replies
 of each rule. After the message "observe", the connection stays open for an observer (remote_observer.py). A list
@@ -66,6 +66,8 @@ class _Relay:
         self.traffic: Traffic | None = None
         self.tls: ssl.SSLContext | None = None
         self.primary = 0
+        # How the endpoint fails, or an empty text.
+        self.endpoint_failure = ""
         self._following: asyncio.Task[None] | None = None
         self._token = secrets.token_hex(16)
         self._lost: dict[str, int] = {}
@@ -120,6 +122,7 @@ class _Relay:
             self.servers = {server["port"]: Upstream(**server) for server in message["servers"]}
             self.delays = {(sender, receiver): delay_ms for sender, receiver, delay_ms in message["delays"]}
             self.rules = [Rule(**rule) for rule in message["rules"]]
+            self.endpoint_failure = next((rule.error for rule in self.rules if rule.kind == "endpoint"), "")
             self._lost = {rule.id: lost.get(rule.id, 0) for rule in self.rules}
             for connection in list(self.connections):
                 connection.apply_rules()
@@ -132,13 +135,20 @@ class _Relay:
         if tls_files and self.tls is None:
             self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             self.tls.load_cert_chain(*tls_files)
-        if fields is not None and self._following is None:
-            endpoint = Endpoint(**fields)
+        if fields is None:
+            return
+        endpoint = Endpoint(**fields)
+        if self._following is None:
             self.primary = endpoint.primary
             self._following = asyncio.create_task(follow_primary(endpoint, self._lead_to))
-            self._listeners[endpoint.port] = [
-                await _listen(lambda: self._accept(self.primary, self.primary, by_endpoint=True), endpoint.port)
-            ]
+        if self.endpoint_failure == "refuses":
+            self.stop_listening(endpoint.port)
+        elif endpoint.port not in self._listeners:
+            self._listeners[endpoint.port] = [await _listen(self._accept_at_endpoint, endpoint.port)]
+
+    def _accept_at_endpoint(self) -> End:
+        port = next((port for rule in self.rules if rule.kind == "endpoint" for port in rule.ports), self.primary)
+        return self._accept(port, port, by_endpoint=True)
 
     def _lead_to(self, primary: int) -> None:
         if primary != self.primary and primary in self.servers:
@@ -189,6 +199,7 @@ class _Connection:
         self._target_port = target_port
         self._by_endpoint = by_endpoint
         self._detector = DemotionDetector()
+        self._is_silenced = False
         events = self._accepted, self._closed
         self.near = End(*events) if relay.tls is None else TlsEnd(*events, relay.tls, is_required=by_endpoint)
         self._far = End(self.apply_rules, self._closed)
@@ -206,7 +217,9 @@ class _Connection:
 
     def apply_rules(self) -> None:
         relay = self._relay
-        if self._by_endpoint and self._port != relay.primary:
+        if self._by_endpoint and relay.endpoint_failure == "silent":
+            self._is_silenced = True
+        elif self._by_endpoint and self._is_dropped_by_endpoint():
             self._break()
             return
         # Without faults the sender does not matter, and it can be slow to find.
@@ -226,6 +239,19 @@ class _Connection:
             self._reset()
         elif self._connecting is None and self.near.delay_s + self._far.delay_s != math.inf:
             self._connecting = asyncio.create_task(self._connect())
+
+    def _is_dropped_by_endpoint(self) -> bool:
+        # The host that takes over a silent address knows none of its connections, so their requests never run.
+        if self._is_silenced or self._relay.endpoint_failure in ("resets", "refuses"):
+            return True
+        return self._port != self._relay.primary and not self._is_left_behind()
+
+    def _is_left_behind(self) -> bool:
+        return any(rule.kind == "left" and self._port in rule.ports for rule in self._relay.rules)
+
+    def _has_received(self) -> bool:
+        """Return whether the server has read all requests. For a paused server, only the system has taken them."""
+        return not self.near.has_undelivered and _status(self._relay.servers[self._port]) != psutil.STATUS_STOPPED
 
     @cached_property
     def _sender(self) -> int:
@@ -263,7 +289,7 @@ class _Connection:
         self._tap.observer = relay.observer if relay.observer and self._sender == CLIENTS else None
 
     def _follow_watch(self) -> None:
-        if self._watch is not None and self._watch.hangs:
+        if self._is_silenced or (self._watch is not None and self._watch.hangs):
             self.near.delay_s = self._far.delay_s = math.inf
 
     def _from_client(self, data: bytes) -> bytes:
@@ -277,7 +303,7 @@ class _Connection:
         return self._tap.from_client(data)
 
     def _from_server(self, data: bytes) -> bytes:
-        if self._by_endpoint and self._detector.sees_demotion(data):
+        if self._by_endpoint and self._detector.sees_demotion(data) and not self._is_left_behind():
             self._break()
             return b""
         self._follow_observer()
@@ -308,7 +334,7 @@ class _Connection:
         self._tap.ended(by_client=by_client)
         # On a link that delivers nothing, the client does not learn that the server has closed its end.
         if self._watch is not None and (self.near.has_ended or self._far.delay_s != math.inf):
-            self._watch.ended(by_client=by_client)
+            self._watch.ended(by_client=by_client, has_received=self._has_received)
 
     def _break(self) -> None:
         """Reset the connection, so that the tap and the watch do not take its end for the client's doing."""
@@ -334,10 +360,15 @@ async def _listen(accept: Callable[[], End], port: int) -> asyncio.Server:
 
 
 def _is_dead(server: Upstream) -> bool:
+    return _status(server) == psutil.STATUS_ZOMBIE
+
+
+def _status(server: Upstream) -> str:
+    """Return psutil's status. A server that has not started counts as running, and one that is gone as a zombie."""
     try:
-        return server.pid is not None and psutil.Process(server.pid).status() == psutil.STATUS_ZOMBIE
+        return psutil.STATUS_RUNNING if server.pid is None else psutil.Process(server.pid).status()
     except psutil.NoSuchProcess:
-        return True
+        return psutil.STATUS_ZOMBIE
 
 
 def _connections(server: Upstream) -> list[tuple[int, int]]:

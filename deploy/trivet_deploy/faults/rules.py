@@ -16,6 +16,7 @@ from trivet_wire.units import MS_PER_S
 CLIENTS = 0
 # Where servers listen behind the relay on a system whose only loopback address for IPv4 is 127.0.0.1.
 SHARED_HOST = "::1"
+ENDPOINT_FAILURES = ("resets", "refuses", "silent", "read-only")
 # Delays in ms by sender and receiver. None: nothing arrives.
 Delays = Mapping[tuple[int, int], int | None]
 
@@ -40,11 +41,13 @@ class Rule:
     refuse      clients get `error` for `commands`, which do not run
     read-only   clients get READONLY instead of NOREPLICAS
     lose        `commands` run, and the connection closes instead of the reply, so many `times`
+    endpoint    the endpoint fails as `error` says, one of ENDPOINT_FAILURES. With "read-only", it leads to this server
+    left        connections of the endpoint stay on this server, although it is no longer the primary
 
     Commands are in lower case. A subcommand is written as `config|get`.
     """
 
-    kind: Literal["delay", "lag", "cut", "refuse", "read-only", "lose"]
+    kind: Literal["delay", "lag", "cut", "refuse", "read-only", "lose", "endpoint", "left"]
     ports: Sequence[int]
     delay_ms: int | None = None
     commands: Sequence[str] = ()

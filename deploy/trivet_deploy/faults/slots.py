@@ -59,7 +59,7 @@ class SlotMove:
         self._set_slot(self.target, "NODE", self._id(self.target))
         self.wait_for_agreement()
         # A primary that has lost its last slot becomes a replica.
-        if self._call(self.source, "ROLE")[0] == b"master":
+        if info_fields(self._call(self.source, "INFO", "replication"))["role"] == "master":
             self._set_slot(self.source, "STABLE")
 
     def move(self) -> None:

@@ -14,6 +14,7 @@ import attrs
 import msgspec
 
 from trivet_deploy.faults.refusals import ERRORS
+from trivet_deploy.faults.rules import ENDPOINT_FAILURES
 
 URL_VARIABLE: Final = "TRIVET_FAULTS_URL"
 TOKEN_VARIABLE: Final = "TRIVET_FAULTS_TOKEN"
@@ -186,6 +187,13 @@ ROWS: Final = (
         details="A request that has timed out can still run when the fault is healed.",
     ),
     Fault("clients-cut", "Reset the connections of clients, and each new one.", ("clients_cut",), "all"),
+    Fault(
+        "endpoint-failing",
+        "Let the endpoint reset or refuse connections, go silent, or lead to a replica.",
+        ("endpoint_failing",),
+        own_parameters=(Parameter("how", "--how", "text", "The way.", is_required=True, choices=ENDPOINT_FAILURES),),
+        details="After `read-only`, open connections stay on the replica until all faults are healed at once.",
+    ),
     Fault(
         "refusing",
         "Answer clients with an error, such as LOADING or OOM.",

@@ -66,7 +66,7 @@ class Summary:
     unanswered     the requests whose connection has ended before their reply
     reconnections  the connections that have replaced a broken one
     connected_s    when the application last connected to each server, by the port as text
-    resent         writes that have succeeded after an equal one had got no reply, by command and key
+    resent         writes that have succeeded after a server had read an equal one without replying, by command and key
     has_struck     whether the last lose_reply() or hang() has met the application
     lost_replies   the commands whose replies lose_reply() has dropped
     """
@@ -241,7 +241,8 @@ class Watch:
             self._ignore()
         return data
 
-    def ended(self, *, by_client: bool) -> None:
+    def ended(self, *, by_client: bool, has_received: Callable[[], bool] = lambda: True) -> None:
+        """`has_received` tells whether the server has read the requests that are still unanswered."""
         traffic = self._traffic
         if self._side is _Side.APPLICATION:
             unanswered = [each for each in self._pending if each.activity is not None]
@@ -249,9 +250,9 @@ class Watch:
             is_broken = not by_client or self._pending or self.hangs or self._was_refused
             traffic.broken += bool(self._works and is_broken)
             # In a session, the client asks for the receipts, and repeats only what has not run.
-            for request in () if self._has_session else unanswered:
-                if request.digest is not None and len(traffic.unanswered_writes) < _UNANSWERED_MAX:
-                    traffic.unanswered_writes[request.digest] += 1
+            writes = [] if self._has_session else [each.digest for each in unanswered if each.digest is not None]
+            if writes and has_received():
+                traffic.unanswered_writes.update(writes[: _UNANSWERED_MAX - len(traffic.unanswered_writes)])
         self._ignore()
 
     def hang(self) -> None:

@@ -11,6 +11,7 @@ from trivet_deploy.faults import refusals
 from trivet_deploy.faults.insight import Insight
 from trivet_deploy.faults.links import Links
 from trivet_deploy.faults.rules import Rule
+from trivet_deploy.model.info import stream_offset
 from trivet_deploy.model.settings import Shape
 from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.chaos.director import Chaos, run_chaos
@@ -261,10 +262,11 @@ class BreakableGroup(ServerGroup):
     def restore(self) -> None:
         """End the faults of servers and of the links between them, and wait until all are healthy.
 
-        Faults that only clients notice end with their blocks.
+        Faults that only clients notice end with their blocks. Connections that an endpoint has left on a replica are
+        reset.
         """
         if self._links is not None:
-            self._links.remove(rule for rule in self._links.rules if rule.kind == "lag")
+            self._links.remove(rule for rule in self._links.rules if rule.kind in ("lag", "left"))
         super().restore()
         self._wait_until(self._disk_problem, self._nodes())
 
@@ -345,16 +347,17 @@ class BreakableGroup(ServerGroup):
         """Wait until the replicas among these nodes have the writes so far, except those that a fault holds back."""
         held = {port for rule in self._relay().rules if rule.kind == "lag" for port in rule.ports}
         with failing_as("cannot wait for the replicas"):
-            roles = {server.address.port: server.call("ROLE") for server in self._running(None)}
-            for port in (roles.keys() & ports) - held:
-                primary = roles[port][2] if roles[port][0] == b"slave" else 0
-                if primary in roles and roles[primary][0] == b"master" and (primary, port) not in self._delays:
-                    self._wait_for_offset(self._server(port), roles[primary][1])
+            nodes = {server.address.port: server.replication() for server in self._running(None)}
+            for port in (nodes.keys() & ports) - held:
+                primary = nodes.get(followed.port) if (followed := nodes[port].followed) else None
+                if primary is not None and primary.is_primary and (primary.address.port, port) not in self._delays:
+                    self._wait_for_offset(self._server(port), stream_offset(primary.info))
 
     def _wait_for_offset(self, replica: Server, offset: int) -> None:
         def problem() -> str:
-            role = replica.call("ROLE")
-            return f"{replica.name} lags behind" if role[0] == b"slave" and role[4] < offset else ""
+            now = replica.replication()
+            has_all = now.is_primary or (now.is_linked and stream_offset(now.info) >= offset)
+            return "" if has_all else f"{replica.name} lags behind"
 
         self._wait_until(problem, [replica])
 

@@ -335,7 +335,7 @@ class ServerGroup(ABC):
 
     def _sync_problem(self) -> str:
         members = self._nodes() if self._is_sync else ()
-        return first_problem(members, lambda node: readiness.member_problem(node.sample("INFO", "replication")))
+        return first_problem(members, lambda node: readiness.member_problem(node.replication()))
 
     def _killed(self, find: Callable[[], _NodeOrPort]) -> Block[_NodeOrPort]:
         return Block(lambda: self._broken(find(), self.kill, self._revive), self.environment)

@@ -27,7 +27,7 @@ from trivet_deploy.testing.servers import failing_as
 from trivet_deploy.testing.standalone import LocalSentinels
 
 _VARIABLES: Final = (
-    *("REDIS_URL", "REDIS_SENTINELS", "REDIS_SENTINEL_SERVICE", "REDIS_CA_FILE"),
+    *("REDIS_URL", "REDIS_SENTINELS", "REDIS_SENTINEL_SERVICE", "REDIS_CLUSTER_NODES", "REDIS_CA_FILE"),
     *("TRIVET_FAULTS_URL", temporary.VARIABLE),
 )
 _LINE_BYTES_MAX: Final = 200
@@ -70,10 +70,12 @@ class Lender:
         if group.uses_tls:
             with failing_as("cannot write the certificates"):
                 own |= trusting_variables(group.environment.folder())
+        if (plan := plan_of(group)).shape.is_cluster:
+            own["REDIS_CLUSTER_NODES"] = ",".join(str(node.address) for node in plan.nodes)
         if not isinstance(group, LocalSentinels):
             return own | {"REDIS_URL": group.url}
         return own | {
-            "REDIS_URL": group.proxy_url if plan_of(group).proxies else group.url,
+            "REDIS_URL": group.proxy_url if plan.proxies else group.url,
             "REDIS_SENTINELS": ",".join(f"{host}:{port}" for host, port in group.sentinels),
             "REDIS_SENTINEL_SERVICE": group.service_name,
         }

@@ -105,6 +105,10 @@ class Server:
         """Return the sample that a command such as INFO gives. Raises what call() raises."""
         return NodeSample(self.address, info_fields(self.call(*request)))
 
+    def replication(self) -> NodeSample:
+        """Return the node's role, its offset, and its primary or replicas. Raises what call() raises."""
+        return self.sample("INFO", "replication")
+
     def ping(self) -> None:
         """Raise what call() raises."""
         self.ask("health", _ping)

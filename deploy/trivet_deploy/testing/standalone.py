@@ -3,23 +3,30 @@
 import contextlib
 import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
+from typing import Final
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.endpoint import Endpoint
 from trivet_deploy.faults.handover import REHEARSAL, hand_over
+from trivet_deploy.faults.rules import ENDPOINT_FAILURES, Rule
 from trivet_deploy.model import readiness
 from trivet_deploy.model.info import pairs
 from trivet_deploy.model.sample import read_role
 from trivet_deploy.model.settings import Shape
 from trivet_deploy.servers.launcher.plan import PRIMARY_NAME
-from trivet_deploy.testing.blocks import Block
+from trivet_deploy.testing.blocks import Block, block
 from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.group import ServerKind
 from trivet_deploy.testing.servers import Node, Server, failing_as, first_problem
 from trivet_wire.connection import ErrorReply
 from trivet_wire.reply_parsing import info_fields
+
+NO_ENDPOINT: Final = (
+    "these servers have no endpoint. Use LocalSentinels(endpoint=True), the marker trivet_sentinels(endpoint=True), "
+    "--trivet-endpoint or `trivet run --endpoint`"
+)
 
 
 class LocalServer(BreakableGroup):
@@ -157,6 +164,31 @@ class LocalSentinels(BreakableGroup):
     def primary_paused(self) -> Block[Node]:
         """Pause the primary for the time of a `with` block."""
         return self._paused(lambda: self.primary)
+
+    @block
+    def endpoint_failing(self, how: str) -> Iterator[None]:
+        """Let the endpoint fail in one of the ways of a load balancer or a managed service.
+
+        resets     it resets its connections, and accepts new ones only to reset them
+        refuses    it resets its connections, and nothing listens at its port
+        silent     it accepts connections, but delivers nothing. The end of the block resets them
+        read-only  after a failover(), it still leads to the old primary, which answers READONLY. After the block, new
+                   connections reach the new primary, but open ones stay on the replica until restore()
+        """
+        if how not in ENDPOINT_FAILURES:
+            raise LocalServerError(f"how is one of {', '.join(ENDPOINT_FAILURES)}, not {how!r}")
+        if not self._has_endpoint:
+            raise LocalServerError(NO_ENDPOINT)
+        if any(rule.kind == "endpoint" for rule in self._relay().rules):
+            raise LocalServerError("the endpoint can fail in only one way at a time")
+        if how == "read-only" and not (self._shape.replicas and self.is_whole):
+            raise LocalServerError("read-only needs a replica, all servers, and the links between them")
+        old = [self.primary.port] if how == "read-only" else []
+        with self._ruled(Rule("endpoint", old, error=how)):
+            if old:
+                self._relay().add(Rule("left", old))
+                self.failover()
+            yield
 
     def failover(self) -> Node:
         """Let a replica take the place of the primary, as before maintenance. Return the new primary."""

@@ -53,6 +53,7 @@ class TargetKind:
             Ability.FAILOVER: shape.replicas > 0 and (shape.sentinels > 0 or shape.primaries >= _VOTERS_MIN),
             Ability.MAJORITY: shape.sentinels >= _VOTERS_MIN,
             Ability.PEERS: shape.node_count + shape.sentinels > 1,
+            Ability.ENDPOINT: self.layout.endpoint,
         }
         return Ability(sum(ability.value for ability, holds in conditions.items() if holds))
 
@@ -100,6 +101,7 @@ MISSING = {
     Ability.FAILOVER: "no node can replace a primary. That needs a replica, and sentinels or three primaries to vote",
     Ability.MAJORITY: "it has fewer than three sentinels, so the others are no majority if one fails",
     Ability.PEERS: "it has only one server",
+    Ability.ENDPOINT: "it has no endpoint. Add --endpoint",
 }
 
 

@@ -53,7 +53,7 @@ class RunningKind:
     key_prefix: str = attrs.Factory(lambda: f"trivet-drill:{secrets.token_hex(4)}:")
     name = "your-servers"
     # The scenarios that these servers permit are in `safety`. A healthy system has replicas.
-    abilities = Ability.REPLICAS
+    abilities = Ability.REPLICAS | Ability.FAILOVER
 
     @property
     def explanation(self) -> str:
@@ -179,7 +179,9 @@ class RunningTarget(Target):
         login = f"{user}:{password}@" if password else ""
         address = self._system.proxy or options.remap(sample.owners[0].address)
         variables = {"REDIS_URL": f"{'rediss' if options.tls else 'redis'}://{login}{address}"}
-        if not self.is_cluster:
+        if self.is_cluster:
+            variables["REDIS_CLUSTER_NODES"] = ",".join(str(options.remap(each.address)) for each in sample.nodes)
+        else:
             variables["REDIS_SENTINELS"] = ",".join(str(options.remap(each.address)) for each in sample.sentinels)
             variables["REDIS_SENTINEL_SERVICE"] = self.primary_name
         # Otherwise a `trivet kill` in the check could hit servers that are not part of the plan.

@@ -36,6 +36,7 @@ class Ability(Flag):
     FAILOVER    replicas, and enough sentinels or other primaries to vote for one
     MAJORITY    so many sentinels that a majority remains without one of them
     PEERS       more than one server
+    ENDPOINT    one address that follows the primary
     """
 
     NONE = 0
@@ -49,6 +50,7 @@ class Ability(Flag):
     FAILOVER = auto()
     MAJORITY = auto()
     PEERS = auto()
+    ENDPOINT = auto()
 
 
 @attrs.frozen

@@ -27,6 +27,8 @@ _USERS = 2
 # Beside the user's application, the workers only time the outage, unless a lost write fails the drill. Longer pauses
 # leave the cores to the application. A shard still gets about ten writes in the time of the shortest outage.
 _SLOWDOWN_BESIDE_APPLICATION = 5
+# Well below the shortest outage that a drill counts.
+_TIMER_INTERVAL_S = 0.08
 
 
 async def run_workers(
@@ -51,6 +53,15 @@ async def run_workers(
                 if runs_application and not (recording.uses_wait or recording.uses_sync):
                     worker.interval_s *= _SLOWDOWN_BESIDE_APPLICATION
                 nursery.start_soon(worker.run, stop)
+
+
+async def run_timers(store: Store, rng: random.Random, recorder: Recorder, *, stop: trio.Event) -> None:
+    """Run only one slow writer on each shard. That is enough to time its outages."""
+    async with trio.open_nursery() as nursery:
+        for shard, slots in enumerate(recorder.recording.shards):
+            writer = UniqueWriter(f"client-unique-{shard}", store, random.Random(rng.random()), recorder, slots)
+            writer.interval_s, writer.read_share = _TIMER_INTERVAL_S, 0
+            nursery.start_soon(writer.run, stop)
 
 
 def _workers_of_shard(shard: int, store: Store, rng: random.Random, recorder: Recorder, group: str) -> Iterator[Worker]:

@@ -9,7 +9,6 @@ from trivet_deploy.drills.workers.store import Store
 from trivet_deploy.drills.workers.worker import Worker
 from trivet_deploy.histories.operations import Kind
 
-_READ_SHARE = 1 / 3
 # Only the latest writes are read, because a failover can lose those.
 _RECENT_WRITES = 100
 
@@ -18,6 +17,7 @@ class UniqueWriter(Worker):
     """Writes each value to a new key, and sometimes reads one of its last acknowledged writes."""
 
     interval_s = 0.01
+    read_share = 1 / 3
 
     def __init__(self, name: str, store: Store, rng: random.Random, recorder: Recorder, slots: tuple[int, int]) -> None:
         super().__init__(name, store, rng, recorder)
@@ -25,7 +25,7 @@ class UniqueWriter(Worker):
         self._recent: deque[tuple[str, str]] = deque(maxlen=_RECENT_WRITES)
 
     async def step(self) -> None:
-        if self._recent and self.rng.random() < _READ_SHARE:
+        if self._recent and self.rng.random() < self.read_share:
             key, value = self.rng.choice(self._recent)
             await self.perform(Kind.READ, key, value, "GET", key)
             return

@@ -6,6 +6,7 @@ it would serve nothing, and its replicas would copy that.
 """
 
 import contextlib
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, cast
 
@@ -13,7 +14,7 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults.exchanges import Exchange, Verdict
 from trivet_deploy.testing.chaos.draw import Draw, Kind, Moment
 from trivet_deploy.testing.chaos.record import Request
-from trivet_deploy.testing.chaos.stage import Cluster, Sentinels, Stage, role_of
+from trivet_deploy.testing.chaos.stage import ClusterGroup, SentinelGroup, Stage, role_of
 from trivet_deploy.testing.chaos.words import command_text, database_text, name_text
 from trivet_deploy.testing.servers import Server
 from trivet_deploy.testing.workers import Worker
@@ -47,8 +48,8 @@ _PERSISTENT: Final = -1
 _NO_EVICTION: Final = b"noeviction"
 
 
-class Action:
-    """Carries out one fault. A subclass has a method for each of its kinds, such as `_kill`.
+class Action(ABC):
+    """Carries out one fault. A subclass has a method for each of its kinds.
 
     `release` lets the request or the reply go on, if it is held.
     """
@@ -67,9 +68,12 @@ class Action:
             if self._fault.moment is Moment.ANSWERED:
                 self._wait_after_reply()
             if not self._stage.is_ending:
-                getattr(self, f"_{self._fault.kind}")()
+                self._methods()[self._fault.kind]()
         finally:
             self._release(Verdict.PASS)
+
+    @abstractmethod
+    def _methods(self) -> dict[Kind, Callable[[], None]]: ...
 
     def _wait_after_reply(self) -> None:
         self._sleep(self._fault.random.choice(_GAPS_S))
@@ -113,6 +117,17 @@ class ServerAction(Action):
 
     def _wait_after_reply(self) -> None:
         self._last(_GAPS)
+
+    def _methods(self) -> dict[Kind, Callable[[], None]]:
+        return {
+            Kind.DELAY: self._delay,
+            Kind.KILL: self._kill,
+            Kind.PAUSE: self._pause,
+            Kind.PARTITION: self._partition,
+            Kind.LAG: self._lag,
+            Kind.FAILOVER: self._failover,
+            Kind.SLOT_MOVE: self._slot_move,
+        }
 
     def _delay(self) -> None:
         what = "the request" if self._fault.moment is Moment.SENT else "the reply to"
@@ -189,14 +204,14 @@ class ServerAction(Action):
         self._stage.note("fault", f"an operator began a failover in the shard of {self._node.name}")
         self._release(Verdict.PASS)
         if is_cluster:
-            cast(Cluster, self._group).failover(key)
+            cast(ClusterGroup, self._group).failover(key)
         else:
-            cast(Sentinels, self._group).failover()
+            cast(SentinelGroup, self._group).failover()
 
     def _slot_move(self) -> None:
         if (key := self._first_key()) is None:
             return
-        cluster = cast(Cluster, self._group)
+        cluster = cast(ClusterGroup, self._group)
         source = cluster.primary_of(key)
         target = self._fault.random.choice(
             [each for each in cluster.nodes if each.role == "primary" and each != source]
@@ -220,8 +235,9 @@ class ServerAction(Action):
         self._stage.note("fault", f"{victim.name} {deed}{when}", self._request.client if when else "")
 
     def _replicas_of(self, server: Server) -> list[Server]:
-        role = server.call("ROLE")
-        ports = {int(replica[1]) for replica in role[2]} if role[0] == b"master" else set()
+        node = server.replication()
+        replicas = node.numbered("slave").values() if node.is_primary else ()
+        ports = {int(replica["port"]) for replica in replicas if replica["state"] == "online"}
         return [each for each in self._group.servers if each.address.port in ports]
 
     def _first_key(self) -> bytes | None:
@@ -270,6 +286,13 @@ class WorkerAction(Action):
     @property
     def _is_running(self) -> bool:
         return not self._request.is_sender_killed and self._worker.state == "running"
+
+    def _methods(self) -> dict[Kind, Callable[[], None]]:
+        return {
+            Kind.WORKER_CRASH: self._worker_crash,
+            Kind.WORKER_PAUSE: self._worker_pause,
+            Kind.WORKER_CLOCK: self._worker_clock,
+        }
 
     def _worker_crash(self) -> None:
         if not self._is_running:
@@ -339,6 +362,9 @@ class WorkerAction(Action):
 
 class DataAction(Action):
     """The faults of data: a key of the command is evicted, or expires. If no key can, nothing happens."""
+
+    def _methods(self) -> dict[Kind, Callable[[], None]]:
+        return {Kind.EVICTION: self._eviction, Kind.EXPIRY: self._expiry}
 
     def _eviction(self) -> None:
         # A replica refuses the deletion, and so does a node that has just lost the slot.

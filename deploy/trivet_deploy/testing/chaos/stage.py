@@ -122,13 +122,13 @@ class Group(Protocol):
     def restore(self) -> None: ...
 
 
-class Cluster(Group, Protocol):
+class ClusterGroup(Group, Protocol):
     def primary_of(self, key: bytes, /) -> Node: ...
     def failover(self, key: bytes, /) -> object: ...
     def slot_half_moved(self, key: bytes, to: Node, /) -> contextlib.AbstractContextManager[object]: ...
 
 
-class Sentinels(Group, Protocol):
+class SentinelGroup(Group, Protocol):
     def failover(self) -> object: ...
 
 
@@ -226,5 +226,5 @@ def role_of(server: Server) -> str | None:
     """Return `primary` or `replica`, or None if the node does not answer."""
     with contextlib.suppress(OSError, ErrorReply):
         if server.state == "running":
-            return "primary" if server.call("ROLE")[0] == b"master" else "replica"
+            return "primary" if server.replication().is_primary else "replica"
     return None

@@ -24,7 +24,7 @@ from trivet_deploy.testing.breakable import BreakableGroup
 from trivet_deploy.testing.cluster import LocalCluster
 from trivet_deploy.testing.reset import end_waits
 from trivet_deploy.testing.servers import Node
-from trivet_deploy.testing.standalone import LocalSentinels, endpoint_port_of
+from trivet_deploy.testing.standalone import NO_ENDPOINT, LocalSentinels, endpoint_port_of
 from trivet_wire.addresses import Address
 
 # What a fault tells its caller.
@@ -71,6 +71,11 @@ class Effects:
         if error not in refusals.SETTINGS:
             return self._group.refusing(error, nodes)
         return self._held(error, nodes, partial(self._group.refusing, error))
+
+    def endpoint_failing(self, how: str) -> Effect:
+        if not isinstance(self._group, LocalSentinels):
+            raise LocalServerError(NO_ENDPOINT)
+        return self._group.endpoint_failing(how)
 
     def partition(self, nodes: Sequence[int], **other_side: Any) -> Effect:
         return self.slow_down(nodes, None, **other_side)

@@ -1,6 +1,7 @@
 """One address that follows the primary, and TLS in front of temporary servers."""
 
 import asyncio
+import contextlib
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -14,8 +15,10 @@ from tests.support.processes import require_redis_server, wait_until
 from tests.support.tools import newer_server
 from trivet_deploy import LocalSentinels, LocalServerError
 from trivet_deploy.faults.endpoint import DemotionDetector, latest_primary
+from trivet_deploy.faults.traffic import Layout as WatchedServers
 from trivet_deploy.network import free_port, release_ports
 from trivet_deploy.servers.launcher.certificates import client_context, make_certificates, trusting_variables
+from trivet_deploy.testing.breakable import relay_of
 
 TIMEOUT_S = 30
 
@@ -66,6 +69,91 @@ def test_the_endpoint_moves_and_ends_its_connections(server, fault):
             group.failover()
             # UNBLOCKED would be a ResponseError.
             assert isinstance(popped.exception(), redis.ConnectionError)
+
+
+@pytest.fixture(scope="module")
+def shared_group():
+    with LocalSentinels(down_after_ms=30_000, endpoint=True) as group:
+        yield group
+
+
+@pytest.fixture
+def group(shared_group):
+    assert shared_group.clean()
+    return shared_group
+
+
+def opened(group):
+    connection = socket.create_connection(("127.0.0.1", group.endpoint_port), TIMEOUT_S)
+    connection.sendall(b"PING\r\n")
+    assert connection.recv(99) == b"+PONG\r\n"
+    return connection
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("how", "error"), [("resets", ConnectionResetError), ("refuses", ConnectionRefusedError)])
+def test_a_failing_endpoint_ends_old_and_new_connections(group, how, error):
+    with opened(group) as old, group.endpoint_failing(how):
+        with pytest.raises(ConnectionResetError):
+            old.recv(99)
+        with pytest.raises(error), socket.create_connection(("127.0.0.1", group.endpoint_port), TIMEOUT_S) as new:
+            new.recv(99)
+        with pytest.raises(LocalServerError, match="one way at a time"), group.endpoint_failing("silent"):
+            pass
+    opened(group).close()
+
+
+@pytest.mark.long
+def test_requests_to_a_silent_endpoint_never_run_and_do_not_count_as_sent_twice(group):
+    relay_of(group).watch_traffic(WatchedServers([16383]))
+    with opened(group) as old:
+        with group.endpoint_failing("silent"):
+            old.sendall(b"INCR n\r\n")
+            with connect(f"{group.url}?socket_timeout=0.3") as new, pytest.raises(redis.TimeoutError):
+                new.incr("n")
+        with pytest.raises(ConnectionResetError):
+            old.recv(99)
+    with opened(group) as later:
+        later.sendall(b"INCR n\r\n")
+        assert later.recv(99) == b":1\r\n"
+    summary = relay_of(group).summary()
+    assert (summary.unanswered, summary.resent) == (1, {})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("fault", "resent"), [("paused", {}), ("reply_lost", {"INCR n": 1})])
+def test_a_write_counts_as_sent_twice_only_if_a_server_has_read_it(group, fault, resent):
+    (relay := relay_of(group)).watch_traffic(WatchedServers([16383]))
+    with opened(group) as first, group.paused(group.primary) if fault == "paused" else group.reply_lost("INCR"):
+        first.sendall(b"INCR n\r\n")
+        if fault == "paused":
+            first.shutdown(socket.SHUT_WR)
+        wait_until(lambda: relay.summary().unanswered, TIMEOUT_S, "the connection ends")
+    with opened(group) as second:
+        second.sendall(b"INCR n\r\n")
+        assert second.recv(99).startswith(b":")
+    assert relay.summary().resent == resent
+
+
+@pytest.mark.long
+def test_connections_stay_on_the_replica_until_the_servers_are_restored(group):
+    with connect(group.url) as stale:
+        with group.endpoint_failing("read-only"), pytest.raises(redis.ReadOnlyError):
+            stale.set("k", 1)
+        with connect(group.url) as fresh:
+            assert fresh.set("k", 2)
+        with pytest.raises(redis.ReadOnlyError):
+            stale.set("k", 3)
+        group.restore()
+        with contextlib.suppress(redis.ConnectionError):
+            stale.ping()
+        assert stale.set("k", 4)
+
+
+@pytest.mark.parametrize(("how", "message"), [("resets", "have no endpoint"), ("slow", "one of resets, refuses")])
+def test_an_impossible_failure_is_refused(how, message):
+    with pytest.raises(LocalServerError, match=message), LocalSentinels().endpoint_failing(how):
+        pass
 
 
 def test_only_an_error_shows_a_demotion():

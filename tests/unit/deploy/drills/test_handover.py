@@ -9,6 +9,9 @@ from trivet_deploy.errors import LocalServerError
 from trivet_deploy.faults import handover
 from trivet_wire.addresses import Address
 
+PRIMARY = b"role:master\r\nmaster_repl_offset:7\r\n"
+REPLICA = b"role:slave\r\nmaster_link_status:up\r\nslave_repl_offset:7\r\nmaster_repl_offset:7\r\n"
+
 
 @attrs.define
 class Shard:
@@ -29,8 +32,8 @@ class Shard:
 
     def primary(self, *words):
         match words:
-            case ["ROLE"]:
-                return [b"master", 7, []]
+            case "INFO", "replication":
+                return PRIMARY
             case "CLIENT", "PAUSE", duration_ms, "WRITE":
                 self.paused_until_s = self.now_s + duration_ms / 1000
             case "CLIENT", "UNPAUSE":
@@ -40,8 +43,8 @@ class Shard:
                 self.demoted_s = self.now_s
         return b"OK"
 
-    def replica(self, _role):
-        return [b"master", 7, []] if self.now_s > self.promoted_s else [b"slave", b"old", 1, b"connected", 7]
+    def replica(self, _info, _section):
+        return PRIMARY if self.now_s > self.promoted_s else REPLICA
 
     def sentinel(self, _sentinel, subcommand, _name):
         flags = b"master" if self.now_s > self.given_up_s else b"master,failover_in_progress"
