@@ -58,6 +58,7 @@ class FakeHost(Drivers):
         self.actions: list[str] = []
 
         self.acl_file = b""
+        self.acl_failure = ""
         self.can_save = True
         # Whether a background save ends when it starts. Else the test calls background_save_ended().
         self.saves_at_once = False
@@ -181,8 +182,9 @@ class FakeConfig(ConfigControl):
         return self.host.acl_file
 
     def write_acl_file(self, text: bytes) -> str:
-        self.host.acl_file = text
-        return ""
+        if not self.host.acl_failure:
+            self.host.acl_file = text
+        return self.host.acl_failure
 
 
 class FakeSnapshots(SnapshotControl):

@@ -10,6 +10,7 @@ from trivet_node.server.state import Server
 from trivet_wire.acl import file, replies
 from trivet_wire.commands import acl as shared
 from trivet_wire.commands.acl import PASSWORD_DIGITS_MAX
+from trivet_wire.config_text import to_bytes
 
 
 def setuser(server: Server, client: Client, arguments: list[bytes]) -> None:
@@ -20,6 +21,7 @@ def setuser(server: Server, client: Client, arguments: list[bytes]) -> None:
         own = acl.clients_of(server, [user])
         acl.update_clients(server, None if user is server.users.default else own)
         acl.close_clients(server, [one for one in own if not _may_keep_subscriptions(one)], client)
+    auto_save(server)
     client.reply.ok()
 
 
@@ -32,6 +34,7 @@ def deluser(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL DELUSER username [username ...]."""
     removed = shared.delete_users(server.users, arguments)
     acl.close_clients(server, acl.clients_of(server, removed), client)
+    auto_save(server)
     client.reply.integer(len(removed))
 
 
@@ -47,11 +50,23 @@ def save(server: Server, client: Client, arguments: list[bytes]) -> None:
     """ACL SAVE."""
     if not server.config.aclfile:
         raise CommandError(replies.NO_ACL_FILE)
+    if _write_file(server):
+        raise CommandError(replies.ACL_FILE_NOT_SAVED)
+    client.reply.ok()
+
+
+def auto_save(server: Server) -> None:
+    """Save changed users if `aclfile-auto-save` is on. Raises CommandError, but the change stays in effect."""
+    if server.config.aclfile_auto_save and server.config.aclfile and (failure := _write_file(server)):
+        raise CommandError(to_bytes(f"ERR The change is in effect, but the ACL file was not saved: {failure}"))
+
+
+def _write_file(server: Server) -> str:
+    """Return the reason of a failure, or an empty text."""
     failure = server.drivers.config.write_acl_file(file.render(server.users))
     if failure:
         server.log.warning(f"Failed to write the ACL file {server.config.aclfile}: {failure}")
-        raise CommandError(replies.ACL_FILE_NOT_SAVED)
-    client.reply.ok()
+    return failure
 
 
 def genpass(server: Server, client: Client, arguments: list[bytes]) -> None:

@@ -6,6 +6,7 @@ from trivet_node.clients.client import Client
 from trivet_node.clients.limits import is_enabled_for
 from trivet_node.command import ADMIN, LOADING, NOSCRIPT, STALE, Command, CommandError, container
 from trivet_node.commands.documentation import help_
+from trivet_node.commands.server.acl import auto_save
 from trivet_node.config.in_sync import ATTRIBUTES, sync_conflict
 from trivet_node.config.kinds import SettingError
 from trivet_node.config.options import Setting, list_without_effect
@@ -65,6 +66,8 @@ def set_(server: Server, client: Client, arguments: list[bytes]) -> None:
         shared_events.note_config_set(server, client)
     _warn_without_effect(server, rows)
     synchronous.advance(server)
+    if "requirepass" in values:
+        auto_save(server)
     client.reply.ok()
 
 

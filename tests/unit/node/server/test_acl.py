@@ -85,6 +85,23 @@ def test_the_acl_file_is_read_and_written() -> None:
         load_configured_users(node.server)
 
 
+@pytest.mark.parametrize("is_on", [True, False])
+@pytest.mark.parametrize("change", ["ACL SETUSER more on", "ACL DELUSER ops", "CONFIG SET requirepass word"])
+def test_only_auto_save_writes_each_change_of_users(change: str, is_on: bool) -> None:
+    node = TestNode(Config(aclfile="users.acl", aclfile_auto_save=is_on))
+    node.host.acl_file = before = b"user ops on nopass ~* &* +@all\n"
+    load_configured_users(node.server)
+    assert node.run(change) in (b"OK", 1)
+    assert node.host.acl_file.splitlines() == (node.run("ACL LIST") if is_on else before.splitlines())
+
+
+def test_a_change_that_auto_save_cannot_write_gets_an_error() -> None:
+    node = TestNode(Config(aclfile="users.acl", aclfile_auto_save=True))
+    node.host.acl_failure = "No space left on device"
+    assert "in effect, but the ACL file was not saved: No space" in str(node.run("ACL SETUSER more"))
+    assert b"more" in node.run("ACL USERS")
+
+
 def test_clients_stay_logged_in_when_the_default_user_gets_a_password() -> None:
     node = TestNode()
     assert node.run("ACL SETUSER default off") == b"OK"
