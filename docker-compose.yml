@@ -1,11 +1,11 @@
-# A cluster of six nodes and three sentinels: `docker-compose up -d`. docs/containers.md explains it.
+# A cluster of six nodes and three sentinels. `docker-compose up -d` ends when it is ready. docs/containers.md explains it.
 #
 #     redis-cli -c -p 7001                                          from this machine; nodes listen on 127.0.0.1:7001 to 7006
 #     redis-cli -p 26379 sentinel masters                           sentinels listen on 127.0.0.1:26379 to 26381
 #     docker-compose exec node-1 redis-cli -c                       in the network; other containers use node-1:6379
 #     trivet cluster check 127.0.0.1:7001 --ignore one-host         all tools work from this machine, too
 #
-# A file .env can set the ports (NODE_1_PORT ...), TRIVET_PASSWORD, TRIVET_REPLICATION_MODE=sync, and TRIVET_BASE, the base image.
+# A file .env can set the ports (NODE_1_PORT ...), TRIVET_PASSWORD, TRIVET_REPLICATION_MODE=sync and TRIVET_SETTINGS.
 # TRIVET_IMAGE=trivet:interpreted chooses an image that is quick to build, but slower. The default is compiled.
 # In the containers, redis-cli and the tools know the password. On this machine, export it as REDISCLI_AUTH.
 
@@ -18,6 +18,7 @@ x-image: &image
     TRIVET_HOST_ID: docker
     TRIVET_PASSWORD: ${TRIVET_PASSWORD:-}
     TRIVET_REPLICATION_MODE: ${TRIVET_REPLICATION_MODE:-}
+    TRIVET_SETTINGS: ${TRIVET_SETTINGS:-}
     TRIVET_CLUSTER_SECRET: ${TRIVET_CLUSTER_SECRET:-}
     TRIVET_CLUSTER_SECRET_PREVIOUS: ${TRIVET_CLUSTER_SECRET_PREVIOUS:-}
     TRIVET_CLUSTER_SECRET_REQUIRED: ${TRIVET_CLUSTER_SECRET_REQUIRED:-}
@@ -27,6 +28,20 @@ x-server: &server
   restart: unless-stopped
   # Time for a primary to hand over, to wait for its replicas, and to save a large snapshot. Docker cannot see progress.
   stop_grace_period: 10m
+  # It passes as soon as the server is ready, and then runs only three times a minute.
+  healthcheck: &healthcheck
+    test: [CMD, trivet-health, --paced]
+    interval: 1s
+    timeout: 90s
+    start_period: 60s
+    retries: 3
+
+x-tool: &tool
+  <<: *image
+  # Otherwise each container would leave an anonymous volume behind.
+  tmpfs: ["/data:mode=1777"]
+  healthcheck:
+    disable: true
 
 x-node: &node
   <<: *server
@@ -45,7 +60,7 @@ services:
         BASE: ${TRIVET_BASE:-python:3.11-slim-bookworm}
         TRIVET_IMAGE: ${TRIVET_IMAGE:-trivet:latest}
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-1 --replica-announce-ip node-1
+      node /data/node.conf --cluster-announce-ip node-1 --replica-announce-ip node-1
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_1_PORT:-7001}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_1_PORT:-7001}:7000"]
     volumes: ["node-1:/data"]
@@ -53,7 +68,7 @@ services:
   node-2:
     <<: *node
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-2 --replica-announce-ip node-2
+      node /data/node.conf --cluster-announce-ip node-2 --replica-announce-ip node-2
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_2_PORT:-7002}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_2_PORT:-7002}:7000"]
     volumes: ["node-2:/data"]
@@ -61,7 +76,7 @@ services:
   node-3:
     <<: *node
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-3 --replica-announce-ip node-3
+      node /data/node.conf --cluster-announce-ip node-3 --replica-announce-ip node-3
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_3_PORT:-7003}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_3_PORT:-7003}:7000"]
     volumes: ["node-3:/data"]
@@ -69,7 +84,7 @@ services:
   node-4:
     <<: *node
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-4 --replica-announce-ip node-4
+      node /data/node.conf --cluster-announce-ip node-4 --replica-announce-ip node-4
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_4_PORT:-7004}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_4_PORT:-7004}:7000"]
     volumes: ["node-4:/data"]
@@ -77,7 +92,7 @@ services:
   node-5:
     <<: *node
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-5 --replica-announce-ip node-5
+      node /data/node.conf --cluster-announce-ip node-5 --replica-announce-ip node-5
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_5_PORT:-7005}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_5_PORT:-7005}:7000"]
     volumes: ["node-5:/data"]
@@ -85,7 +100,7 @@ services:
   node-6:
     <<: *node
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-6 --replica-announce-ip node-6
+      node /data/node.conf --cluster-announce-ip node-6 --replica-announce-ip node-6
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_6_PORT:-7006}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_6_PORT:-7006}:7000"]
     volumes: ["node-6:/data"]
@@ -95,7 +110,7 @@ services:
     <<: *node
     profiles: [more]
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-7 --replica-announce-ip node-7
+      node /data/node.conf --cluster-announce-ip node-7 --replica-announce-ip node-7
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_7_PORT:-7007}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_7_PORT:-7007}:7000"]
     volumes: ["node-7:/data"]
@@ -104,7 +119,7 @@ services:
     <<: *node
     profiles: [more]
     command: >-
-      node /etc/trivet/node.conf --cluster-announce-ip node-8 --replica-announce-ip node-8
+      node /data/node.conf --cluster-announce-ip node-8 --replica-announce-ip node-8
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_8_PORT:-7008}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${NODE_8_PORT:-7008}:7000"]
     volumes: ["node-8:/data"]
@@ -112,7 +127,7 @@ services:
   sentinel-1:
     <<: *server
     command: >-
-      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1
+      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1 --sentinel replace-lost-voters trivet yes
       --external-port 36379 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${SENTINEL_1_PORT:-26379}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${SENTINEL_1_PORT:-26379}:36379"]
     volumes: ["sentinel-1:/data"]
@@ -120,7 +135,7 @@ services:
   sentinel-2:
     <<: *server
     command: >-
-      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2
+      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2 --sentinel replace-lost-voters trivet yes
       --external-port 36379 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${SENTINEL_2_PORT:-26380}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${SENTINEL_2_PORT:-26380}:36379"]
     volumes: ["sentinel-2:/data"]
@@ -128,21 +143,44 @@ services:
   sentinel-3:
     <<: *server
     command: >-
-      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3
+      sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3 --sentinel replace-lost-voters trivet yes
       --external-port 36379 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${SENTINEL_3_PORT:-26381}
     ports: ["${TRIVET_BIND:-127.0.0.1}:${SENTINEL_3_PORT:-26381}:36379"]
     volumes: ["sentinel-3:/data"]
 
   # Forms the cluster, waits until it is ready, and ends. Later calls take nodes back that have lost their data.
+  # It depends on no server, because `run form` would then recreate all of them at once during an upgrade.
   form:
-    <<: *image
-    restart: on-failure
-    healthcheck:
-      disable: true
+    <<: *tool
+    restart: on-failure:1
     command:
       form --replicas 1 --discover trivet-nodes:6379
       node-1:6379 node-2:6379 node-3:6379 node-4:6379 node-5:6379 node-6:6379
       --sentinel sentinel-1:26379 --sentinel sentinel-2:26379 --sentinel sentinel-3:26379
+
+  # Starts when `form` has succeeded, and runs as long as a node does. Let applications depend on this service.
+  ready:
+    <<: *tool
+    command: [sh, -c, "while sleep 10 && getent hosts trivet-nodes >/dev/null; do true; done"]
+    init: true
+    healthcheck: *healthcheck
+    depends_on:
+      form: {condition: service_completed_successfully}
+      node-1: &started {condition: service_started}
+      node-2: *started
+      node-3: *started
+      node-4: *started
+      node-5: *started
+      node-6: *started
+      sentinel-1: *started
+      sentinel-2: *started
+      sentinel-3: *started
+
+  # Has no container. Compose 2 would otherwise leave these volumes out of `down --volumes` without the profile `more`.
+  more-volumes:
+    <<: *tool
+    deploy: {replicas: 0}
+    volumes: ["node-7:/nodes/node-7", "node-8:/nodes/node-8"]
 
   # Runs any command of `trivet` with the files of all nodes, for docs/backup.md. `up` does not start it.
   tools:

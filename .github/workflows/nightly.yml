@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: docker compose build
-      - run: docker compose up -d && timeout 300 docker compose up form
+      - run: timeout 300 docker compose up --wait
       - name: Try the cluster
         shell: bash
         run: |

@@ -17,16 +17,22 @@ COPY . /source
 # A copy from Windows can lack executable bits, and have CRLF: `git pull` applies .gitattributes only to changed files.
 RUN cd /source \
     && grep -rIlZP '\r$' . | xargs -0r sed -i 's/\r$//' \
-    && chmod 755 deploy/*.sh deploy/image/*.sh \
+    && chmod 755 deploy/*.sh deploy/image/*.sh deploy/image/*.py \
     && chmod 644 deploy/image/*.conf \
     && deploy/image/install.sh
 
 FROM ${BASE}
-RUN useradd --system --user-group --home-dir /data --create-home trivet \
-    && (command -v redis-cli >/dev/null \
-        || (apt-get update -qq && apt-get install -qq --no-install-recommends redis-tools && rm -rf /var/lib/apt/lists/*))
+# Any user may create files in a new volume, for `--user`. A mounted directory is first given to the user trivet, who may
+# run this one command as root. The official base has no bytecode, which would double the CPU time of each start.
+RUN useradd --system --user-group --home-dir /data --create-home trivet && chmod 1777 /data \
+    && missing=$(command -v redis-cli >/dev/null || echo redis-tools; command -v doas >/dev/null || echo opendoas) \
+    && ([ -z "$missing" ] \
+        || (apt-get update -qq && apt-get install -qq --no-install-recommends $missing && rm -rf /var/lib/apt/lists/*)) \
+    && echo 'permit nopass nolog trivet as root cmd /usr/bin/chown args -fhR trivet: /data' >/etc/doas.conf \
+    && python3 -m compileall -q -j 0 -x '/(tests?|lib2to3|idlelib|tkinter|turtledemo|site-packages)/' \
+        "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 # TRIVET_FAULTS_URL is for `trivet fault` in a container that runs `faults`. Nothing listens there otherwise.
-ENV PATH=/opt/trivet/bin:$PATH PYTHONUNBUFFERED=1 TRIVET_FAULTS_URL=http://127.0.0.1:6999
+ENV PATH=/opt/trivet/bin:$PATH HOME=/data PYTHONUNBUFFERED=1 TRIVET_FAULTS_URL=http://127.0.0.1:6999
 USER trivet
 WORKDIR /data
 VOLUME /data

@@ -2,6 +2,7 @@
 # The health check of the image: whether the server of this container, or its whole cluster, serves clients.
 #
 #     trivet-health [PORT]        PORT is that of a node, if it is not 6379
+#     trivet-health --paced       for an interval of a second, see paced()
 set -eu
 [ -z "${TRIVET_PASSWORD:-}" ] || export REDISCLI_AUTH="$TRIVET_PASSWORD"
 
@@ -26,7 +27,7 @@ import json
 state = json.load(open("/data/cluster/cluster.json"))
 print(state["formed"], state["plan"]["nodes"][0]["port"], state["plan"]["options"]["password"])')
 END
-    [ "$formed" = True ]
+    [ "$formed" = True ] || return
     [ -z "$password" ] || export REDISCLI_AUTH="$password"
     # The first node may have failed or left, or need TLS. It takes more CPU time to ask all nodes.
     node_serves "$port" || trivet status --dir /data/cluster --json | python3 -IS -c '
@@ -34,15 +35,53 @@ import json, sys
 sys.exit(not any(each["role"] == "primary" and each["state"] in ("ok", "one copy") for each in json.load(sys.stdin)["servers"]))'
 }
 
-if [ $# != 0 ]; then
-    node_serves "$1"
-    exit
-fi
-case " $(tr '\0' ' ' </proc/1/cmdline)" in
-# Servers that a test has broken on purpose must not get the container restarted.
-*" --faults "*) trivet fault list >/dev/null ;;
-*" sentinel "* | *" trivet-sentinel "*) replies 26379 '^master[0-9]*:.*status=ok' info sentinel ;;
-*" up "*) cluster_serves ;;
-*" proxy "* | *" trivet-proxy "*) replies 6379 '^primary_address:.*:[0-9]' proxy info ;;
-*) node_serves 6379 ;;
+# The official images have no health check, so this one asks for little: the options can change the port, the password
+# and TLS, and a node must be healthy before `redis-cli --cluster create` has run. 0B00007F is Docker's name server.
+listens() {
+    { grep -shv ' 0B00007F:' /proc/net/tcp /proc/net/tcp6 | grep -q ':0000 0A ' || grep -q ' 00010000 ' /proc/net/unix; } &&
+        ! replies 6379 LOADING ping
+}
+
+is_healthy() {
+    if grep -Eqsx '(redis|valkey)-(server|sentinel)' /proc/[0-9]*/comm; then
+        listens
+        return
+    fi
+    main=1
+    # With `--init`, the container's command is the first child.
+    ! grep -qx docker-init /proc/1/comm || main=$(cut -d ' ' -f 1 /proc/1/task/1/children 2>/dev/null) || main=1
+    case " $(tr '\0' ' ' <"/proc/$main/cmdline")" in
+    *trivet*" form "*) false ;;
+    # Servers that a test has broken on purpose must not get the container restarted.
+    *trivet*" --faults "*) trivet fault list >/dev/null ;;
+    *trivet*" sentinel "* | *" trivet-sentinel "*) replies 26379 '^master[0-9]*:.*status=ok' info sentinel ;;
+    *trivet*" up "*) cluster_serves ;;
+    *trivet*" proxy "* | *" trivet-proxy "*) replies 6379 '^primary_address:.*:[0-9]' proxy info ;;
+    # Another program, such as a shell.
+    *) ! grep -qs '^trivet' "/proc/$main/comm" || node_serves 6379 ;;
+    esac
+}
+
+# Docker spends a tenth of a CPU second on each check, and counts the interval from the end of the last one. So a check
+# of a starting server waits for it, and that of a healthy server rests first. A restart of the container removes the file.
+paced() {
+    passed=/dev/shm/trivet-healthy
+    if [ -e $passed ]; then
+        sleep 20
+        rm -f $passed
+    fi
+    for _ in 1 2 3 4 5; do
+        if is_healthy; then
+            true >$passed
+            return
+        fi
+        sleep 1
+    done
+    return 1
+}
+
+case ${1:-} in
+'') is_healthy ;;
+--paced) paced ;;
+*) node_serves "$1" ;;
 esac

@@ -56,7 +56,12 @@ case $TRIVET_IMAGE in
 *:interpreted) install_interpreted ;;
 *) fail "Cannot build '$TRIVET_IMAGE': set TRIVET_IMAGE to trivet:interpreted, or to trivet:latest, which is compiled." ;;
 esac
-cp deploy/image/entrypoint.sh /opt/trivet/bin/trivet-entrypoint
+cp deploy/image/entrypoint.py /opt/trivet/bin/trivet-entrypoint
 cp deploy/image/redis-cli.sh /opt/trivet/bin/redis-cli
+# The names that the images of Redis and Valkey have.
+for name in redis-server redis-sentinel valkey-server valkey-sentinel docker-entrypoint.sh; do
+    ln -s trivet-entrypoint /opt/trivet/bin/$name
+done
+ln -s redis-cli /opt/trivet/bin/valkey-cli
 cp deploy/image/health.sh /opt/trivet/bin/trivet-health
 /opt/trivet/bin/python -m compileall -q -j 0 -x '/numpy/.*tests/' /opt/trivet/lib

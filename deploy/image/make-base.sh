@@ -17,7 +17,7 @@ fi
 
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
-if ! debootstrap --variant=minbase --include=python3,redis-tools bookworm "$root" "$mirror" >"$root.log" 2>&1; then
+if ! debootstrap --variant=minbase --include=python3,redis-tools,opendoas bookworm "$root" "$mirror" >"$root.log" 2>&1; then
     tail -n 20 "$root.log" >&2
     exit 1
 fi

@@ -81,7 +81,7 @@ spec:
           # There are no sentinels here: the primaries vote.
           args:
             - node
-            - /etc/trivet/node.conf
+            - /data/node.conf
             - --cluster-replica-no-failover
             - "no"
             - --cluster-isolation-timeout

@@ -3,12 +3,13 @@
 #     docker-compose -f deploy/proxy/docker-compose.yml up -d
 #     redis://127.0.0.1:6379        from this machine; other containers of the network use redis://proxy:6379
 #
-# Variables can set PROXY_PORT, TRIVET_BIND, TRIVET_PASSWORD, TRIVET_IMAGE and TRIVET_BASE. Compose reads the file .env
-# in this directory. For the one at the top of the clone, add `--env-file .env`.
+# Variables can set PROXY_PORT, TRIVET_BIND, TRIVET_PASSWORD, TRIVET_SETTINGS, TRIVET_IMAGE and TRIVET_BASE. Compose reads
+# the file .env in this directory. For the one at the top of the clone, add `--env-file .env`.
 
 x-environment: &environment
   TRIVET_HOST_ID: docker
   TRIVET_PASSWORD: ${TRIVET_PASSWORD:-}
+  TRIVET_SETTINGS: ${TRIVET_SETTINGS:-}
 
 x-server: &server
   image: ${TRIVET_IMAGE:-trivet:latest}
@@ -18,6 +19,13 @@ x-server: &server
   # Time for a node to wait for its replicas, and to save a large snapshot. Docker cannot see progress.
   stop_grace_period: 10m
   environment: *environment
+  # It passes as soon as the server is ready, and then runs only three times a minute.
+  healthcheck:
+    test: [CMD, trivet-health, --paced]
+    interval: 1s
+    timeout: 90s
+    start_period: 60s
+    retries: 3
 
 services:
   proxy:
@@ -26,7 +34,24 @@ services:
       proxy --bind * --protected-mode no --primary-name trivet
       --sentinels "sentinel-1:26379 sentinel-2:26379 sentinel-3:26379"
     ports: ["${TRIVET_BIND:-127.0.0.1}:${PROXY_PORT:-6379}:6379"]
+    # Otherwise each container would leave an anonymous volume behind.
+    tmpfs: ["/data:mode=1777"]
     depends_on: [sentinel-1, sentinel-2, sentinel-3]
+
+  # Is healthy once any one server may die, and ends with the reason if that does not happen. It also gives a node with a
+  # new volume the users of the other. Let applications depend on this service.
+  ready:
+    <<: *server
+    restart: "no"
+    command:
+      - sh
+      - -c
+      - >-
+        trivet-entrypoint form --no-cluster node-1:6379 node-2:6379
+        --sentinel sentinel-1:26379 --sentinel sentinel-2:26379 --sentinel sentinel-3:26379 && exec sleep infinity
+    init: true
+    tmpfs: ["/data:mode=1777"]
+    depends_on: [proxy]
 
   node-1:
     <<: *server
@@ -51,19 +76,19 @@ services:
 
   sentinel-1:
     <<: *server
-    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-1 --sentinel replace-lost-voters trivet yes
     volumes: ["sentinel-1:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
     depends_on: [node-2]
 
   sentinel-2:
     <<: *server
-    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-2 --sentinel replace-lost-voters trivet yes
     volumes: ["sentinel-2:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
     depends_on: [node-2]
 
   sentinel-3:
     <<: *server
-    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3
+    command: sentinel /data/sentinel.conf --sentinel announce-ip sentinel-3 --sentinel replace-lost-voters trivet yes
     volumes: ["sentinel-3:/data", "./sentinel.conf:/etc/trivet/sentinel.conf:ro"]
     depends_on: [node-2]
 

@@ -15,6 +15,4 @@ services:
       REDIS_PASSWORD: ${TRIVET_PASSWORD:-}
     volumes: ["./examples/compose/visits.py:/visits.py:ro"]
     ports: ["127.0.0.1:${VISITS_PORT:-8000}:8000"]
-    depends_on:
-      form:
-        condition: service_completed_successfully
+    depends_on: [ready]

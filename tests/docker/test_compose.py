@@ -78,7 +78,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clone]:
     try:
         clone.run(build)
         clone.run(start)
-        # `up form` shows only the lines that come after it has attached to the container.
         assert "a cluster of 6 nodes, 3 of them primaries, is ready" in clone.compose("logs", "form")
         assert from_host("-c", "-p", "7001", "get", "greeting") == "hello"
         wait_until(is_whole, 60.0, "the cluster is whole")
@@ -129,7 +128,9 @@ def test_all_containers_become_healthy(cluster: Clone) -> None:
 
     def are_healthy() -> bool:
         states = subprocess.run(containers, capture_output=True, text=True, check=True).stdout.splitlines()
-        return len(states) == len(NODE_PORTS) + len(SENTINEL_PORTS) and all("(healthy)" in state for state in states)
+        return len(states) == len(NODE_PORTS) + len(SENTINEL_PORTS) + 1 and all(
+            "(healthy)" in state for state in states
+        )
 
     wait_until(are_healthy, 60.0, "all containers are healthy")
 
@@ -362,13 +363,16 @@ def test_a_rolling_upgrade_loses_no_write(cluster: Clone) -> None:
 
 @pytest.mark.release
 def test_an_application_waits_for_form_which_changes_nothing(cluster: Clone) -> None:
+    """The guide of 0.8 had this condition, and `up form`."""
     [service] = examples("docs/containers.md", "yaml", "Connect an application")
+    service = service.replace("[ready]", "{form: {condition: service_completed_successfully}}")
     before = sorted(line.split()[0] for line in from_host("-p", "7001", "cluster", "nodes").splitlines())
     override = cluster.directory / "docker-compose.override.yml"
     override.write_text(service)
     try:
         cluster.compose("up", "-d")
         assert exit_status(form_container()) == 0
+        cluster.compose("up", "form")
         wait_until(lambda: from_host("-c", "-p", "7001", "get", "visits") == "1", 60.0, "the application has run")
     finally:
         cluster.compose("rm", "--stop", "--force", "--volumes", "application")

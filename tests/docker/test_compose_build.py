@@ -137,7 +137,7 @@ def test_a_clone_from_windows_builds_and_starts(clone, origin, branch):
 
     # These servers read their configuration files from the clone.
     assert "Pulling" not in clone.run(f"{PROXY} up -d")
-    assert clone.images() == [f"{NAME}:interpreted"] * 6
+    assert clone.images() == [f"{NAME}:interpreted"] * 7
     wait_until(lambda: clone.accepts("PROXY", PASSWORD), 120.0, "the proxy serves")
     assert not clone.accepts("PROXY", None)
 
@@ -159,7 +159,7 @@ def test_the_default_compiles_and_a_switch_keeps_the_data(clone, origin, modules
     ):
         assert clone.ask(f"redis-cli -c set before {tag}") == "OK"
         clone.run(commands)
-        assert clone.images() == [f"{NAME}:{tag}"] * 10
+        assert clone.images() == [f"{NAME}:{tag}"] * 11
         assert build in clone.ask("trivet --version")
         assert [clone.ask(f"redis-cli -c get {key}") for key in ("greeting", "before")] == ["hello", tag]
 
@@ -175,7 +175,7 @@ def test_up_builds_once_and_refuses_an_unknown_tag(clone, origin):
     output = clone.run("docker-compose up --no-start")
     assert output.count("COPY . /source") == 1
     assert "Pulling" not in output
-    assert clone.images() == [f"{NAME}:interpreted"] * 10
+    assert clone.images() == [f"{NAME}:interpreted"] * 11
 
 
 @pytest.mark.parametrize("libc", ["GLIBC_2", "GLIBC_9"])

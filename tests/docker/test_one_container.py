@@ -99,29 +99,6 @@ def passes_health_check(container: str) -> bool:
     return subprocess.run(["docker", "exec", container, "trivet-health"], check=False, timeout=60).returncode == 0
 
 
-def test_only_a_node_that_has_always_had_a_secret_requires_it() -> None:
-    """`echo` takes the place of `trivet`, and shows the options that the entry point adds."""
-    require_docker()
-    script = """
-        mkdir bin; ln -s /bin/echo bin/trivet; PATH=/data/bin:$PATH
-        start() { env "$@" trivet-entrypoint node /etc/trivet/node.conf; touch nodes.conf; }
-        start
-        start TRIVET_PASSWORD=p
-        start TRIVET_PASSWORD=p TRIVET_CLUSTER_SECRET_REQUIRED=yes
-        rm nodes.conf
-        start TRIVET_PASSWORD=p
-        start TRIVET_PASSWORD=p TRIVET_CLUSTER_SECRET=s TRIVET_CLUSTER_SECRET_PREVIOUS=p
-    """
-    lines = docker("run", "--rm", "--entrypoint", "sh", IMAGE, "-ec", script).splitlines()
-    assert [line.partition("--cluster-secret ")[2] for line in lines] == [
-        "",
-        "p --cluster-secret-required no",
-        "p --cluster-secret-required yes",
-        "p --cluster-secret-required yes",
-        "s --cluster-secret-required yes --cluster-secret-previous p",
-    ]
-
-
 def writes(container: str, key: str) -> bool:
     command = ["docker", "exec", container, "trivet", "cli", "set", key, "2"]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)

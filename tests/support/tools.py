@@ -39,6 +39,7 @@ KUBERNETES_PACKAGES = (("kubernetes", "1.34"), ("etcd", "3.4"), ("coredns", "1.8
 KUBECTL = ("kubernetes-client", "1.34")
 # Debian 12 has only version 1.
 NEWER_COMPOSE = ("docker-compose", "5")
+COMPOSE_2 = ("docker-compose", "2.40")
 # actionlint checks the workflows, and calls shellcheck for their commands.
 WORKFLOW_CHECKERS = (("actionlint", "1.7"), ("shellcheck", "0.11"))
 _DOWNLOAD_SECONDS = 100

@@ -21,7 +21,7 @@ spec:
         - name: node
           # The image's file leaves failovers to the sentinels.
           args: [
-            node, /etc/trivet/node.conf,
+            node, /data/node.conf,
             --cluster-require-full-coverage, "no",
             --repl-backlog-size, 16mb,
             --maxmemory, 800mb,

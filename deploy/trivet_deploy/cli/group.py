@@ -64,6 +64,10 @@ _FUNCTIONS = {name: function for commands in _TASKS.values() for name, function,
 _MEANT = {"start": "up", "stop": "down"}
 
 
+def is_command(name: str) -> bool:
+    return name in _FUNCTIONS
+
+
 class _LazyGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(_FUNCTIONS)

@@ -4,7 +4,7 @@ A function whose name ends in `problem` returns why that is not so, or an empty 
 its name. Counts have the form `7 of 30 nodes`, by which the forming of a cluster recognizes progress.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from trivet_deploy.model.cluster_nodes import NodeView, own_view, roles, slot_owners
@@ -69,6 +69,18 @@ def _shard_problem(shard: dict[str, str], replicas: int, sentinels: int) -> str:
     known_replicas, others = int(shard["num-slaves"]), int(shard["num-other-sentinels"])
     if known_replicas < replicas or others < sentinels - 1:
         return f"knows {known_replicas} replicas and {others} other sentinels of shard {shard['name']}"
+    return ""
+
+
+def voter_problem(records: Iterable[Mapping[str, str]], sentinels: int) -> str:
+    """With synchronous replication, any one of this many sentinels must be able to fail. `records` are one's."""
+    for record in records:
+        usable, missing = (len(record[f"{kind}-voters"].split()) for kind in ("usable", "missing"))
+        if record["members"] and usable < sentinels and usable - 1 <= missing + 1:
+            return (
+                f"reaches {usable} of {usable + missing} voters of {record['name']}, so a further failure would stop "
+                "failovers. If a sentinel has lost its file, `trivet cluster check` shows how to give it a vote"
+            )
     return ""
 
 

@@ -132,8 +132,8 @@ class Configuration:
             ("sentinel", monitor, name, first_node.host, first_node.port, self.shape.quorum),
             ("sentinel", "down-after-milliseconds", name, self.shape.down_after_ms),
         ]
-        if self.spans_hosts:
-            # A host can be replaced by an empty one of the same name. On one host, all sentinels share a disk.
+        if self.spans_hosts or self.purpose is Purpose.COMPOSE:
+            # A host or a volume can be replaced by an empty one of the same name. Local sentinels share a directory.
             lines.append(("sentinel", "replace-lost-voters", name, "yes"))
         if password:
             lines += [("requirepass", password), ("sentinel", "auth-pass", name, password)]

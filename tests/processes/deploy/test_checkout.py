@@ -1,6 +1,5 @@
 """Git for Windows can check the project out, and all ways to build the image begin with the same Debian."""
 
-import os
 import re
 import subprocess
 from pathlib import Path
@@ -31,12 +30,3 @@ def test_all_files_name_the_same_debian():
     [release] = re.findall(r"-slim-\w+", (ROOT / "deploy/image/Dockerfile").read_text())
     for name in names:
         assert set(re.findall(r"-slim[\w-]*", (ROOT / name).read_text())) == {release}, name
-
-
-@pytest.mark.parametrize("variable", ["TRIVET_PASSWORD", "TRIVET_CLUSTER_SECRET"])
-@pytest.mark.parametrize("end", ["", "\r"])
-def test_a_container_warns_of_a_carriage_return(variable, end):
-    script = (ROOT / "deploy/image/entrypoint.sh").read_text().replace("exec trivet", "true")
-    environment = {"PATH": os.defpath, variable: f"secret{end}"}
-    output = subprocess.check_output(["sh", "-c", script], env=environment, stderr=subprocess.STDOUT)
-    assert (b"carriage return" in output) == bool(end)

@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.support.entry_point import Volume
 from tests.support.tools import KUBECTL, ROOT, conda_program
 from trivet_deploy.model.settings import SHIPPED, Purpose
 from trivet_node.config.loading import load_config
 from trivet_node.config.settings import SETTINGS
 from trivet_wire.addresses import Address
-from trivet_wire.config_text import config_line, words_of
+from trivet_wire.config_text import config_line, option_lines, words_of
 
 pytestmark = pytest.mark.long
 
@@ -34,6 +35,8 @@ OF_THE_PLACE = {
         "external-port",
         "external-endpoint",
     ),
+    # Where the volume keeps users and the password. tests/unit/deploy/test_container.py checks these.
+    *("aclfile", "aclfile-auto-save", "sentinel-pass"),
     *("cluster-announce-ip", "replica-announce-ip", "announce-ip", "announce-hostnames", "resolve-hostnames"),
 }
 
@@ -51,7 +54,7 @@ def containers(name):
     if name in COMPOSE:
         path = ROOT / name.removesuffix("docker-compose.yml") / "docker-compose.yml"
         for each in yaml.safe_load(path.read_text())["services"].values():
-            if "profiles" not in each:
+            if "profiles" not in each and isinstance(each.get("command"), str):
                 is_mounted = any(":/etc/trivet/" in volume for volume in each.get("volumes", ()))
                 variables = {key: value for key, value in each["environment"].items() if not value.endswith(":-}")}
                 arguments = [word if "${" not in word else "host:1" for word in shlex.split(each["command"])]
@@ -65,24 +68,19 @@ def containers(name):
 
 
 def first_start(container, directory):
-    """Run the image's entry point up to its last line. Return the server's file and options, as lists of words."""
+    """Run the image's entry point up to the server's start. Return the server's file and options, as lists of words."""
     entry, arguments, variables, files = container
     directory.mkdir()
-
-    def moved(text):
-        return text.replace("/data/", f"{directory}/").replace("/etc/trivet/", f"{files}/")
-
     script = directory / "trivet-entrypoint"
-    script.write_text(moved((ROOT / "deploy/image/entrypoint.sh").read_text()).replace("exec trivet", "printf '%s\\n'"))
+    script.write_text('#!/bin/sh\nprintf "%s\\n" "${TRIVET_REPLICA_OF:-}" "$@"')
     script.chmod(0o700)
-    environment = {"PATH": f"{directory}:{os.defpath}", "TRIVET_PASSWORD": PASSWORD, **variables}
-    output = subprocess.check_output(
-        list(map(moved, [*(entry or [script.name]), *arguments])), env=environment, text=True
-    )
-    (_, path), *options = (part.splitlines() for part in output.split("\n--"))
-    return [
-        words for words in map(words_of, Path(path).read_text().splitlines()) if words and words[0] != "#"
-    ] + options
+    command = [word.replace("/data/", f"{directory}/") for word in (*(entry or [script.name]), *arguments)]
+    output = subprocess.check_output(command, env={"PATH": f"{directory}:{os.defpath}", **variables}, text=True)
+    primary, program, *words = output.replace("/etc/trivet/", f"{files}/").splitlines()
+    variables = {"TRIVET_PASSWORD": PASSWORD, "TRIVET_REPLICA_OF": primary, **variables}
+    path, *options = Volume(directory, files).arguments(program, *words, **variables)
+    lines = map(words_of, [*Path(path).read_text().splitlines(), *option_lines(options)])
+    return [words for words in lines if words and words[0] != "#"]
 
 
 def node_values(lines):

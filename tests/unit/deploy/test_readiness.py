@@ -86,3 +86,23 @@ async def test_a_backup_takes_no_replica_with_an_open_slot_for_a_primary(monkeyp
 
     monkeypatch.setattr(Servers, "_sample", sample)
     assert [each.address.port for each in await Servers(Address(HERE.host, 3), Options()).layout()] == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("members", "usable", "missing", "named", "is_ready"),
+    [
+        ("x y", "a b c", "", 3, True),
+        ("x y", "a b", "c", 3, False),
+        ("x y", "a", "b c", 3, False),
+        # Four of five voters outlast one more failure, and three do not.
+        ("x y", "a b c d", "e", 5, True),
+        ("x y", "a b c", "d e", 5, False),
+        # The caller does not wait for the missing sentinel.
+        ("x y", "a b", "c", 2, True),
+        # Asynchronous replication needs no voters.
+        ("", "a b", "c", 3, True),
+    ],
+)
+def test_any_one_sentinel_must_be_able_to_fail(members, usable, missing, named, is_ready):
+    record = {"name": "shard", "members": members, "usable-voters": usable, "missing-voters": missing}
+    assert (readiness.voter_problem([record], named) == "") == is_ready

@@ -33,11 +33,13 @@ from trivet_deploy.admin.queries.sampling import (
     ask_info,
     ask_node,
     ask_proxy,
+    ask_records,
     internal_address,
     meeting_addresses,
 )
 from trivet_deploy.model import readiness
 from trivet_deploy.model.cluster_nodes import NodeView, own_view
+from trivet_deploy.model.info import pairs
 from trivet_wire.addresses import Address, can_pass_on, is_local_only
 from trivet_wire.connection import ErrorReply
 from trivet_wire.failures import unwrap_group
@@ -249,6 +251,18 @@ async def wait_until_ready(layout: Layout, timeout_s: float) -> None:
     if layout.proxies:
         async with server_connections(layout.proxies, layout.options, layout.runtime) as proxies:
             await steps.run("proxies reach the primary", [(proxy, _ask_proxy) for proxy in proxies])
+
+
+async def wait_for_voters(layout: Layout, timeout_s: float) -> None:
+    """Wait until a failover would outlast the loss of any one sentinel. Raises NotReady."""
+    async with server_connections(layout.sentinels, layout.options, layout.runtime) as sentinels:
+        checks = [(sentinel, partial(_ask_voters, len(sentinels))) for sentinel in sentinels]
+        await _Steps(timeout_s, layout.progress, layout.runtime).run("sentinels reach the voters", checks)
+
+
+async def _ask_voters(count: int, sentinel: ServerConnection) -> str:
+    names = [pairs(each)["name"] for each in await sentinel.call("SENTINEL", "MASTERS")]
+    return readiness.voter_problem(await ask_records(sentinel, names), count)
 
 
 async def _ask_proxy(proxy: ServerConnection) -> str:

@@ -8,7 +8,15 @@ import attrs
 
 from trivet_client import ConnectionRejected
 from trivet_deploy.admin.cluster import membership, placement, preparation, succession
-from trivet_deploy.admin.cluster.formation import Layout, Member, NotReady, form, wait_until_answering, wait_until_ready
+from trivet_deploy.admin.cluster.formation import (
+    Layout,
+    Member,
+    NotReady,
+    form,
+    wait_for_voters,
+    wait_until_answering,
+    wait_until_ready,
+)
 from trivet_deploy.admin.cluster.view import Cluster, ClusterProblem, ClusterView
 from trivet_deploy.admin.queries.connection import UNREACHABLE, ServerConnection, describe, server_connections
 from trivet_deploy.admin.queries.sampling import ask_cluster_nodes, ask_node, ask_places
@@ -68,6 +76,7 @@ class Upkeep:
                 known = {node.id for node in await ask_cluster_nodes(cluster.connection(cluster.entry))}
                 added = [member for node_id, member in others.items() if node_id in known]
                 await wait_until_ready(attrs.evolve(self.layout, members=(*self.layout.members, *added)), timeout_s)
+                await wait_for_voters(self.layout, timeout_s)
                 if self.spreads and (obstacle := await spread(cluster, uptime_min_s)):
                     remarks.append(f"its roles stay as they are, because {obstacle}")
                 return "; ".join([_summary(await ask_cluster_nodes(cluster.connection(cluster.entry))), *remarks])
@@ -83,6 +92,7 @@ class Upkeep:
             # A new node can be promoted while another node is missing, so it must not wait for all.
             await self._prepare_new_nodes(cluster, servers)
             await wait_until_ready(self.layout, timeout_s)
+            await wait_for_voters(self.layout, timeout_s)
             await self._prepare_new_nodes(cluster, servers)
         return f"{len(named)} nodes are ready"
 

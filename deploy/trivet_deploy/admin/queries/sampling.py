@@ -210,6 +210,12 @@ async def _cluster_failovers(server: ServerConnection, known: Sequence[NodeView]
         return []
 
 
+async def ask_records(sentinel: ServerConnection, names: Sequence[str]) -> list[dict[str, str]]:
+    """Return the shard configurations that a sentinel has of these groups, each with its `name`."""
+    named = zip(names, await sentinel.call_all([("SENTINEL", "RECORD", name) for name in names]), strict=True)
+    return [pairs(reply) | {"name": name} for name, reply in named if reply and not isinstance(reply, ErrorReply)]
+
+
 async def _ask_sentinel(server: ServerConnection) -> SentinelSample:
     try:
         groups = [pairs(each) for each in await server.call("SENTINEL", "MASTERS")]
@@ -218,10 +224,9 @@ async def _ask_sentinel(server: ServerConnection) -> SentinelSample:
     names = [group["name"] for group in groups]
     replies = {
         asked: await server.call_all([("SENTINEL", asked, name) for name in names])
-        for asked in ("CKQUORUM", "REPLICAS", "SENTINELS", "TIMELINE", "RECORD")
+        for asked in ("CKQUORUM", "REPLICAS", "SENTINELS", "TIMELINE")
     }
-    named = zip(names, replies.pop("RECORD"), strict=True)
-    records = [pairs(reply) | {"name": name} for name, reply in named if reply and not isinstance(reply, ErrorReply)]
+    records = await ask_records(server, names)
     timelines = [reply for reply in replies.pop("TIMELINE") if not isinstance(reply, ErrorReply)]
     lists = [reply for reply in (*replies["REPLICAS"], *replies["SENTINELS"]) if not isinstance(reply, ErrorReply)]
     return SentinelSample(

@@ -1,0 +1,214 @@
+"""Both Compose files under the commands that people type, which are not those of our guides, on three Composes."""
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+
+import pytest
+import redis
+
+from tests.support.containers import IMAGE, docker, require_docker
+from tests.support.manual import ROOT, examples
+from tests.support.processes import HOST, free_port, wait_until
+from tests.support.tools import COMPOSE_2, NEWER_COMPOSE, conda_program
+from trivet_deploy.servers.backends.compose import compose_command
+
+pytestmark = [pytest.mark.release, pytest.mark.alone, pytest.mark.timeout(1800)]
+
+PROJECT = f"trivet-test-habits-{os.getpid()}"
+SENTINELS = ("sentinel-1", "sentinel-2", "sentinel-3")
+[APPLICATION] = examples("docs/containers.md", "yaml", "Connect an application")
+[IN_CI] = examples("docs/containers.md", "sh", "Connect an application")
+PATIENCE_S = 120.0
+
+
+class Project:
+    """A copy of the Compose files, with ports of its own. Variables come from `.env`."""
+
+    def __init__(self, directory, version):
+        self.directory = directory
+        packages = {"2.40": COMPOSE_2, "5": NEWER_COMPOSE}
+        self.command = [conda_program(*packages[version])] if version in packages else compose_command()
+        self.options = []
+        names = ("PROXY", *(f"NODE_{n}" for n in range(1, 9)), *(f"SENTINEL_{n}" for n in range(1, 4)))
+        self.ports = {f"{name}_PORT": free_port() for name in names}
+        self.password = ""
+        shutil.copy(ROOT / "docker-compose.yml", directory)
+        for each in ("deploy/proxy", "deploy/image"):
+            shutil.copytree(ROOT / each, directory / each)
+        self.set()
+
+    def set(self, **variables):
+        self.password = variables.get("TRIVET_PASSWORD", "")
+        variables |= {"TRIVET_IMAGE": IMAGE, "COMPOSE_PROJECT_NAME": PROJECT, **self.ports}
+        (self.directory / ".env").write_text("".join(f"{name}='{value}'\n" for name, value in variables.items()))
+
+    def status(self, arguments):
+        """Run Compose, and keep what it has printed in `output`."""
+        command = [*self.command, *self.options, *shlex.split(arguments)]
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        done = subprocess.run(command, cwd=self.directory, text=True, timeout=600, check=False, **streams)
+        self.output = done.stdout
+        return done.returncode
+
+    def run(self, arguments):
+        assert self.status(arguments) == 0, self.output
+        return self.output
+
+    def container(self, service):
+        label = "--filter=label=com.docker.compose"
+        return docker("ps", "--all", "--quiet", f"{label}.project={PROJECT}", f"{label}.service={service}")
+
+    def ask(self, service, *words, password=None):
+        port = "26379" if service in SENTINELS else "6379"
+        login = ["--env", f"REDISCLI_AUTH={password}"] if password else []
+        return docker("exec", *login, self.container(service), "redis-cli", "-p", port, *words)
+
+    def lose_volumes(self, *services):
+        docker("rm", "--force", *map(self.container, services))
+        docker("volume", "rm", *(f"{PROJECT}_{service}" for service in services))
+
+    def use_file(self, name):
+        """Return the nodes of the cluster, or of the file with a proxy."""
+        if name == "proxy":
+            self.options = ["--env-file", ".env", "--file", "deploy/proxy/docker-compose.yml"]
+        return [f"node-{number}" for number in range(1, 3 if name == "proxy" else 7)]
+
+    def assert_fails_over(self, nodes):
+        """Kill a primary. The key `b` is in the first slots of a cluster."""
+
+        def write():
+            kind, name = (redis.Redis, "PROXY") if self.options else (redis.RedisCluster, alive[0].replace("-", "_"))
+            port = self.ports[f"{name.upper()}_PORT"]
+            try:
+                with kind(HOST, port, password=self.password or None, socket_timeout=10) as client:
+                    return client.set("b", "written")
+            except (redis.RedisError, redis.exceptions.RedisClusterException):
+                return False
+
+        [primary] = [node for node in nodes if self.ask(node, "set", "b", "before") == "OK"]
+        alive = [node for node in nodes if node != primary]
+        docker("kill", self.container(primary))
+        wait_until(write, PATIENCE_S, "a replica has taken over")
+
+
+@pytest.fixture
+def version():
+    return "2.40"
+
+
+@pytest.fixture
+def project(tmp_path, version, monkeypatch):
+    require_docker()
+    monkeypatch.delenv("TRIVET_IMAGE", raising=False)
+    project = Project(tmp_path, version)
+    yield project
+    project.status("logs --tail 20")
+    # pytest prints this if the test fails.
+    sys.stdout.write(project.output)
+    project.run("--profile more down --volumes --remove-orphans --timeout 0")
+
+
+each_version = pytest.mark.parametrize("version", ["2.40", "5", "installed"])
+each_file = pytest.mark.parametrize("file", ["cluster", "proxy"])
+
+
+@each_version
+def test_the_commands_of_ci_end_with_a_true_status(project, version):
+    failing = APPLICATION.replace("redis-cli -c -h node-1 incr visits", "sh -c 'redis-cli -c -h node-1 incr n; exit 7'")
+    (project.directory / "docker-compose.override.yml").write_text(failing)
+    for line in IN_CI.splitlines():
+        assert project.status(line.removeprefix("docker-compose")) == 7, project.output
+        assert any(each.split()[-1:] == ["1"] for each in project.output.splitlines()), project.output
+        project.run("down --volumes --timeout 0")
+
+    (project.directory / "docker-compose.override.yml").unlink()
+    project.run("up -d" if version == "installed" else "up --wait")
+    assert project.ask("node-1", "set", "b", "1") == "OK"
+    project.lose_volumes("node-1", "node-4")
+    assert project.status("up -d") != 0
+    assert "give-up-shard" in project.run("logs form")
+
+
+@pytest.mark.parametrize("version", ["2.40", "5"])
+def test_a_file_that_includes_the_cluster_runs_its_application(project):
+    (project.directory / "own.yml").write_text(f"include: [docker-compose.yml]\n{APPLICATION}")
+    project.options = ["--file", "own.yml"]
+    assert "1" in project.run("run --rm application").splitlines()
+
+
+@each_version
+def test_exit_code_from_without_a_service_does_not_hang(project):
+    """Compose stops the servers when `form` ends, and can still start `ready` afterwards."""
+    (project.directory / "docker-compose.override.yml").write_text(APPLICATION)
+    project.status("up --exit-code-from application")
+    assert docker("ps", "--quiet", f"--filter=name={PROJECT}.node") == ""
+
+
+@each_file
+def test_each_change_of_the_password_gives_a_system_that_fails_over(project, file):
+    nodes = project.use_file(file)
+    project.set(TRIVET_PASSWORD="first")
+    project.run("up --wait")
+    # As docs/security.md says.
+    for server in (*nodes, *SENTINELS):
+        assert project.ask(server, "acl", "setuser", "default", ">second") == "OK"
+    for node in nodes:
+        assert project.ask(node, "config", "set", "masterauth", "second") == "OK"
+    for sentinel in SENTINELS:
+        assert project.ask(sentinel, "sentinel", "set", "trivet", "auth-pass", "second") == "OK"
+        assert project.ask(sentinel, "sentinel", "config", "set", "sentinel-pass", "second") == "OK"
+    for node in nodes:
+        assert project.ask(node, "config", "set", "requirepass", "second") == "OK"
+        assert project.ask(node, "config", "rewrite", password="second") == "OK"
+    for sentinel in SENTINELS:
+        assert project.ask(sentinel, "acl", "setuser", "default", "resetpass", ">second") == "OK"
+
+    for password in ("third word", ""):
+        project.run("down --timeout 5")
+        project.set(TRIVET_PASSWORD=password)
+        project.run("up --wait")
+        assert project.ask("sentinel-1", "auth", "second") != "OK"
+        project.assert_fails_over(nodes)
+
+
+@each_file
+def test_users_and_settings_last_and_down_leaves_no_volume(project, file):
+    volumes = set(docker("volume", "ls", "--quiet").split())
+    nodes = project.use_file(file)
+    project.set(TRIVET_SETTINGS="--maxmemory 100mb", COMPOSE_PROFILES="more")
+    project.run("up --wait")
+    assert {project.ask(node, "config", "get", "maxmemory").split()[1] for node in nodes} == {str(100 << 20)}
+    for command in ("acl setuser saved on", "acl save", "acl setuser later on", "config set hz 20", "config rewrite"):
+        assert project.ask("node-2", *command.split()) == "OK"
+    project.run("down --timeout 5")
+    project.set()
+    project.run("up --wait")
+    assert project.ask("node-2", "acl", "users").split() == ["default", "later", "saved"]
+    assert [project.ask("node-2", "config", "get", name).split()[1] for name in ("hz", "maxmemory")] == ["20", "0"]
+    project.run("down --volumes --timeout 0")
+    left = set(docker("volume", "ls", "--quiet").split()) - volumes
+    assert left == set()
+
+
+@each_file
+def test_a_sentinel_with_a_new_volume_votes_when_up_ends(project, file):
+    nodes = project.use_file(file)
+    project.set(TRIVET_REPLICATION_MODE="sync")
+    project.run("up --wait")
+    project.run("down --timeout 5")
+    docker("volume", "rm", f"{PROJECT}_sentinel-3")
+    project.run("up --wait")
+    docker("kill", project.container("sentinel-1"))
+    project.assert_fails_over(nodes)
+
+
+def test_up_fails_if_most_sentinels_have_lost_their_votes(project):
+    project.use_file("proxy")
+    project.run("up --wait")
+    project.run("down --timeout 5")
+    docker("volume", "rm", f"{PROJECT}_sentinel-2", f"{PROJECT}_sentinel-3")
+    assert project.status("up --wait") != 0
+    assert "not ready" in project.run("logs ready")
