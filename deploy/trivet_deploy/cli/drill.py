@@ -65,8 +65,9 @@ _OPTIONS_OF_DOCKER = ("--cluster", "--sync", "--port", "--set")
 # With one of these, the user has chosen the kind of servers. --endpoint-port implies the standard drill's own choice.
 _LAYOUT_FLAGS = frozenset(["--cluster", "--no-cluster", "--primaries", "--replicas", "--sentinels", "--proxy"])
 _OUTAGE_RANGE_S = (1, 600)
-# Clients that double their pauses need up to as long again as the outage. Four faults must fit into four minutes.
+# Clients that double their pauses need up to as long again as the outage.
 _RECOVERY_BEYOND_OUTAGE_S = 5
+_STANDARD_LIMIT_S = 240
 # The sections of the help, each by its first option.
 _HEADINGS = {
     "run": "Your application",
@@ -253,7 +254,7 @@ def drill(
     if isinstance(kind, RunningKind):
         own.confirm(kind, [each.scenario for each in drills], console)
     elif is_standard:
-        console.print(f"The faults: {', '.join(each.name for each in chosen)}", highlight=False)
+        console.print(f"The faults: {', '.join(each.name for each in chosen)}", highlight=False, soft_wrap=True)
     all_findings = []
     for each, result, took_s in _results(drills, kind, console):
         if cases is not None:
@@ -373,8 +374,15 @@ def _results(
     drills: Sequence[_Drill], kind: _Kind, console: Console
 ) -> Iterator[tuple[_Drill, Findings | Exception, float]]:
     """Run the drills one by one. Yield each with its result and the seconds that it has taken."""
-    application = drills[0].options.application
-    for each in drills:
+    options, times_s, has_failed = drills[0].options, list[float](), False
+    application = options.application
+    # Whoever asks for longer outages or further rounds expects a longer drill.
+    is_limited = options.is_standard and options.outage_s == OUTAGE_S and drills[0].name == drills[0].scenario.name
+    for number, each in enumerate(drills):
+        if is_limited and has_failed and sum(times_s) + max(times_s) > _STANDARD_LIMIT_S:
+            names = ", ".join(later.name for later in drills[number:])
+            console.print(f"Not run: {names}. The drill has failed, and would take over four minutes.", soft_wrap=True)
+            return
         started_s = time.monotonic()
         console.rule(f"{each.scenario.name} on {kind.name}, seed {each.seed}")
         console.print(f"The servers: {kind.explanation}", no_wrap=True, overflow="ellipsis", highlight=False)
@@ -382,13 +390,15 @@ def _results(
         result = attempt(attrs.evolve(each.options, application=application))
         rate = result.application.slower_rate if isinstance(result, Findings) and result.application else None
         # On the user's own servers, only the faults of the confirmed plan may happen.
-        if rate and each.options.is_standard and application.probe_rate is None and isinstance(kind, TargetKind):
+        if rate and options.is_standard and application.probe_rate is None and isinstance(kind, TargetKind):
             console.print(
                 f"The application limits its rate of requests. The drill begins again with --probe-rate {rate:g}."
             )
             application = attrs.evolve(application, probe_rate=rate)
             result = attempt(attrs.evolve(each.options, application=application))
-        yield each, result, time.monotonic() - started_s
+        times_s.append(time.monotonic() - started_s)
+        has_failed |= not (isinstance(result, Findings) and result.passed)
+        yield each, result, times_s[-1]
 
 
 def _add_case(cases: JUnitFile, name: str, result: Findings | Exception, duration_s: float) -> None:

@@ -1,0 +1,107 @@
+"""`trivet drill --run COMMAND` without a scenario. Each bug fails the fault that provokes it, and no other."""
+
+import json
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+
+from tests.support.processes import TRIVET
+from trivet_deploy.cli import drill as command
+from trivet_deploy.drills.checkers.findings import evaluate
+from trivet_deploy.drills.recording import ApplicationRecord, CommandRecord, Recording
+from trivet_deploy.errors import LocalServerError
+
+APPLICATION = Path(__file__).parent / "applications/visits.py"
+ENDPOINT = ["endpoint-resets", "endpoint-refuses", "endpoint-silent", "endpoint-read-only"]
+CLUSTER = ["kill-seed-node", "kill-primary", "pause-primary", "planned-failover"]
+
+
+def drill(bug, options, directory):
+    """Return the exit status, the results of the table by fault, and the last line."""
+    run = shlex.join([sys.executable, str(APPLICATION), bug])
+    words = ["--run", run, "--probe", "/", "--probe-rate", "4", "--learn", "2", "--report", str(directory)]
+    done = subprocess.run(
+        [*TRIVET, "drill", *words, *options.split()], capture_output=True, text=True, check=False, timeout=400
+    )
+    assert "\nfault " in done.stdout, done.stdout + done.stderr
+    *rows, _, last = done.stdout.rpartition("\nfault ")[2].splitlines()[1:]
+    return done.returncode, {row.split()[0]: re.split(r"  +", row.strip())[-1] for row in rows}, last
+
+
+def only(names, of):
+    return " ".join(f"--skip {name}" for name in of if name not in names)
+
+
+@pytest.mark.long
+def test_a_client_that_gives_up_fails_only_when_connections_are_refused(tmp_path):
+    assert drill("gives-up", f"--outage 4 --recovery-timeout 8 {only(ENDPOINT[:2], ENDPOINT)}", tmp_path) == (
+        1,
+        {"endpoint-resets": "passed", "endpoint-refuses": "application failed"},
+        "application failed: endpoint-refuses",
+    )
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    ("bug", "fault", "options"),
+    [
+        ("keeps-replica", "endpoint-read-only", f"--outage 4 {only(['endpoint-read-only'], ENDPOINT)}"),
+        ("no-timeout", "endpoint-silent", only(["endpoint-silent"], ENDPOINT)),
+        ("one-seed", "kill-seed-node", f"--outage 4 --cluster {only(['kill-seed-node'], CLUSTER)}"),
+        ("no-timeout", "pause-everything", "--no-cluster --replicas 0 --skip restart-everything"),
+    ],
+)
+def test_a_bug_fails_its_fault(bug, fault, options, tmp_path):
+    failed = "application failed"
+    assert drill(bug, f"{options} --recovery-timeout 8", tmp_path) == (1, {fault: failed}, f"{failed}: {fault}")
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    ("options", "faults"),
+    [
+        ("", ENDPOINT),
+        (f"--cluster {only(CLUSTER[:1], CLUSTER)}", CLUSTER[:1]),
+        pytest.param(
+            "--no-cluster --replicas 0", ["restart-everything", "pause-everything"], marks=pytest.mark.nightly
+        ),
+    ],
+)
+def test_a_sound_service_passes_outages_of_a_real_length(options, faults, tmp_path):
+    assert drill("sound", options, tmp_path) == (0, dict.fromkeys(faults, "passed"), "passed")
+    recordings = [json.loads(path.read_text())["recording"] for path in tmp_path.glob("*.json")]
+    assert [each["outage_ended_s"] - each["outage_started_s"] > 14 for each in recordings] == [True] * len(faults)
+
+
+@pytest.mark.parametrize(
+    ("status", "took_s", "options", "runs", "last"),
+    [
+        (0, 70, "", 4, "passed"),
+        (1, 50, "", 4, f"application failed: {', '.join(ENDPOINT)}"),
+        (1, 70, "", 3, f"application failed: {', '.join(ENDPOINT[:3])}"),
+        (1, 70, "--outage 30", 4, f"application failed: {', '.join(ENDPOINT)}"),
+        (None, 1, "", 1, "no verdict: 0 of 4 faults have a result"),
+    ],
+)
+def test_only_a_drill_that_cannot_pass_ends_early(monkeypatch, *, status, took_s, options, runs, last):
+    started = []
+
+    def run(scenario, *_, **__):
+        started.append(scenario)
+        if status is None:
+            return LocalServerError("the application does not start")
+        application = ApplicationRecord(check=CommandRecord("check", status))
+        return evaluate(Recording(scenario.name, "test", 1, [(0, 16383)], application=application, has_budget=True))
+
+    monkeypatch.setattr(command, "_try", run)
+    monkeypatch.setattr(command, "time", SimpleNamespace(monotonic=lambda: took_s * len(started)))
+    result = CliRunner().invoke(command.drill, f"--run true {options}")
+    assert (len(started), result.output.splitlines()[-1]) == (runs, last)
+    assert result.exit_code == (last != "passed")
+    assert ("Not run: endpoint-read-only" in result.output) == (runs == 3)
