@@ -163,7 +163,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             type=float,
             callback=_seconds,
             help="How long the application may need after the servers have recovered. The drill adds twice the pause "
-            "of its slowest work.  [default: --timeout]",
+            "of its slowest work.  [default: --timeout; without a scenario 20, or 5 more than a longer --outage]",
         ),
     )
     for option in reversed(options):

@@ -249,7 +249,7 @@ class Recording:
     application     the user's own application, if the drill had one
     uses_sync       whether replication was synchronous
     key_prefix      the beginning of all keys that the drill has written
-    has_budget      it belongs to the standard drill, in which a hang fails, and a quick error during the outage does not
+    has_budget      it is part of the standard drill: a hang fails, and a quick error during the outage does not
     outage_ended_s  when the application could reach working servers again; `outage_started_s` is the first fault
     """
 

@@ -4,6 +4,7 @@ Each probe has a connection of its own, and leaves whether or not earlier ones h
 meet only one request, and no pool of the application would run empty.
 """
 
+import os
 import ssl
 import string
 from collections import defaultdict, deque
@@ -58,7 +59,7 @@ def parse_header(text: str) -> tuple[str, str]:
     """Return the name and the value. Raises ValueError, without quoting what may be a secret."""
     name, colon, value = (each.strip() for each in text.partition(":"))
     try:
-        h11.Request(method="GET", target="/", headers=[(name, value.encode())], http_version="1.0")
+        h11.Request(method="GET", target="/", headers=[(name.encode(), value.encode())], http_version="1.0")
     except (h11.ProtocolError, UnicodeError):
         colon = ""
     if not colon:
@@ -74,7 +75,8 @@ class Browser:
     def __init__(self, timeout_s: float, headers: Sequence[tuple[str, str]] = ()) -> None:
         self._timeout_s = timeout_s
         self._headers = [(name, value) for name, value in headers if name.lower() != "cookie"]
-        self._given_cookies = "; ".join(value for name, value in headers if name.lower() == "cookie")
+        given = ";".join(value for name, value in headers if name.lower() == "cookie").encode().split(b";")
+        self._given_cookies = {_cookie_name(each): each.strip() for each in given if each.strip()}
         # An application with the settings of production marks its cookies as secure, but runs without TLS here.
         self._jar = CookieJar(DefaultCookiePolicy(secure_protocols=("http", "https")))
 
@@ -90,7 +92,8 @@ class Browser:
             cause = error.__cause__ or error
             while isinstance(cause, BaseExceptionGroup):
                 cause = cause.exceptions[0]
-            return Response(0, f"{type(cause).__name__}: {getattr(cause, 'strerror', None) or cause}")
+            text = os.strerror(cause.errno) if isinstance(cause, ConnectionError) and cause.errno else cause
+            return Response(0, f"{type(cause).__name__}: {text}")
 
     async def _get(self, url: str) -> Response:
         parts, http = urlsplit(url), h11.Connection(h11.CLIENT)
@@ -100,7 +103,8 @@ class Browser:
         given = {name.lower(): value for name, value in self._headers}
         # The jar decides by the host and the path which cookies belong to a request.
         place = Request(f"http://{host}{target}", headers={"Host": given.get("host", host)})
-        headers = [(name.title(), value.encode()) for name, value in (own | given).items()] + self._cookies(place)
+        headers = [(name.title().encode(), value.encode()) for name, value in (own | given).items()]
+        headers += self._cookies(place)
         request = http.send(h11.Request(method="GET", target=target, headers=headers))
 
         is_tls = parts.scheme == "https"
@@ -120,24 +124,26 @@ class Browser:
         error = f"HTTP {head.status_code} {head.reason.decode('latin-1')}".strip()
         return Response(head.status_code, error if head.status_code >= HTTPStatus.BAD_REQUEST else "")
 
-    def _cookies(self, place: Request) -> list[tuple[str, bytes]]:
+    def _cookies(self, place: Request) -> list[tuple[bytes, bytes]]:
         self._jar.add_cookie_header(place)
-        kept = [each.strip().encode("latin-1") for each in place.get_header("Cookie", "").split(";")]
-        given = [each.strip().encode() for each in self._given_cookies.split(";")]
-        names = {each.partition(b"=")[0] for each in kept}
-        cookies = [each for each in given if each.partition(b"=")[0] not in names] + kept
-        return [("Cookie", b"; ".join(filter(None, cookies)))] if any(cookies) else []
+        cookies = [*self._given_cookies.values(), place.get_header("Cookie", "").encode("latin-1")]
+        return [(b"Cookie", b"; ".join(filter(None, cookies)))] if any(cookies) else []
 
     def _keep_cookies(self, head: h11.Response, place: Request) -> None:
         message = Message()
         for name, value in head.headers:
             if name == b"set-cookie":
                 message["Set-Cookie"] = value.decode("latin-1")
+                self._given_cookies.pop(_cookie_name(value), None)
         response: Any = addinfourl(BytesIO(), message, place.full_url)
         self._jar.extract_cookies(response, place)
 
 
 _tls_context: Final = cache(ssl.create_default_context)
+
+
+def _cookie_name(cookie: bytes) -> bytes:
+    return cookie.partition(b"=")[0].strip()
 
 
 async def _receive(stream: trio.abc.Stream, http: h11.Connection) -> h11.Response | None:
@@ -193,7 +199,7 @@ class Prober:
 
     async def bearable_rate(self) -> float:
         """Return RATE, or less if the application responds too slowly for it."""
-        rounds_s = []
+        rounds_s: list[float] = []
         while len(rounds_s) < _WARM_UP_ROUNDS:
             started_s = trio.current_time()
             await self.first_error()

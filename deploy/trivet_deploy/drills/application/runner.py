@@ -165,10 +165,11 @@ class ApplicationRunner:
             with trio.move_on_after(self._application.recovery_limit_s):
                 while self.can_recover and self._failing(since_s) and not self._is_hopeless():  # noqa: ASYNC110
                     await trio.sleep(_INTERVAL_S)
-            if not (failing := self._failing(since_s)):
-                nursery.cancel_scope.cancel()
-            elif self.can_recover and self._has_budget:
+            if (failing := self._failing(since_s)) and self.can_recover and self._has_budget:
                 self._give_up(failing)
+            # The probes that are on their way count only if the verdict is still open.
+            if not failing or (self._has_budget and any(each.error for each in self._record.probes[-1:])):
+                nursery.cancel_scope.cancel()
             stop.set()
 
     async def recovered(self) -> None:

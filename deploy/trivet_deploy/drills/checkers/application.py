@@ -104,6 +104,10 @@ CAUSES: Final = {
         "new requests hang although Redis is back, as when errors have emptied a pool",
         "Return each connection to its pool after an error, too, and limit the wait for a free one.",
     ),
+    "redirects": (
+        "a page now redirects, as to the login after an error of Redis has ended the session",
+        "If a session cannot be read, answer with an error and keep the cookie, instead of treating it as empty.",
+    ),
     "rate-limit": (
         "the probes exceed the application's rate limit",
         "Raise the limit for the drill, or lower --probe-rate.",
@@ -148,10 +152,15 @@ class Result(StrEnum):
 
 @attrs.frozen
 class Missing:
-    """Work that has not returned after the fault. `stopped_s` is a time of the drill."""
+    """Work that has not returned after the fault. `stopped_s` is a time of the drill.
+
+    `rule` and `reason` are those of a row of LOSSES.
+    """
 
     name: str
     stopped_s: float
+    rule: str = ""
+    reason: str = ""
 
 
 @attrs.frozen
@@ -310,7 +319,6 @@ def _with_traffic(
 ) -> Judgement:
     wait, before, final = traffic.wait, traffic.before, traffic.final
     assert wait is not None
-    stopped_s = {each.text: max(wait.began_s, NEVER if each.detail else each.activity.worked_s) for each in missing}
     reached = {each.text for each in traffic.expected}
     untested = activities_text([each for each in traffic.spared if each.text not in reached])
     spared = [f"The fault has not reached its {untested}. --key chooses another shard."] if untested else []
@@ -327,8 +335,13 @@ def _with_traffic(
         unanswered_requests=final.unanswered - before.unanswered,
         reconnections=final.reconnections - before.reconnections,
         resent_writes=_added(before.resent, final.resent),
-        missing=[Missing(name, round(time_s + traffic.offset_s, 3)) for name, time_s in stopped_s.items()],
+        missing=list({each.text: _missing(each, wait, traffic.offset_s) for each in missing}.values()),
     )
+
+
+def _missing(loss: Loss, wait: Wait, offset_s: float) -> Missing:
+    stopped_s = max(wait.began_s, NEVER if loss.detail else loss.activity.worked_s)
+    return Missing(loss.text, round(stopped_s + offset_s, 3), loss.rule.name, loss.rule.reason)
 
 
 def _remarks(traffic: TrafficRecord, wait: Wait) -> Iterator[str]:
@@ -378,12 +391,12 @@ def _cause(application: ApplicationRecord, responses: Responses, missing: Sequen
     causes = [_cause_of(each, wait, final) for each in missing] if wait else []
     if telling := [each for each in causes if each not in _SILENT]:
         return telling[0]
-    of_hangs = responses.cause_of_hangs()
-    if causes and of_hangs != "stuck":
-        return min(causes, key=_SILENT.index)
+    # Commands are also missing if the application no longer gets as far as sending them.
+    if cause := responses.cause_of_lasting_errors() or min(causes, key=_SILENT.index, default=None):
+        return cause
     if application.check is not None and has_failed(application.check) and (cause := _cause_of_wrong_data(final)):
         return cause
-    return (of_hangs or responses.cause_of_errors()) if any(responses.failures()) else None
+    return (responses.cause_of_hangs() or responses.cause_of_errors()) if any(responses.failures()) else None
 
 
 def _cause_of_wrong_data(final: Summary) -> str | None:

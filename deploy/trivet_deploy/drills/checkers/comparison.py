@@ -1,46 +1,83 @@
 """Compares an application's work before and after a fault.
 
-Work that was steady before must return: with as many connections that wait for it, on as many keys, and with the same
-settings of its connections. Silence is excused only by evidence that the work was not due: it was rare and random, it
-has filled a cache that no longer misses, or the next phase has taken its place.
+Work that was steady before must return. Each activity passes through three tables at the end of this file, and in each
+the first rule that applies decides:
+
+ENDINGS  the application has ended or replaced the activity on purpose, so nothing is missing
+LOSSES   the activity is missing, or a part of it
+EXCUSES  the activity was not due, so its loss is only a remark
+
+A rule is one function and one row. tests/unit/deploy/drills/test_rules.py has a case on each side of each threshold.
 """
 
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from fnmatch import fnmatchcase
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 import attrs
 
 from trivet_deploy.drills.recording import TrafficRecord, Wait
 from trivet_deploy.faults.activities import Activity, Rhythm, Work
 
-# One process of an application can write to the new primary while another still writes to the old one.
+# One process can write to the new primary while another still writes to the old one. Busy ones do so within this time.
 _WITHOUT_READONLY_S: Final = 1.0
+# Two requests can be a start and its retry. Three are the fewest that show a rhythm.
 _STEADY_BEATS: Final = 3
+# A start can repeat a command for a moment. The limit must stay below the one second that a batch job is watched.
 _STEADY_SPAN_S: Final = 0.7
+# If one pause fills more of the time than this, there were only two bursts, as when two processes start in turn.
+_PAUSE_SHARE_MAX: Final = 0.8
+# Work may skip one beat without having ended, and a busy machine may delay the next one by this much.
+_PAUSES_TO_END: Final = 2
 _LATE_S: Final = 0.5
-# The pauses of a timer differ by at most this fraction, and fill at least this share of the time.
+# The pauses of a timer differ only by the time of its work. Random pauses are seldom this alike.
 _JITTER: Final = 0.05
+# The equal pauses of a timer fill most of the time. The rest allows for its start, and for one stall of the machine.
 _TIMER_SHARE: Final = 0.6
+# A drill compares up to a few hundred activities. With a higher chance, sound applications would often fail by one.
 _CHANCE_MAX: Final = 1e-4
-# Work gets this long to return before an excuse counts.
+# Clients pause for a second or two before they connect again. An earlier excuse would end the wait for them.
 _GRACE_S: Final = 3.0
+# Nearly each write to a cache follows a miss. The rest allows for a warm-up and for threads that overtake each other.
 _FILL_SHARE: Final = 0.8
+# The retries after a fault can send a new command a few times. A phase of a batch goes on, without longer pauses.
 _PHASE_BEATS: Final = 5
+_PHASE_PAUSE_S: Final = 1.0
+# A heartbeat runs beside the phases, and is not one of them. It shows by being this much slower than they are.
+_PHASE_SLOWDOWN: Final = 2
+# A pool keeps connections that it has used once. Only those that took a job this recently stand for a worker.
 _TAKER_IDLE_S: Final = 2.0
+# The rate of jobs varies with the machine's load, but falls below this share if a third of the workers are gone.
 _RATE_SHARE: Final = 0.7
 _WORD: Final = re.compile(r"[A-Za-z*]+")
+
+_Found = TypeVar("_Found")
+
+
+@attrs.frozen
+class Rule(Generic[_Found]):
+    """`find` returns something false if the rule does not apply. `reason` explains the rule to users."""
+
+    name: str
+    find: Callable[["Case"], _Found]
+    reason: str
+
+
+@attrs.frozen
+class Lack:
+    """What a rule of LOSSES has found. If only a part is missing, `detail` says which, and `cause` why."""
+
+    detail: str = ""
+    cause: str | None = None
 
 
 @attrs.frozen
 class Loss:
-    """An activity, in its latest state, that has not returned. If only a part is missing, `detail` and `cause` say so.
-
-    With an `excuse`, the loss does not fail the drill.
-    """
+    """An activity, in its latest state, that has not returned. With an `excuse`, that does not fail the drill."""
 
     activity: Activity
+    rule: Rule[Lack | None]
     detail: str = ""
     cause: str | None = None
     excuse: str | None = None
@@ -52,9 +89,10 @@ class Loss:
 
 def is_steady(rhythm: Rhythm, now_s: float) -> bool:
     """Return whether it has recurred, in more than two bursts, and has not ended since."""
-    if rhythm.beats < _STEADY_BEATS or rhythm.span_s < max(_STEADY_SPAN_S, 1.25 * rhythm.pauses_s[0]):
+    if rhythm.beats < _STEADY_BEATS or rhythm.span_s < _STEADY_SPAN_S:
         return False
-    return now_s - rhythm.last_s <= 2 * rhythm.pause_s + _LATE_S
+    has_ended = now_s - rhythm.last_s > _PAUSES_TO_END * rhythm.pause_s + _LATE_S
+    return rhythm.pauses_s[0] <= _PAUSE_SHARE_MAX * rhythm.span_s and not has_ended
 
 
 def is_due(rhythm: Rhythm, watched_s: float, silence_s: float) -> bool:
@@ -83,118 +121,110 @@ def may_end(activity: Activity, patterns: Collection[str]) -> bool:
 
 
 class Comparison:
-    """The expected activities of `traffic`, at the end of a wait."""
+    """The expected activities of `traffic`, at the end of a wait. `others` are those that were not steady before."""
 
     def __init__(self, traffic: TrafficRecord, wait: Wait) -> None:
-        self._traffic = traffic
-        self._wait = wait
-        self._waited_s = wait.summary.time_s - wait.started_s
-        self._latest = {each.id: each for each in wait.summary.activities}
-        self._before = {each.id: each for each in traffic.before.activities}
+        self.traffic = traffic
+        self.wait = wait
+        self.waited_s = wait.summary.time_s - wait.started_s
+        self.latest = {each.id: each for each in wait.summary.activities}
+        self.before = {each.id: each for each in traffic.before.activities}
         steady = {each.id for each in (*traffic.expected, *traffic.spared)}
-        self._others = [each for each in self._latest.values() if each.id not in steady and each.work is not Work.PINGS]
+        self.others = [each for each in self.latest.values() if each.id not in steady and each.work is not Work.PINGS]
 
     def losses(self) -> list[Loss]:
-        required = (each for each in self._traffic.expected if not may_end(each, self._traffic.may_end))
-        return [loss for each in required if (loss := self._loss(each, self._latest.get(each.id, each))) is not None]
+        required = (each for each in self.traffic.expected if not may_end(each, self.traffic.may_end))
+        cases = (Case(self, each, self.latest.get(each.id, each)) for each in required)
+        return [loss for each in cases if (loss := _loss(each)) is not None]
 
     def missing(self) -> list[Loss]:
         return [each for each in self.losses() if each.excuse is None]
 
     def new_work(self) -> list[Activity]:
-        """Return what has first appeared after the fault, unless it is known work under a new name."""
-        new = (each for each in self._others if each.id not in self._before and each.successes)
-        return [each for each in new if not any(_is_renamed(old, each) for old in self._traffic.expected)]
+        """Return what has first appeared after the fault, unless it is known work in a new shard or with a new name."""
+        known = {(each.text, each.database) for each in self.before.values()}
+        new = (each for each in self.others if (each.text, each.database) not in known and each.successes)
+        return [each for each in new if not any(_is_renamed(old, each) for old in self.traffic.expected)]
 
-    def _loss(self, old: Activity, now: Activity) -> Loss | None:
-        if now.has_left and now.leaves - old.leaves >= max(1, self._traffic.waiters.get(old.text, 0)):
-            return None
-        if not self._works(now):
-            return None if self._has_new_name(old) else Loss(now, excuse=self._excuse(old, now))
-        if lost := [each for each in old.state if each not in now.last_state]:
-            return Loss(now, f"without {', '.join(lost)}", "lost-state")
-        if self._wait.has_exited:
-            return None
-        for (found, wanted), unit in ((self._connections(old, now), "connections"), (self._keys(old), "keys")):
-            if found < wanted:
-                cause = "not-resubscribed" if old.work is Work.SUBSCRIPTION else "gave-up"
-                is_stuck = any(port in self._wait.faulty_ports for port in now.waiters)
-                detail = f"{wanted - found} of {wanted} {unit}"
-                return Loss(now, detail, "no-timeout" if is_stuck else cause, self._excuse(old, now))
-        return None
-
-    def _works(self, activity: Activity) -> bool:
-        wait = self._wait
+    def works(self, activity: Activity) -> bool:
+        """Return whether it waits at a working server, or a request has succeeded since the last fault or repair."""
+        wait = self.wait
         if is_waiting(activity, wait.faulty_ports):
             return True
         if wait.has_exited:
             return activity.asked_s > wait.since_s or activity.text in wait.seen_waiting
-        if activity.work in (Work.SUBSCRIPTION, Work.TRACKING) and self._traffic.waiters.get(activity.text):
+        if activity.work in (Work.SUBSCRIPTION, Work.TRACKING) and self.traffic.waiters.get(activity.text):
             return False
         return activity.asked_s > wait.since_s and not is_refused(activity, wait.summary.time_s)
 
-    def _has_new_name(self, old: Activity) -> bool:
-        """A channel or a queue can get a random name with each connection, and a new key can be in another shard."""
-        return any(
-            _is_renamed(old, new) and self._works(new) and len(new.waiters) >= self._traffic.waiters.get(old.text, 0)
-            for new in self._others
-            if new.id not in self._before or (new.name == old.name and old.keys)
-        )
+    def is_due(self, rhythm: Rhythm) -> bool:
+        return is_due(rhythm, self.traffic.watched_s, self.wait.timeout_s)
 
-    def _connections(self, old: Activity, now: Activity) -> tuple[int, int]:
-        """Return how many connections work for it now, and how many did before."""
-        wait, wanted = self._wait, self._traffic.waiters.get(old.text, 0) - (now.leaves - old.leaves)
-        takers = sum(each > wait.since_s for each in now.taken_s)
-        rate = (now.successes - wait.successes.get(str(old.id), 0)) / max(self._waited_s, _GRACE_S)
-        old_rate = old.successes / max(wait.began_s - old.first_s, _STEADY_SPAN_S)
-        # Workers do not block while they clear the backlog of the outage.
-        has_backlog = not now.waiters and (takers >= wanted or _RATE_SHARE * rate > old_rate)
-        is_busy = old.work is Work.BLOCKING and has_backlog and self._waited_s >= wait.timeout_s
-        if (found := max(1, wait.waiters.get(old.text, 0))) < wanted and not is_busy:
-            return found, wanted
-        # Fewer connections alone can be a smaller pool, and fewer requests alone a busy machine.
-        old_takers = sum(each > wait.began_s - _TAKER_IDLE_S for each in old.taken_s)
-        return max(1, takers), old_takers if rate < _RATE_SHARE * old_rate and not now.waits_at else 0
 
-    def _keys(self, old: Activity) -> tuple[int, int]:
-        """Return on how many keys it works now, and did steadily before, such as one heartbeat for each thread."""
-        wait, alike = self._wait, [each for each in self._latest.values() if each.text == old.text]
-        if not old.keys or any(each.keys is None for each in alike):
-            return 0, 0
-        before = [key for each in self._before.values() if each.text == old.text for key in (each.keys or {}).values()]
-        found = sum(key.last_s > wait.since_s for each in alike for key in (each.keys or {}).values())
-        return found, sum(is_steady(key, wait.began_s) and self._is_due(key) for key in before)
+@attrs.frozen
+class Case:
+    """One activity: `old` is its state before the fault, and `now` that at the end of the wait."""
 
-    def _is_due(self, rhythm: Rhythm) -> bool:
-        return is_due(rhythm, self._traffic.watched_s, self._wait.timeout_s)
+    comparison: Comparison
+    old: Activity
+    now: Activity
 
-    def _excuse(self, old: Activity, now: Activity) -> str | None:
-        wait = self._wait
-        is_early = self._waited_s < min(wait.timeout_s, _GRACE_S + old.rhythm.pause_s) and not wait.has_exited
-        if is_early or now.stuck_at or self._traffic.waiters.get(old.text) or is_refused(now, wait.summary.time_s):
-            return None
-        working = [each for each in self._latest.values() if each.database == old.database and self._works(each)]
-        if not self._is_due(old.rhythm) and any(each.work is not Work.PINGS for each in working):
-            return "too rare to judge"
-        reads = [each for each in working if each.text == old.filled]
-        if reads and old.fills >= _FILL_SHARE * old.successes:
-            # In a cluster, the misses of the other shards go on meanwhile.
-            reads = [each for each in reads if each.shard == old.shard] or reads
-            if all(each.missed_s <= max(wait.since_s, now.worked_s) for each in reads):
-                return "the cache no longer misses"
-        if any(each in working and self._is_next_phase(each, now) for each in self._others):
-            return "other work has followed"
+    @property
+    def wait(self) -> Wait:
+        return self.comparison.wait
+
+    @property
+    def old_waiters(self) -> int:
+        """How many connections usually blocked or subscribed for it before the fault."""
+        return self.comparison.traffic.waiters.get(self.old.text, 0)
+
+    @property
+    def takers(self) -> int:
+        """How many connections have taken from this queue since the fault."""
+        return sum(each > self.wait.since_s for each in self.now.taken_s)
+
+    @property
+    def working(self) -> list[Activity]:
+        """What works in the same database, without PING."""
+        alike = (each for each in self.comparison.latest.values() if each.database == self.old.database)
+        return [each for each in alike if each.work is not Work.PINGS and self.comparison.works(each)]
+
+
+def _loss(case: Case) -> Loss | None:
+    if any(rule.find(case) for rule in ENDINGS):
         return None
+    for rule in LOSSES:
+        if lack := rule.find(case):
+            return Loss(case.now, rule, lack.detail, lack.cause, None if rule.find is lost_setting else _excuse(case))
+    return None
 
-    def _is_next_phase(self, new: Activity, ended: Activity) -> bool:
-        """Return whether `new` has begun when the other ended, or is an earlier phase that has come round again."""
-        earlier = self._before.get(new.id, Activity(new.work)).rhythm
-        phase = new.rhythm if new.first_s >= ended.worked_s else earlier
-        # Slow work, such as a heartbeat, runs beside the phases of fast work, and is not one of them.
-        if ended.rhythm.pause_s > max(_LATE_S, 2 * phase.span_s / max(1, phase.beats)):
-            return False
-        is_dense = phase.beats >= _PHASE_BEATS and phase.pause_s <= (_LATE_S if phase is earlier else 2 * _LATE_S)
-        return new.work is not Work.BLOCKING and is_dense and new.rhythm.beats - earlier.beats >= _PHASE_BEATS
+
+def _excuse(case: Case) -> str | None:
+    wait, now = case.wait, case.now
+    is_early = case.comparison.waited_s < min(wait.timeout_s, _GRACE_S + case.old.rhythm.pause_s)
+    # Work that hangs or is refused was due, and so is a connection that has only ever waited.
+    was_due = now.stuck_at or case.old_waiters or is_refused(now, wait.summary.time_s)
+    if was_due or (is_early and not wait.has_exited):
+        return None
+    return next((rule.reason for rule in EXCUSES if rule.find(case)), None)
+
+
+# Endings.
+
+
+def unsubscribed(case: Case) -> bool:
+    return case.now.has_left and case.now.leaves - case.old.leaves >= max(1, case.old_waiters)
+
+
+def renamed(case: Case) -> bool:
+    comparison, old = case.comparison, case.old
+    # A new key of the same pattern, such as a new session, can be in a shard that the application has used before.
+    new = (
+        each for each in comparison.others if each.id not in comparison.before or (each.name == old.name and old.keys)
+    )
+    return not comparison.works(case.now) and any(
+        _is_renamed(old, each) and comparison.works(each) and len(each.waiters) >= case.old_waiters for each in new
+    )
 
 
 def _is_renamed(old: Activity, new: Activity) -> bool:
@@ -204,3 +234,98 @@ def _is_renamed(old: Activity, new: Activity) -> bool:
         return False
     changed = [first for first, second in zip(old_words, new_words, strict=True) if first != second]
     return new.name == old.name or (bool(new.waiters) and len(changed) <= 1)
+
+
+# Losses.
+
+
+def silent(case: Case) -> Lack | None:
+    return None if case.comparison.works(case.now) else Lack()
+
+
+def lost_setting(case: Case) -> Lack | None:
+    lost = [each for each in case.old.state if each not in case.now.last_state]
+    return Lack(f"without {', '.join(lost)}", "lost-state") if lost else None
+
+
+def fewer_waiters(case: Case) -> Lack | None:
+    wanted = case.old_waiters - (case.now.leaves - case.old.leaves)
+    # Workers do not block while they clear the backlog of the outage. They get the whole wait to block again.
+    has_backlog = not case.now.waiters and case.takers >= wanted
+    if case.old.work is Work.BLOCKING and has_backlog and case.comparison.waited_s >= case.wait.timeout_s:
+        return None
+    return _fewer(case, max(1, case.wait.waiters.get(case.old.text, 0)), wanted, "connections")
+
+
+def fewer_workers(case: Case) -> Lack | None:
+    old, wait = case.old, case.wait
+    rate = (case.now.successes - wait.successes.get(str(old.id), 0)) / max(case.comparison.waited_s, _GRACE_S)
+    old_rate = old.successes / max(wait.began_s - old.first_s, _STEADY_SPAN_S)
+    # Fewer connections alone can be a smaller pool, and fewer requests alone a busy machine.
+    if case.now.waits_at or rate >= _RATE_SHARE * old_rate:
+        return None
+    old_takers = sum(each > wait.began_s - _TAKER_IDLE_S for each in old.taken_s)
+    return _fewer(case, max(1, case.takers), old_takers, "connections")
+
+
+def fewer_keys(case: Case) -> Lack | None:
+    comparison, old, wait = case.comparison, case.old, case.wait
+    alike = [each for each in comparison.latest.values() if each.text == old.text]
+    if not old.keys or any(each.keys is None for each in alike):
+        return None
+    before = [key for each in comparison.before.values() if each.text == old.text for key in (each.keys or {}).values()]
+    found = sum(key.last_s > wait.since_s for each in alike for key in (each.keys or {}).values())
+    return _fewer(case, found, sum(is_steady(key, wait.began_s) and comparison.is_due(key) for key in before), "keys")
+
+
+def _fewer(case: Case, found: int, wanted: int, unit: str) -> Lack | None:
+    # An application that has ended has no connections to count.
+    if found >= wanted or case.wait.has_exited:
+        return None
+    cause = "not-resubscribed" if case.old.work is Work.SUBSCRIPTION else "gave-up"
+    is_stuck = any(port in case.wait.faulty_ports for port in case.now.waiters)
+    return Lack(f"{wanted - found} of {wanted} {unit}", "no-timeout" if is_stuck else cause)
+
+
+# Excuses.
+
+
+def rare(case: Case) -> bool:
+    return not case.comparison.is_due(case.old.rhythm) and bool(case.working)
+
+
+def full_cache(case: Case) -> bool:
+    old = case.old
+    reads = [each for each in case.working if each.text == old.filled]
+    if not reads or old.fills < _FILL_SHARE * old.successes:
+        return False
+    # In a cluster, the misses of the other shards go on meanwhile.
+    reads = [each for each in reads if each.shard == old.shard] or reads
+    return all(each.missed_s <= max(case.wait.since_s, case.now.worked_s) for each in reads)
+
+
+def next_phase(case: Case) -> bool:
+    working = {each.id for each in case.working if each.work is not Work.BLOCKING}
+    later = (each for each in case.comparison.others if each.id in working and each.first_s >= case.now.worked_s)
+    phases = (
+        each.rhythm for each in later if each.rhythm.beats >= _PHASE_BEATS and each.rhythm.pause_s <= _PHASE_PAUSE_S
+    )
+    return any(case.now.rhythm.pause_s <= max(_LATE_S, _PHASE_SLOWDOWN * each.span_s / each.beats) for each in phases)
+
+
+ENDINGS: Final = (
+    Rule("unsubscribed", unsubscribed, "the application has unsubscribed"),
+    Rule("renamed", renamed, "the same work goes on under a new name, or in another shard"),
+)
+LOSSES: Final = (
+    Rule("silent", silent, "no request has succeeded since the fault, or a refusal has followed it"),
+    Rule("lost-setting", lost_setting, "its new connection lacks a setting that the old ones always had"),
+    Rule("fewer-waiters", fewer_waiters, "fewer connections block or subscribe than before"),
+    Rule("fewer-workers", fewer_workers, "fewer connections take from the queue, and they take less than before"),
+    Rule("fewer-keys", fewer_keys, "it uses fewer keys than before, such as one heartbeat for each thread"),
+)
+EXCUSES: Final = (
+    Rule("rare", rare, "too rare to judge"),
+    Rule("full-cache", full_cache, "the cache no longer misses"),
+    Rule("next-phase", next_phase, "other work has followed"),
+)

@@ -8,6 +8,7 @@ import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
+from itertools import takewhile
 from typing import Final
 
 import attrs
@@ -24,6 +25,8 @@ _RATE_WITHIN_LIMITS: Final = 1.0
 _LIMIT_WINDOW_S: Final = 60
 # The requests at the application's start count against its limit, too.
 _LIMIT_SHARE: Final = 0.8
+# One or two slow responses can be a stall of the machine. More show that the client has a timeout.
+_TIMEOUTS_MIN: Final = 3
 
 
 @attrs.frozen
@@ -131,17 +134,25 @@ class Responses:
             if failed := [each for each in probes if self._is_unrelated(each)]:
                 yield f"the fault has not caused {len(failed)} errors of {url}: {_usual_error(failed)}"
 
+    def cause_of_lasting_errors(self) -> str | None:
+        """Return a key of CAUSES if the last probe of a URL that has not recovered shows the reason."""
+        for result in (each for each in self.urls if each.recovery_s is None):
+            last = self._by_url[result.url][-1]
+            if last.has_hung and last.started_s > self._ended_s and not self._is_unrelated(last):
+                return "stuck"
+            if last.error and HTTPStatus.MULTIPLE_CHOICES <= last.status < HTTPStatus.BAD_REQUEST:
+                return "redirects"
+        return None
+
     def cause_of_hangs(self) -> str | None:
         """Return a key of CAUSES if probes have hung."""
         probes = [each for each in self._application.probes if each.ended_s >= self._began_s]
         hung = [each for each in probes if each.has_hung and not self._is_unrelated(each)]
         if not hung:
             return None
-        earlier = [each for each in probes if each.url == hung[0].url and each.started_s < hung[0].started_s]
-        has_timeout = any(each.latency_ms >= SLOW_PROBE_MS and each.ended_s < self._ended_s for each in earlier)
-        if hung[-1].started_s > self._ended_s and self._has_timed_out(self._url_of(hung[-1])):
-            return "stuck"
-        return "queue" if has_timeout else "hangs"
+        earlier = [each for each in probes if self._began_s < each.started_s < hung[0].started_s]
+        timeouts = sum(each.latency_ms >= SLOW_PROBE_MS and each.ended_s < self._ended_s for each in earlier)
+        return "queue" if timeouts >= _TIMEOUTS_MIN else "hangs"
 
     def cause_of_errors(self) -> str | None:
         """Return a key of CAUSES if the errors have ended with the outage. Lasting ones do not tell their cause."""
@@ -173,7 +184,10 @@ class Responses:
         )
 
         slow_ms = baseline.slowest_ms + SLOW_PROBE_MS
-        bad = [each for each in later if (each.error and each.error not in unrelated) or each.latency_ms >= slow_ms]
+        # After the first quick response, the backlog is gone, and a slow one has another reason.
+        backlog = [*during, *takewhile(lambda each: each.error or each.latency_ms >= slow_ms, after)]
+        bad = [each for each in later if each.error and each.error not in unrelated]
+        bad += [each for each in backlog if each.latency_ms >= slow_ms]
         recovery_s = max([0.0, *(each.ended_s - self._ended_s for each in bad)]) if has_recovered else None
         hangs = sum(each.has_hung for each in later)
         return UrlResult(url, baseline, _phase(during), _phase(after), recovery_s, hangs, unrelated)

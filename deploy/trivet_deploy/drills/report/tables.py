@@ -242,6 +242,8 @@ def traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
 def _application_rows(application: ApplicationRecord, findings: Findings) -> Iterator[Row]:
     if application.traffic and findings.application and findings.application.outage_s is not None:
         yield from traffic_rows(application.traffic, findings.application)
+        for each in findings.application.missing[:_ERRORS_SHOWN]:
+            yield Row(("missing", printable(f"{each.name}: {each.reason}")), is_bad=True)
     for name, command in application.commands.items():
         yield Row((name, command.command))
         yield Row(("", ending(command)), has_failed(command))

@@ -13,6 +13,7 @@ from trivet_deploy.drills.checkers.application import ending, outage_periods
 from trivet_deploy.drills.checkers.findings import Findings
 from trivet_deploy.drills.checkers.responses import CALM_S, SLOW_PROBE_MS
 from trivet_deploy.drills.recording import FAULT, NOTE, REPAIR, Event, Probe, Recording, Role
+from trivet_deploy.tables import printable
 from trivet_wire.addresses import Address
 
 # Several sentinels report the same event within this time. Votes can arrive after the announcement of the leader.
@@ -97,12 +98,13 @@ def _traffic_entries(recording: Recording) -> Iterator[Entry]:
 
 def _probe_entries(recording: Recording) -> Iterator[Entry]:
     """Yield the beginning and the end of each period in which the probes of a URL have failed or were slow."""
-    for url, probes in recording.application.probes_by_url().items() if recording.application else ():
+    for name, probes in recording.application.probes_by_url().items() if recording.application else ():
+        url = printable(name)
         last_bad: Probe | None = None
         for probe in probes:
             if probe.error or probe.latency_ms >= SLOW_PROBE_MS:
                 if last_bad is None:
-                    text = probe.error or f"a response takes {probe.latency_ms / 1000:.2f} s"
+                    text = printable(probe.error) or f"a response takes {probe.latency_ms / 1000:.2f} s"
                     yield Entry(probe.started_s, "application", f"probes of {url}: {text}")
                 last_bad = probe
             elif last_bad and (probe.started_s - last_bad.started_s >= CALM_S or probe is probes[-1]):

@@ -16,7 +16,6 @@ from tests.support.manual import examples
 from tests.support.processes import wait_until
 from tests.support.pytest_project import PytestProject
 from trivet_deploy.cli.drill import drill
-from trivet_deploy.drills.application.probe import request
 from trivet_deploy.drills.application.shell import run_in_shell
 
 pytestmark = pytest.mark.long
@@ -218,27 +217,6 @@ async def test_a_stopped_program_reports_its_own_status():
 
 
 @pytest.mark.parametrize(
-    ("response", "error"),
-    [
-        (b"HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n", ""),
-        (b"HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n", "HTTP 503 Busy"),
-        (b"-ERR\n", "BadStatusLine: -ERR"),
-        (b"", "no response within 0.1 s"),
-    ],
-)
-async def test_a_probe_says_what_went_wrong(nursery, response, error):
-    async def answer(stream):
-        await stream.receive_some()
-        await stream.send_all(response)
-        await trio.sleep_forever()
-
-    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
-    await nursery.start(trio.serve_listeners, answer, listeners)
-    port = listeners[0].socket.getsockname()[1]
-    assert await request(f"http://127.0.0.1:{port}/grüner tee", 60 if response else 0.1) == error
-
-
-@pytest.mark.parametrize(
     ("options", "message"),
     [
         ("--probe /health", "need --run"),
@@ -247,6 +225,13 @@ async def test_a_probe_says_what_went_wrong(nursery, response, error):
         ("--run x --probe http://127.0.0.1:port/", "Port could not"),
         ("--run x --timeout nan", "expected more than 0"),
         ("--run x --allow-errors 1", "needs --probe"),
+        ("--run x --probe localhost:80 --probe /", "expected a URL"),
+        ("--run x --probe-rate 5", "needs --probe"),
+        ("--run x --probe / --probe-rate nan", "probes a second"),
+        ("--run x --probe / --probe-header secret", "expected one line"),
+        ("--run x --probe / --probe-header 'A: b\r\nC: d'", "expected one line"),
+        ("--run x --probe / --probe-header 'Content-Length: 1'", "has no body"),
+        ("--load x", "need --run"),
         (f"--junit {os.devnull}/drills.xml", "cannot write to"),
     ],
 )

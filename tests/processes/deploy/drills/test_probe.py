@@ -1,22 +1,83 @@
-"""The probe of an application's endpoint."""
+"""The requests of probes, to a server on the loopback."""
 
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from threading import Thread
+import ssl
 
 import pytest
 import trio
+import trustme
 
-from trivet_deploy.drills.application.probe import request
+from trivet_deploy.drills.application import probe
+from trivet_deploy.drills.application.probe import Browser, Response, parse_header
 
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.parametrize(("body", "error"), [(b"whole", ""), (b"wh", "the response ended 3 bytes early")])
-def test_only_a_complete_response_is_a_success(body: bytes, error: str) -> None:
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\n" + body)
+async def serve(nursery, *responses, context=None):
+    """Return the URL, and a list that gets the lines of each request. After an empty response, the server hangs."""
+    requests, left = [], list(responses)
 
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        Thread(target=server.handle_request, daemon=True).start()
-        assert trio.run(request, f"http://127.0.0.1:{server.server_port}/", 30) == error
+    async def answer(stream):
+        stream = trio.SSLStream(stream, context, server_side=True, https_compatible=True) if context else stream
+        try:
+            requests.append((await stream.receive_some()).decode().splitlines())
+            await stream.send_all(response := left.pop(0))
+        except trio.BrokenResourceError:
+            return
+        if not response:
+            await trio.sleep_forever()
+
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    await nursery.start(trio.serve_listeners, answer, listeners)
+    return f"http{'s' if context else ''}://127.0.0.1:{listeners[0].socket.getsockname()[1]}", requests
+
+
+@pytest.mark.parametrize(
+    ("response", "error"),
+    [
+        (b"HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\nwhole", ""),
+        (b"HTTP/1.0 200 OK\n\nuntil the end", ""),
+        (
+            b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n",
+            "",
+        ),
+        (b"HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n", ""),
+        (b"HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n", "HTTP 503 Busy"),
+        (b"HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\nwh", "the connection closed before the end of the response"),
+        (b"-ERR\r\n\r\n", "invalid response"),
+        (b"", "no response within 0.1 s"),
+    ],
+)
+async def test_a_probe_says_what_went_wrong(nursery, response, error):
+    url, _ = await serve(nursery, response)
+    assert (await Browser(60 if response else 0.1).get(f"{url}/grüner tee")).error.partition(":")[0] == error
+
+
+async def test_a_refused_connection_is_named():
+    with trio.socket.socket() as unused:
+        await unused.bind(("127.0.0.1", 0))
+        response = await Browser(60).get(f"http://127.0.0.1:{unused.getsockname()[1]}/")
+    assert response == Response(0, "ConnectionRefusedError: Connection refused")
+
+
+async def test_probes_send_headers_and_keep_cookies(nursery):
+    cookies = [b"sid=new; Secure; Path=/", b"other=1; Path=/elsewhere", b"sid=; Max-Age=0; Path=/", b"last=1"]
+    url, requests = await serve(nursery, *(b"HTTP/1.0 200 OK\r\nSet-Cookie: %s\r\n\r\n" % each for each in cookies))
+    headers = ["Cookie: sid=old; theme=dark", "host:shop.example", "Authorization: Bearer a:b"]
+    browser = Browser(60, [parse_header(each) for each in headers])
+    for _ in cookies:
+        assert await browser.get(f"{url}/cart") == Response(200)
+    assert {"Host: shop.example", "Authorization: Bearer a:b"} < set(requests[0])
+    sent = [line.removeprefix("Cookie: ") for lines in requests for line in lines if line.startswith("Cookie")]
+    assert sent == ["sid=old; theme=dark", "theme=dark; sid=new", "theme=dark; sid=new", "theme=dark"]
+
+
+@pytest.mark.parametrize("is_trusted", [True, False])
+async def test_a_probe_checks_the_certificate(nursery, monkeypatch, is_trusted):
+    authority, server, client = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context()
+    authority.issue_cert("127.0.0.1").configure_cert(server)
+    if is_trusted:
+        authority.configure_trust(client)
+        monkeypatch.setattr(probe, "_tls_context", lambda: client)
+    url, _ = await serve(nursery, b"HTTP/1.0 200 OK\r\n\r\n", context=server)
+    error = (await Browser(60).get(url)).error
+    assert error.partition(":")[0] == ("" if is_trusted else "SSLCertVerificationError")

@@ -114,6 +114,8 @@ def drill():
         ([SET, BLPOP], [SET], "gave-up"),
         ([SET, GET], [GET], "gave-up"),
         ([SET, SUBSCRIBE], [SET], "not-resubscribed"),
+        # A worker has crashed beside its producer. Its subscription is not to blame.
+        ([SET, BLPOP, SUBSCRIBE], [SET], "gave-up"),
         ([SET], [SET, ("SET b 1", "-READONLY no")], "old-primary"),
         ([SET], [("MULTI", "+OK"), ("SET b 1", "-READONLY no"), ("EXEC", "-EXECABORT no")], "old-primary"),
         ([SET], [("SET b 1", "-MOVED 3300 h:1")], "ignores-redirect"),
