@@ -51,14 +51,17 @@ is_healthy() {
     # With `--init`, the container's command is the first child.
     ! grep -qx docker-init /proc/1/comm || main=$(cut -d ' ' -f 1 /proc/1/task/1/children 2>/dev/null) || main=1
     case " $(tr '\0' ' ' <"/proc/$main/cmdline")" in
+    # The service `ready` behind a proxy watches once it has found the servers ready.
+    *"/trivet form --watch "*) ;;
     *trivet*" form "*) false ;;
     # Servers that a test has broken on purpose must not get the container restarted.
     *trivet*" --faults "*) trivet fault list >/dev/null ;;
     *trivet*" sentinel "* | *" trivet-sentinel "*) replies 26379 '^master[0-9]*:.*status=ok' info sentinel ;;
     *trivet*" up "*) cluster_serves ;;
     *trivet*" proxy "* | *" trivet-proxy "*) replies 6379 '^primary_address:.*:[0-9]' proxy info ;;
-    # Another program, such as a shell.
-    *) ! grep -qs '^trivet' "/proc/$main/comm" || node_serves 6379 ;;
+    *trivet*" node "*) node_serves 6379 ;;
+    # Another program, such as a shell, needs no check unless it has started a node.
+    *) ! grep -aqs '^trivet-node' /proc/[0-9]*/cmdline || node_serves 6379 ;;
     esac
 }
 

@@ -43,12 +43,14 @@ services:
   ready:
     <<: *server
     restart: "no"
+    stop_grace_period: 1s
     command:
       - sh
       - -c
       - >-
         trivet-entrypoint form --no-cluster node-1:6379 node-2:6379
-        --sentinel sentinel-1:26379 --sentinel sentinel-2:26379 --sentinel sentinel-3:26379 && exec sleep infinity
+        --sentinel sentinel-1:26379 --sentinel sentinel-2:26379 --sentinel sentinel-3:26379
+        && exec trivet form --watch --no-cluster node-1:6379 node-2:6379
     init: true
     tmpfs: ["/data:mode=1777"]
     depends_on: [proxy]

@@ -41,6 +41,7 @@ def healthy(*arguments):
         (["--volume={missing}:/data"], "redis-server --appendonly yes"),
         (["--user=1000:1000"], "--appendonly yes"),
         (["--volume={owned}:/data"], "valkey-server"),
+        (["--volume={missing}:/data", "--entrypoint=redis-server"], "--appendonly yes"),
         (["--volume={owned}:/data", "--user=1000:1000", *LOCKED], "redis-server"),
         (LOCKED, "redis-server"),
         (["--env=TRIVET_COMMAND=redis-server", "--init"], ""),
@@ -112,5 +113,16 @@ def test_the_user_of_the_image_can_do_nothing_else_as_root():
 
 
 def test_a_start_compiles_no_module():
-    script = "PYTHONVERBOSE=1 redis-server --version 2>&1 | grep '^# code object from' | grep -c '\\.py$' || true"
-    assert docker("run", "--rm", IMAGE, "sh", "-c", script) == "0"
+    lines = docker("run", "--rm", IMAGE, "sh", "-c", "PYTHONVERBOSE=1 redis-server --version 2>&1").splitlines()
+    loaded = [line for line in lines if line.startswith("# code object from")]
+    assert len(loaded) > 100
+    assert [line for line in loaded if line.endswith(".py")] == []
+
+
+@pytest.mark.release
+def test_the_paced_check_notices_a_node_that_stops_answering():
+    """The node is not the first process, which a signal from inside could not stop."""
+    with healthy(IMAGE, "sh", "-c", "trivet node & echo $! >pid; until redis-cli ping; do sleep 1; done; wait") as name:
+        wait_until(lambda: "PONG" in docker("logs", name), 120.0, "the node answers")
+        script = "trivet-health --paced && kill -STOP $(cat pid) && (trivet-health --paced || echo unhealthy)"
+        assert docker("exec", name, "sh", "-c", script) == "unhealthy"

@@ -15,7 +15,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -65,7 +65,6 @@ def _command(words: list[str]) -> list[str]:
 
 def _run(command: str, *arguments: str) -> int:
     if (name := Path(command).name) in _OFFICIAL_SERVERS:
-        _own_data()
         _leave_root(arguments[0] if arguments and _is_sentinel(name, arguments) else None)
         return _run_official(name, list(arguments))
     if command in ("node", "sentinel", "up"):
@@ -105,16 +104,17 @@ def node_arguments(*arguments: str) -> list[str]:
     is_from_image = file == [str(template)] or (file == [str(saved)] and not saved.exists())
     if is_from_image and container.bus_secret(os.environ) and not (DATA / "nodes.conf").exists():
         marker.touch()
-    if file == [str(saved)]:
+    if file == [str(saved)] and not container.is_foreign_cluster_file(_read(saved) or ""):
         from trivet_node.config.settings import SETTINGS  # noqa: PLC0415 (a sentinel does without the node)
 
-        start = container.node_start(
-            os.environ,
-            options,
-            (_read(template) or "", _read(saved), _read(Path(container.USERS_FILE))),
-            lambda name: SETTINGS[name].name if name in SETTINGS else name,
-            requires_secret=marker.exists(),
+        files = container.NodeFiles(
+            template=_read(template) or "",
+            saved=_read(saved),
+            users=_read(Path(container.USERS_FILE)),
+            expand=_expanded,
+            main_name=lambda name: SETTINGS[name].name if name in SETTINGS else name,
         )
+        start = container.node_start(os.environ, options, files, requires_secret=marker.exists())
         if _save(start, saved):
             return [*file, *start.options]
     return [*file, *_with_variables(file, options, requires_secret=marker.exists())]
@@ -125,7 +125,7 @@ def _with_variables(file: list[str], options: list[str], *, requires_secret: boo
     reads_input = "-" in options[:1] + options[-1:]
     if reads_input:
         options = options[1:] if options[0] == "-" else options[:-1]
-    lines = container.node_lines(os.environ, options, _lines_in(*file), requires_secret=requires_secret)
+    lines = container.node_lines(os.environ, options, _lines_in(file), requires_secret=requires_secret)
     return ["-"] * reads_input + as_options(lines)
 
 
@@ -151,8 +151,7 @@ _SERVERS: Final = {"node": node_arguments, "sentinel": sentinel_arguments, "prox
 
 def _save(start: Start, path: Path) -> bool:
     """Write the files that differ. Return False if `path` is the user's own, and mounted so that it must stay."""
-    is_mounted = any(line.split()[4:5] == [str(path)] for line in lines_of(_read(Path("/proc/self/mountinfo")) or ""))
-    if is_mounted or (path.exists() and not os.access(path, os.W_OK)):
+    if str(path) in _mount_points() or (path.exists() and not os.access(path, os.W_OK)):
         return False
     # The users come first, because they may be moving out of the other file.
     try:
@@ -161,7 +160,7 @@ def _save(start: Start, path: Path) -> bool:
                 DISK.replace_file(each, [to_bytes(text)])
     except OSError:
         # On a full disk, a server still starts if nothing from outside has changed.
-        if container.recorded(lines_of(_read(path) or "")) != container.recorded(lines_of(start.saved)):
+        if container.last_start(lines_of(_read(path) or "")) != container.last_start(lines_of(start.saved)):
             raise
     return True
 
@@ -182,7 +181,7 @@ def official_arguments(name: str, arguments: list[str]) -> list[str]:
     options = _with_variables(file, options) + further_options(os.environ, "VALKEY_EXTRA_FLAGS")
     # Those images change this default, because each client of a container comes from outside.
     is_decided = "-" in options or any(
-        name_of(line) == "protected-mode" for line in [*_lines_in(*file), *option_lines(options)]
+        name_of(line) == "protected-mode" for line in [*_lines_in(file), *option_lines(options)]
     )
     return ["node", *file, *options, *([] if is_decided else ["--protected-mode no"])]
 
@@ -190,6 +189,8 @@ def official_arguments(name: str, arguments: list[str]) -> list[str]:
 def _run_official(name: str, arguments: list[str]) -> int:
     # By this name the health check, and users' own checks with pidof, recognize the server.
     setthreadtitle(name)
+    if not _only_informs(arguments):
+        _own_data()
     return cli.main(official_arguments(name, arguments))
 
 
@@ -207,15 +208,21 @@ def _split(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
     return list(arguments[:count]), list(arguments[count:])
 
 
-def _lines_in(path: str = "", depth: int = 0) -> Iterator[str]:
-    """Yield the lines of a configuration file and of those that it includes. The server reports what is wrong."""
-    if not path or depth > _INCLUDES_MAX:
-        return
-    with contextlib.suppress(OSError):
-        for line in (line for each in DISK.included(path) for line in lines_of(file_text(DISK.read(each)))):
-            yield line
-            if name_of(line) == "include":
-                yield from _lines_in((words_of(line) or [""])[-1], depth + 1)
+def _lines_in(file: list[str]) -> list[str]:
+    return _expanded([config_line("include", path) for path in file])
+
+
+def _expanded(lines: list[str], depth: int = 0) -> list[str]:
+    """Return the lines with those of the included files in their places. The server reports what is wrong."""
+    found = []
+    for line in lines:
+        if name_of(line) != "include" or depth > _INCLUDES_MAX:
+            found.append(line)
+            continue
+        with contextlib.suppress(OSError):
+            for path in DISK.included((words_of(line) or [""])[-1]):
+                found += _expanded(lines_of(file_text(DISK.read(path))), depth + 1)
+    return found
 
 
 def _shape_options(*for_async: str) -> list[str]:
@@ -263,8 +270,13 @@ def _own_data() -> None:
 
 
 def _is_writable(directory: Path) -> bool:
-    paths = (os.path.join(parent, name) for parent, *names in os.walk(directory) for each in names for name in each)
-    return all(os.access(path, os.W_OK, follow_symlinks=False) for path in (directory, *paths))
+    """A file that is mounted on its own, such as a configuration, does not count."""
+    paths = {os.path.join(parent, name) for parent, *names in os.walk(directory) for each in names for name in each}
+    return all(os.access(path, os.W_OK, follow_symlinks=False) for path in (directory, *paths - _mount_points()))
+
+
+def _mount_points() -> set[str]:
+    return {line.split(" ")[4] for line in lines_of(_read(Path("/proc/self/mountinfo")) or "") if line}
 
 
 def _leave_root(sentinel_file: str | None) -> None:

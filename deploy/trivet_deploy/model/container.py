@@ -15,21 +15,24 @@ All functions take and return the texts of files. cli/container.py reads and wri
 import functools
 import hashlib
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
 
-from trivet_wire.config_text import config_line, lines_of, option_lines, to_bytes, words_of
+from trivet_wire.config_text import config_line, lines_of, option_lines, to_bytes, to_text, words_of
 
 Variables = Mapping[str, str]
-# Returns the main name of a setting that has several, such as `replicaof` for `slaveof`.
-MainName = Callable[[str], str]
+# Returns lines with those of the included files in their places.
+Expand = Callable[[list[str]], list[str]]
 
 # The name under which the image's sentinels monitor.
 GROUP: Final = "trivet"
 USERS_FILE: Final = "/data/saved-users.acl"
-_RECORD: Final = "# From outside at the last start: "
+_LAST_START: Final = "# From outside at the last start: "
+# Among those digests, that of `requirepass`, wherever it was set.
+_IN_EFFECT: Final = "password in effect"
 _DEFAULT_USER: Final = "user default"
 _PLAIN_VARIABLES: Final = {
     "TRIVET_REPLICATION_MODE": "replication-mode",
@@ -42,6 +45,18 @@ _LOGIN_USERS: Final = {"masterauth": "masteruser", "sentinel-pass": "sentinel-us
 
 class SettingsError(ValueError):
     """A variable has a value that cannot be used. The message names the variable."""
+
+
+@attrs.frozen
+class NodeFiles:
+    """The texts of the template, the saved file and USERS_FILE. None stands for a file that does not exist yet."""
+
+    template: str
+    saved: str | None
+    users: str | None
+    expand: Expand
+    # Returns the main name of a setting that has several, such as `replicaof` for `slaveof`.
+    main_name: Callable[[str], str]
 
 
 @attrs.frozen
@@ -83,41 +98,33 @@ def as_options(lines: Iterable[str]) -> list[str]:
     return [f"--{line}" for line in lines]
 
 
-def node_start(
-    variables: Variables,
-    options: Sequence[str],
-    texts: tuple[str, str | None, str | None],
-    main_name: MainName,
-    *,
-    requires_secret: bool,
-) -> Start:
-    """Return how a node starts that keeps its settings and users in its volume. Raises SettingsError.
-
-    `texts` are the template, the saved file and USERS_FILE. A file that does not exist yet is None.
-    """
-    template, saved, users = _lines(texts[0]), _lines(texts[1] or ""), _lines(texts[2] or "")
-    if texts[1] is None:
+def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *, requires_secret: bool) -> Start:
+    """Return how a node starts that keeps its settings and users in its volume. Raises SettingsError."""
+    template, saved = _lines(files.template), _lines(files.saved or "")
+    if files.saved is None:
         # Only at the first start, because the sentinels decide afterwards.
         primary = variables.get("TRIVET_REPLICA_OF", "").split()
         saved = template + ([config_line("replicaof", *primary)] if primary else [])
-    from_outside = recorded(saved) or {}
-    saved_by_hand = [line for line in saved if name_of(line) not in from_outside]
-    given = node_lines(variables, options, template + saved_by_hand, requires_secret=requires_secret)
+    given = node_lines(variables, options, files.expand(template), requires_secret=requires_secret)
 
-    # A node refuses users in its configuration beside an ACL file, and an included file could have some.
-    others = [line for line in (*template, *saved, *given) if words_of(line) != ["aclfile", USERS_FILE]]
-    names = set(map(name_of, others))
-    keeps_users = "aclfile" not in names and (texts[2] is not None or "include" not in names)
+    # A node refuses users in its configuration beside an ACL file, and those of an included file cannot move.
+    lines = [line for line in (*template, *saved, *given) if words_of(line) != ["aclfile", USERS_FILE]]
+    included = files.expand([line for line in lines if name_of(line) == "include"])
+    keeps_users = "aclfile" not in map(name_of, lines + included) and (
+        files.users is not None or not any(map(_is_user, included))
+    )
     if keeps_users:
         given += [config_line("aclfile", USERS_FILE), "aclfile-auto-save yes"]
-        known = [config_line(*line.split()) for line in users if line.split()[:1] == ["user"]]
-        saved += [line for line in known if name_of(line) not in set(map(name_of, saved))]
-    saved, given = _merged(saved, template, given, lambda line: main_name(name_of(line)))
+        # Only the spaces of ASCII separate the words of an ACL file.
+        users = [to_bytes(line).split() for line in _lines(files.users or "")]
+        known = [config_line(*map(to_text, words)) for words in users if words[:1] == [b"user"]]
+        saved += [line for line in known if name_of(line) not in map(name_of, saved)]
+    saved, given = _merged(saved, template, given, lambda line: files.main_name(name_of(line)), files.expand)
     if not keeps_users:
         return Start(as_options(given), _text(saved))
     by_name = {name_of(line): line for line in (*saved, *given) if _is_user(line)}
     # With an ACL file, a node takes the password from there alone.
-    password = _password_in([*saved, *given])
+    password = _value_in(files.expand(saved + given), "requirepass")
     by_name.setdefault(_DEFAULT_USER, _with_password(f"{_DEFAULT_USER} on ~* &* +@all", password))
     return Start(
         as_options(line for line in given if not _is_user(line)),
@@ -128,7 +135,7 @@ def node_start(
 
 def sentinel_start(variables: Variables, saved: str) -> Start:
     """Return how a sentinel starts from its saved file."""
-    lines, given = _merged(_lines(saved), [], sentinel_lines(variables, logs_in=True), name_of)
+    lines, given = _merged(_lines(saved), [], sentinel_lines(variables, logs_in=True), name_of, list)
     return Start(as_options(given), _text(lines))
 
 
@@ -151,46 +158,53 @@ def name_of(line: str) -> str:
     if first.lower() != "sentinel" or not rest:
         return first.lower()
     # The logins for other groups than the image's, and for their shards, are the operator's.
-    is_foreign = len(rest) > 2 and rest[1].partition("-")[0] != GROUP
+    is_foreign = len(rest) > 2 and not re.fullmatch(f"{GROUP}(-[0-9a-f]{{8}})?", rest[1])
     return "" if is_foreign else rest[0].lower()
 
 
 def _merged(
-    saved: list[str], template: list[str], given: list[str], name: Callable[[str], str]
+    saved: list[str], template: list[str], given: list[str], name: Callable[[str], str], expand: Expand
 ) -> tuple[list[str], list[str]]:
     """Return the new saved lines, and those of `given` that apply."""
-    saved_names = set(map(name, saved))
-    # The password of the container is that of `default`, and would not let another user log in.
-    personal = {password for password, user in _LOGIN_USERS.items() if {password, user} <= saved_names}
-    given = [line for line in given if name(line) not in personal or _LOGIN_USERS[name(line)] in map(name, given)]
-    now = {each: _digest(lines) for each, lines in _by_name([*template, *given], name).items()}
-    before = recorded(saved)
+    now = {each: _digest(lines) for each, lines in _by_name(template + given, name).items()}
+    before = last_start(saved)
     changed = set() if before is None else {each for each in (*now, *before) if now.get(each) != before.get(each)}
-    replaced = (changed - personal) | set(map(name, given))
+    replaced = changed | set(map(name, given))
+    for login, user in _LOGIN_USERS.items():
+        # The container's password is that of `default`, and would not let another saved user log in.
+        if user not in replaced and _value_in(saved, user) not in ("", "default") and _value_in(saved, login):
+            password = _value_in(given, "requirepass")
+            given = [line for line in given if name(line) != login or _value_in([line], login) != password]
+            replaced = (replaced - {login}) | set(map(name, given))
 
-    fresh = {each: lines for each, lines in _by_name(template, name).items() if each in replaced}
+    originals = _by_name(template, name)
+    fresh = {each: lines for each, lines in originals.items() if each in replaced}
     lines: list[str] = []
     for line in saved:
         if name(line) in replaced:
             lines += fresh.pop(name(line), [])
-        elif not line.startswith(_RECORD):
+        elif not line.startswith(_LAST_START):
             lines.append(line)
     lines += [line for each in fresh.values() for line in each]
 
-    # The saved user `default` overrides `requirepass`. It may have a second password while the operator changes it.
-    password = _password_in([*template, *given])
+    # The saved user `default` overrides `requirepass`, so it must follow each new value of that setting. Otherwise it
+    # stays, because it has a second password while the operator changes the first.
+    password = _value_in(expand(lines + given), "requirepass")
+    now[_IN_EFFECT] = _digest([config_line(password)])
+    is_new = "requirepass" in replaced or (before or now).get(_IN_EFFECT) != now[_IN_EFFECT]
     for index, line in enumerate(lines):
-        if name(line) == _DEFAULT_USER and "requirepass" in replaced:
-            rules = set(map(_hashed, words_of(line) or []))
-            if "requirepass" in changed or (password and _hashed(f">{password}") not in rules):
-                lines[index] = _with_password(line, password)
-    return [_RECORD + json.dumps(now, sort_keys=True), *lines], given
+        if name(line) == _DEFAULT_USER and is_new:
+            is_accepted = _hashed(f">{password}") in map(_hashed, words_of(line) or [])
+            if "requirepass" in changed or (password and not is_accepted):
+                original = [] if password else originals.get(_DEFAULT_USER, [])
+                lines[index] = original[-1] if original else _with_password(line, password)
+    return [_LAST_START + json.dumps(now, sort_keys=True), *lines], given
 
 
-def recorded(saved: Iterable[str]) -> dict[str, str] | None:
+def last_start(saved: Iterable[str]) -> dict[str, str] | None:
     """Return the digests of the last start. None without them, also if an edit has damaged them."""
     try:
-        return dict(json.loads(next(line for line in saved if line.startswith(_RECORD)).removeprefix(_RECORD)))
+        return dict(json.loads(next(line for line in saved if line.startswith(_LAST_START)).removeprefix(_LAST_START)))
     except (StopIteration, TypeError, ValueError):
         return None
 
@@ -206,9 +220,15 @@ def _digest(lines: Sequence[str]) -> str:
     return hashlib.sha256(json.dumps(list(map(words_of, lines))).encode()).hexdigest()[:8]
 
 
-def _password_in(lines: Iterable[str]) -> str:
-    found = [words_of(line) or [] for line in lines if name_of(line) == "requirepass"]
-    return "".join(found[-1][1:2]) if found else ""
+def _value_in(lines: Iterable[str], name: str) -> str:
+    """Return the last word that a setting has in these lines, or an empty text."""
+    found = [words_of(line) or [""] for line in lines if name_of(line) == name]
+    return found[-1][-1] if found else ""
+
+
+def is_foreign_cluster_file(text: str) -> bool:
+    """Return whether a saved file is the user's own. Before 0.9, the image's files saved none for a cluster's node."""
+    return last_start(_lines(text)) is None and _value_in(_lines(text), "cluster-enabled").lower() == "yes"
 
 
 def _with_password(user: str, password: str) -> str:

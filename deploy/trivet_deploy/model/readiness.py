@@ -73,7 +73,7 @@ def _shard_problem(shard: dict[str, str], replicas: int, sentinels: int) -> str:
 
 
 def voter_problem(records: Iterable[Mapping[str, str]], sentinels: int) -> str:
-    """With synchronous replication, any one of this many sentinels must be able to fail. `records` are one's."""
+    """With synchronous replication, any one of `sentinels` must be able to fail. `records` come from one of them."""
     for record in records:
         usable, missing = (len(record[f"{kind}-voters"].split()) for kind in ("usable", "missing"))
         if record["members"] and usable < sentinels and usable - 1 <= missing + 1:

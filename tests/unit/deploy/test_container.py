@@ -120,7 +120,8 @@ def test_files_of_an_earlier_release_keep_their_users_and_a_password(volume, var
         "sentinel.conf": "sentinel auth-pass trivet old\nsentinel sentinel-pass old\nuser default on >old ~* +@all\n",
     }
     for name, text in additions.items():
-        (volume.directory / name).write_text((volume.templates / name).read_text() + text)
+        template = (volume.templates / name).read_text().replace("cluster-enabled yes", "")
+        (volume.directory / name).write_text(template + text)
     for _ in range(2):
         node, sentinel = Node(volume, TRIVET_PASSWORD=variable), Sentinel(volume, TRIVET_PASSWORD=variable)
         assert accepted(node) == accepted(sentinel) == {password}
@@ -158,6 +159,52 @@ def test_a_password_in_the_command_protects_the_node(volume):
     Node(volume)
     assert accepted(Node(volume, "--requirepass", "old")) == {"old"}
     assert accepted(Node(volume, "--requirepass", "old", TRIVET_PASSWORD="$x#é")) == {"$x#é"}
+
+
+def test_a_password_in_an_included_or_edited_file_protects_the_node(volume, tmp_path):
+    Node(volume)
+    for password in ("old", "--dashes"):
+        (tmp_path / "own").write_text(f"requirepass {password}\n")
+        assert accepted(Node(volume, "--include", str(tmp_path / "own"))) == {password}
+    with (volume.directory / "node.conf").open("a") as file:
+        file.write("requirepass old\n")
+    assert accepted(Node(volume)) == {"old"}
+
+
+def test_the_password_of_a_template_returns_when_the_variable_goes(volume):
+    with (volume.templates / "node.conf").open("a") as file:
+        file.write("user default on >old ~* +@all\n")
+    assert [accepted(Node(volume, TRIVET_PASSWORD=each)) for each in ("", "--dashes", "")] == [
+        {"old"},
+        {"--dashes"},
+        {"old"},
+    ]
+
+
+@pytest.mark.parametrize(("options", "user"), [((), "default"), (("--masteruser", "copy"), "copy")])
+def test_the_login_follows_the_variable_unless_another_user_stays(volume, options, user):
+    node = Node(volume, *options, TRIVET_PASSWORD="old")
+    node.run("CONFIG", "SET", "masteruser", user)
+    node.rewrite()
+    assert Node(volume, TRIVET_PASSWORD="new").config.masterauth == "new"
+
+
+def test_a_pattern_with_unusual_spaces_lasts(volume):
+    node = Node(volume)
+    node.run("ACL", "SETUSER", "app", "on", "~東京\u3000店\u00a0:*")
+    assert Node(volume).users.lines() == node.users.lines()
+
+
+def test_another_group_of_a_sentinel_keeps_its_password(volume):
+    with (volume.templates / "sentinel.conf").open("a") as file:
+        file.write("sentinel monitor trivet-cache 127.0.0.1 1 2\nsentinel auth-pass trivet-cache own\n")
+    assert Sentinel(volume, TRIVET_PASSWORD="old").state.groups["trivet-cache"].settings.auth_pass == "own"
+
+
+def test_a_cluster_node_with_the_users_own_file_keeps_it_and_its_secret(volume):
+    (volume.directory / "node.conf").write_text(text := "cluster-enabled yes\ncluster-secret own\n")
+    assert Node(volume, TRIVET_PASSWORD="old").config.cluster_secret == "own"
+    assert (volume.directory / "node.conf").read_text() == text
 
 
 def test_a_replica_with_its_own_user_keeps_its_password(volume):

@@ -61,12 +61,12 @@ def auto_save(server: Server) -> None:
         raise CommandError(to_bytes(f"ERR The change is in effect, but the ACL file was not saved: {failure}"))
 
 
-def _write_file(server: Server) -> str:
-    """Return the reason of a failure, or an empty text."""
+def _write_file(server: Server) -> str | None:
+    """Return the reason of a failure, or None."""
     failure = server.drivers.config.write_acl_file(file.render(server.users))
     if failure:
         server.log.warning(f"Failed to write the ACL file {server.config.aclfile}: {failure}")
-    return failure
+    return failure or None
 
 
 def genpass(server: Server, client: Client, arguments: list[bytes]) -> None:
