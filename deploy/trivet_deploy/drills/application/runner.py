@@ -27,7 +27,7 @@ from trivet_deploy.drills.output import find_errors, likely_error
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, ApplicationRecord, CommandRecord
 from trivet_deploy.drills.targets.target import Target
-from trivet_deploy.faults.traffic import Layout
+from trivet_deploy.faults.traffic import WatchedServers
 from trivet_deploy.network import LOOPBACK, free_port, release_ports
 from trivet_deploy.testing.breakable import relay_of
 from trivet_deploy.testing.group import plan_of
@@ -360,10 +360,10 @@ def without_passwords(text: str, passwords: Iterable[str]) -> str:
     return text
 
 
-def _layout(target: Target, own_name: str) -> Layout:
+def _layout(target: Target, own_name: str) -> WatchedServers:
     plan = plan_of(target.group)
     proxy = plan.proxies[0].port if plan.proxies else None
-    return Layout([last for _, last in target.shards], [each.port for each in plan.sentinels], proxy, own_name)
+    return WatchedServers([last for _, last in target.shards], [each.port for each in plan.sentinels], proxy, own_name)
 
 
 async def _count_connections(nodes: list[ServerConnection]) -> int:

@@ -29,7 +29,7 @@ from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import NOTE, Gap, Sample, TrafficRecord, Wait
 from trivet_deploy.faults.activities import Activity, ActivityId, Work
 from trivet_deploy.faults.links import Links
-from trivet_deploy.faults.traffic import Layout, Summary
+from trivet_deploy.faults.traffic import Summary, WatchedServers
 
 # The drill's own clients have this name, by which the relay tells them from the application.
 OWN_NAME: Final = "trivet-drill"
@@ -54,7 +54,7 @@ class Watcher:
     """`timeout_s` limits each wait for a request. `has_exited` tells whether the application has ended."""
 
     def __init__(
-        self, links: Links, layout: Layout, recorder: Recorder, timeout_s: float, has_exited: Callable[[], bool]
+        self, links: Links, layout: WatchedServers, recorder: Recorder, timeout_s: float, has_exited: Callable[[], bool]
     ) -> None:
         self.record = TrafficRecord()
         self.learn_s = LEARN_S if layout.own_name else BRIEF_LEARN_S

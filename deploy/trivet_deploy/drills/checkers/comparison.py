@@ -22,8 +22,6 @@ from trivet_deploy.faults.activities import Activity, Rhythm, Work
 
 # One process can write to the new primary while another still writes to the old one. Busy ones do so within this time.
 _WITHOUT_READONLY_S: Final = 1.0
-# Two requests can be a start and its retry. Three are the fewest that show a rhythm.
-_STEADY_BEATS: Final = 3
 # A start can repeat a command for a moment. The limit must stay below the one second that a batch job is watched.
 _STEADY_SPAN_S: Final = 0.7
 # If one pause fills more of the time than this, there were only two bursts, as when two processes start in turn.
@@ -89,7 +87,7 @@ class Loss:
 
 def is_steady(rhythm: Rhythm, now_s: float) -> bool:
     """Return whether it has recurred, in more than two bursts, and has not ended since."""
-    if rhythm.beats < _STEADY_BEATS or rhythm.span_s < _STEADY_SPAN_S:
+    if rhythm.span_s < _STEADY_SPAN_S:
         return False
     has_ended = now_s - rhythm.last_s > _PAUSES_TO_END * rhythm.pause_s + _LATE_S
     return rhythm.pauses_s[0] <= _PAUSE_SHARE_MAX * rhythm.span_s and not has_ended

@@ -48,7 +48,7 @@ def standard(fault):
         ("sound", "endpoint-resets", "--must-work /cart", "no-fallback"),
         ("no-timeout", "endpoint-silent", "", "hangs"),
         ("leak", "endpoint-resets", "--recovery-timeout 6", "stuck"),
-        ("logout", "endpoint-refuses", "--recovery-timeout 3 --may-end getex", "redirects"),
+        ("logout", "endpoint-refuses", "--recovery-timeout 3", "redirects"),
         ("limited", "endpoint-resets", "", None),
     ],
 )
@@ -60,7 +60,7 @@ def test_the_standard_drill_judges_what_users_meet(bug, fault, options, cause, t
     assert account["during"]["errors"], output
     if cause is None:
         assert f"\npassed: {fault}" in output
-    assert ("begins again with --probe-rate" in output) == (bug == "limited")
+    assert ("begins again with --probe-rate" in " ".join(output.split())) == (bug == "limited")
 
 
 @pytest.mark.parametrize(

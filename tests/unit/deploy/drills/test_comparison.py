@@ -16,11 +16,11 @@ from trivet_deploy.drills.checkers.application import judge
 from trivet_deploy.drills.recorder import Recorder
 from trivet_deploy.drills.recording import ApplicationRecord, Recording
 from trivet_deploy.faults.activities import Patterns
-from trivet_deploy.faults.traffic import Layout, Traffic, Watch
+from trivet_deploy.faults.traffic import Traffic, Watch, WatchedServers
 from trivet_wire.replies import encode_command
 
 OLD, NEW = 7001, 7002
-LAYOUT = Layout([16383], own_name=OWN_NAME)
+LAYOUT = WatchedServers([16383], own_name=OWN_NAME)
 TIMEOUT_S = 8
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.nightly) for seed in range(1, 20))]
 

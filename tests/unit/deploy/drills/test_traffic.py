@@ -17,12 +17,12 @@ from trivet_deploy.drills.report.files import Report
 from trivet_deploy.drills.report.junit import JUnitFile
 from trivet_deploy.drills.report.tables import verdict
 from trivet_deploy.faults.activities import Activity, Work
-from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Layout, Summary, Traffic, Watch
+from trivet_deploy.faults.traffic import ACTIVITIES_MAX, Summary, Traffic, Watch, WatchedServers
 from trivet_wire.replies import encode_command
 
 OLD, NEW, OTHER, SENTINEL, PROXY = range(7001, 7006)
 # The key b is in the first shard, and a in the second.
-LAYOUT = Layout([8191, 16383], [SENTINEL], PROXY, OWN_NAME)
+LAYOUT = WatchedServers([8191, 16383], [SENTINEL], PROXY, OWN_NAME)
 STOPPED = CommandRecord("shop", 143, 99, was_stopped=True)
 
 
