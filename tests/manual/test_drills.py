@@ -19,17 +19,16 @@ def test_the_readme_and_the_guide_measure_losses_with_the_same_drill():
 
 
 @pytest.mark.release
-@pytest.mark.needs("ruby-redis")
-def test_the_broken_application_gets_the_verdict_that_the_guide_shows(tmp_path):
+def test_the_standard_drill_gives_the_verdict_that_the_guide_shows(tmp_path):
     (commands,) = examples("docs/drills.md", "sh", "Your own application")
-    (verdict,) = examples("docs/drills.md", "text", "Your own application")
-    shutil.copytree(ROOT / "examples/gallery", tmp_path / "examples/gallery")
+    (table,) = examples("docs/drills.md", "text", "Your own application")
+    shutil.copytree(ROOT / "examples/shop", tmp_path / "examples/shop")
     with Shell(tmp_path) as shell:
         output = shell.run(commands, check=False)
-    # The first error depends on the moment of the fault.
-    shown, printed = (re.sub(r"(?<=printed at ).+", "", each) for each in (verdict, output))
-    assert " ".join(shown.split()) in " ".join(printed.split())
-    assert "dead node" in (tmp_path / "examples/gallery/fixed-address/drills/index.html").read_text()
+    # The figures vary.
+    shown, printed = (re.sub(r"[\d.]+( m?s)?", "N", " ".join(each.split())) for each in (table, output))
+    assert shown in printed
+    assert "limit its retries" in (tmp_path / "examples/shop/drills/index.html").read_text()
 
 
 @pytest.mark.release

@@ -70,13 +70,13 @@ _RECOVERY_BEYOND_OUTAGE_S = 5
 _STANDARD_LIMIT_S = 240
 # The sections of the help, each by its first option.
 _HEADINGS = {
-    "run": "Your application",
-    "outage_s": "The faults",
-    "target": "The servers",
-    "report": "The results",
-    "on": "Your own servers",
-    "faults": "Only for the drill frameworks",
-    "help": "Help",
+    "--run": "Your application",
+    "--outage": "The faults",
+    "--target": "The servers",
+    "--report": "The results",
+    "--on": "Your own servers",
+    "--faults": "Only for the drill frameworks",
+    "--help": "Help",
 }
 
 _Kind = TargetKind | RunningKind
@@ -115,8 +115,8 @@ class _GroupedCommand(click.Command):
         sections: dict[str, list[tuple[str, str]]] = {}
         heading = ""
         for parameter in self.get_params(ctx):
-            heading = _HEADINGS.get(parameter.name or "", heading)
-            if record := parameter.get_help_record(ctx):
+            heading = _HEADINGS.get(parameter.opts[0], heading)
+            if isinstance(parameter, click.Option) and (record := parameter.get_help_record(ctx)):
                 sections.setdefault(heading, []).append(record)
         for heading, records in sections.items():
             with formatter.section(heading):
@@ -327,15 +327,15 @@ def _standard(
     """Fill in the defaults of the standard drill. Unless it `is_timed`, the servers stay as they are."""
     if not (application.run or (is_running and (application.urls or application.load or application.check))):
         raise click.UsageError("give --run the command of your application, or name a scenario of --list")
+    limit_s = application.recovery_timeout_s or max(outage_s or 0, OUTAGE_S) + _RECOVERY_BEYOND_OUTAGE_S
+    application = attrs.evolve(application, recovery_timeout_s=limit_s)
     if not is_timed:
         return servers, application, outage_s
     has_target = click.get_current_context().get_parameter_source("target") is not ParameterSource.DEFAULT
     if not has_target and _LAYOUT_FLAGS.isdisjoint(servers.flags):
         # Every client works with one address, and most applications have one.
         servers = attrs.evolve(servers, endpoint=True)
-    outage_s = outage_s or OUTAGE_S
-    limit_s = application.recovery_timeout_s or max(outage_s, OUTAGE_S) + _RECOVERY_BEYOND_OUTAGE_S
-    return servers, attrs.evolve(application, recovery_timeout_s=limit_s), outage_s
+    return servers, application, outage_s or OUTAGE_S
 
 
 def _slow_to_notice(servers: ServerChoice, outage_s: float, is_timed: bool) -> ServerChoice:

@@ -6,6 +6,7 @@ prints the error below its frames, and most others above them.
 
 import math
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -24,6 +25,7 @@ _CHAINED: Final = re.compile(r"During handling of the above|The above exception 
 _UNCAUGHT: Final = re.compile(r"(?im)exception in thread|terminated with exc|^process \S+:$|uncaught|unhandled|panic")
 _STOPPED_BY_DRILL: Final = re.compile(r"SIGTERM|SystemExit")
 _WORD: Final = re.compile(r"[a-z]{3,}")
+_NUMBER: Final = re.compile(r"\d+")
 # The drill notes a fault, and sees that work has stopped, a little later than the application can.
 _EARLY_S: Final = 1.0
 
@@ -48,15 +50,19 @@ def likely_error(errors: Sequence[PrintedError], since_s: float = -math.inf, act
     """Return the error that has most likely ended an activity at `since_s`, or None if none was printed.
 
     The parts that survive print errors at the same time. So an uncaught error comes first, then one that mentions the
-    activity, then one with a trace, and then the earliest. No error is too late, as it may have waited in a buffer.
+    activity, then one with a trace, then the most frequent, and then the earliest. No error is too late, as it may have
+    waited in a buffer.
     """
     words = set(_WORD.findall(activity.lower()))
-
-    def rank(error: PrintedError) -> tuple[bool, int, bool]:
-        text = "\n".join([error.line.text, *error.trace]).lower()
-        return bool(_UNCAUGHT.search(text)), len(words.intersection(_WORD.findall(text))), any(error.trace)
-
     later = [each for each in errors if each.line.time_s >= since_s - _EARLY_S]
+    # Times and ports differ between the repetitions of one error.
+    repeats = Counter(_NUMBER.sub("", each.line.text) for each in later)
+
+    def rank(error: PrintedError) -> tuple[bool, int, bool, int]:
+        text = "\n".join([error.line.text, *error.trace]).lower()
+        mentions = len(words.intersection(_WORD.findall(text)))
+        return bool(_UNCAUGHT.search(text)), mentions, any(error.trace), repeats[_NUMBER.sub("", error.line.text)]
+
     return max(later, key=rank).line if later else None
 
 

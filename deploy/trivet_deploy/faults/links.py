@@ -17,7 +17,7 @@ from trivet_deploy.faults.endpoint import Endpoint
 from trivet_deploy.faults.exchanges import Exchange, Observer, Verdict
 from trivet_deploy.faults.remote_observer import OwnerSide
 from trivet_deploy.faults.rules import SHARED_HOST, Delays, LinkFaults, Rule, Upstream
-from trivet_deploy.faults.traffic import Layout, Summary
+from trivet_deploy.faults.traffic import Summary, WatchedServers
 from trivet_deploy.network import LOOPBACK
 from trivet_deploy.servers.supervisor.owner import supervisor
 from trivet_deploy.servers.supervisor.programs import Program
@@ -123,7 +123,7 @@ class Links(LinkFaults):
     def release(self, exchange: Exchange, verdict: Verdict) -> None:
         exchange.release(verdict)
 
-    def watch_traffic(self, layout: Layout) -> Summary:
+    def watch_traffic(self, layout: WatchedServers) -> Summary:
         """Watch the connections that clients open from now on. The next five methods are those of `Traffic`."""
         return self._order("watch", attrs.asdict(layout))
 

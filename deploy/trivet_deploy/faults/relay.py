@@ -45,7 +45,7 @@ from trivet_deploy.faults.rules import (
     rules_of_clients,
 )
 from trivet_deploy.faults.tap import Tap
-from trivet_deploy.faults.traffic import Layout, Traffic, Watch
+from trivet_deploy.faults.traffic import Traffic, Watch, WatchedServers
 from trivet_deploy.network import LOOPBACK
 from trivet_wire.addresses import BUS_PORT_OFFSET
 from trivet_wire.process.files import replace_file
@@ -159,7 +159,7 @@ class _Relay:
     def _order(self, order: list[Any]) -> Traffic:
         if order[0] == "watch":
             started_s = time.monotonic()
-            self.traffic = Traffic(Layout(**order[1]), lambda: time.monotonic() - started_s)
+            self.traffic = Traffic(WatchedServers(**order[1]), lambda: time.monotonic() - started_s)
         assert self.traffic is not None
         match order:
             case "lose", port, command:

@@ -88,7 +88,7 @@ class Summary:
 
 
 @attrs.frozen
-class Layout:
+class WatchedServers:
     """The servers, by their ports. Connections whose first request has the word `own_name` are not watched."""
 
     last_slots: Sequence[int]
@@ -126,7 +126,7 @@ class _Request:
 class Traffic:
     """All connections of one application. `clock` returns seconds."""
 
-    def __init__(self, layout: Layout, clock: Callable[[], float]) -> None:
+    def __init__(self, layout: WatchedServers, clock: Callable[[], float]) -> None:
         self.layout = layout
         self.clock = clock
         self.totals = Summary()

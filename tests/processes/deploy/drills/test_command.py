@@ -112,11 +112,12 @@ def test_named_scenarios_keep_their_timing_unless_the_user_sets_the_outage(plann
 
 
 def test_the_help_groups_all_options() -> None:
-    sections = re.split(r"\n(\S.*):\n", CliRunner().invoke(drill, ["--help"]).output)[1:]
+    sections = re.split(r"\n(\S.*|):\n", CliRunner().invoke(drill, ["--help"]).output)[1:]
     options = {
         name: re.findall(r"(?m)^  (--[\w-]+)", text) for name, text in zip(sections[::2], sections[1::2], strict=True)
     }
-    assert next(iter(options)) == "Your application"
+    assert sections[0] == "Your application"
+    assert options["Help"] == ["--help"]
     assert {"--run", "--probe", "--check"} <= set(options["Your application"])
     assert {"--outage", "--seed"} <= set(options["The faults"])
     assert sum(map(len, options.values())) == len(drill.params)

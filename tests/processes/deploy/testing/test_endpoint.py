@@ -15,7 +15,7 @@ from tests.support.processes import require_redis_server, wait_until
 from tests.support.tools import newer_server
 from trivet_deploy import LocalSentinels, LocalServerError
 from trivet_deploy.faults.endpoint import DemotionDetector, latest_primary
-from trivet_deploy.faults.traffic import Layout as WatchedServers
+from trivet_deploy.faults.traffic import WatchedServers
 from trivet_deploy.network import free_port, release_ports
 from trivet_deploy.servers.launcher.certificates import client_context, make_certificates, trusting_variables
 from trivet_deploy.testing.breakable import relay_of

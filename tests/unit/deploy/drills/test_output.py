@@ -49,6 +49,10 @@ def test_each_activity_gets_its_own_error():
     assert [shown(text, 5, each) for each in ("ZADD due", "BLPOP jobs")] == ["Error: second", "Error: first"]
 
 
+def test_a_lasting_error_counts_for_more_than_the_first_one():
+    assert shown("8:01 error: EOF\n8:02 error: READONLY\n8:03 error: READONLY") == "8:02 error: READONLY"
+
+
 def test_nothing_else_is_blamed():
     assert shown("Error: long before the fault", since_s=9) is None
     assert shown("7 jobs, 0 errors\napp.rb:3:in `sleep': SIGTERM (SignalException)") is None
