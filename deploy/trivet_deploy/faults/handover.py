@@ -16,6 +16,7 @@ from typing import Final
 
 from trivet_deploy.errors import LocalServerError
 from trivet_deploy.model.info import pairs, stream_offset
+from trivet_deploy.model.sample import NodeSample
 from trivet_wire.addresses import Address
 from trivet_wire.connection import ErrorReply, Reply
 from trivet_wire.reply_parsing import info_fields
@@ -53,10 +54,8 @@ def hand_over(old: Call, replicas: Mapping[Address, Call], sentinels: Sequence[C
     paused_s = time.monotonic()
     try:
         old("CLIENT", "PAUSE", _PAUSE_MS, "WRITE")
-        primary = _replication(old)
-        if not _wait(
-            lambda: all(_has_all_writes(_replication(each), primary) for each in replicas.values()), patience_s
-        ):
+        primary = _sample(Address(before["ip"], int(before["port"])), old)
+        if not _wait(lambda: all(_has_all_writes(_sample(*each), primary) for each in replicas.items()), patience_s):
             raise TimeoutError("a replica does not have all writes of the primary")
         new = _promote(sentinels[0], name, replicas)
         # Clients should leave for the new primary before the demotion, whose errors would end a worker of Celery.
@@ -80,13 +79,12 @@ def hand_over(old: Call, replicas: Mapping[Address, Call], sentinels: Sequence[C
         _disconnect_clients(old)
 
 
-def _replication(node: Call) -> Mapping[str, str]:
-    return info_fields(node("INFO", "replication"))
+def _sample(address: Address, node: Call) -> NodeSample:
+    return NodeSample(address, info_fields(node("INFO", "replication")))
 
 
-def _has_all_writes(replica: Mapping[str, str], primary: Mapping[str, str]) -> bool:
-    is_linked = primary["role"] == "master" and replica.get("master_link_status") == "up"
-    return is_linked and stream_offset(replica) >= stream_offset(primary)
+def _has_all_writes(replica: NodeSample, primary: NodeSample) -> bool:
+    return primary.is_primary and replica.is_linked and stream_offset(replica.info) >= stream_offset(primary.info)
 
 
 def _promote(sentinel: Call, name: str, replicas: Mapping[Address, Call]) -> Address:
@@ -100,7 +98,7 @@ def _promote(sentinel: Call, name: str, replicas: Mapping[Address, Call]) -> Add
             has_ended = "failover_in_progress" not in pairs(sentinel("SENTINEL", "MASTER", name))["flags"]
         for address, replica in replicas.items():
             try:
-                if _replication(replica)["role"] == "master":
+                if _sample(address, replica).is_primary:
                     return address
             except (OSError, ErrorReply):
                 # A promotion closes the connections of clients.
