@@ -50,6 +50,13 @@ x-node: &node
       # By this name, `form` finds nodes that were added later.
       aliases: [trivet-nodes]
 
+x-spare: &spare
+  <<: *node
+  profiles: [more]
+  healthcheck:
+    <<: *healthcheck
+    test: [CMD, trivet-health, --spare]
+
 services:
   node-1:
     <<: *node
@@ -107,8 +114,7 @@ services:
 
   # Two further nodes, for `trivet cluster add-node`. They start only with COMPOSE_PROFILES=more.
   node-7:
-    <<: *node
-    profiles: [more]
+    <<: *spare
     command: >-
       node /data/node.conf --cluster-announce-ip node-7 --replica-announce-ip node-7
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_7_PORT:-7007}
@@ -116,8 +122,7 @@ services:
     volumes: ["node-7:/data"]
 
   node-8:
-    <<: *node
-    profiles: [more]
+    <<: *spare
     command: >-
       node /data/node.conf --cluster-announce-ip node-8 --replica-announce-ip node-8
       --external-port 7000 --external-endpoint ${TRIVET_HOST:-127.0.0.1}:${NODE_8_PORT:-7008}

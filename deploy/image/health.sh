@@ -3,6 +3,7 @@
 #
 #     trivet-health [PORT]        PORT is that of a node, if it is not 6379
 #     trivet-health --paced       for an interval of a second, see paced()
+#     trivet-health --spare       the same for a node that may still wait for `trivet cluster add-node`
 set -eu
 [ -z "${TRIVET_PASSWORD:-}" ] || export REDISCLI_AUTH="$TRIVET_PASSWORD"
 
@@ -65,16 +66,20 @@ is_healthy() {
     esac
 }
 
+is_healthy_or_alone() {
+    is_healthy || replies 6379 '^cluster_known_nodes:1[^0-9]' cluster info
+}
+
 # Docker spends a tenth of a CPU second on each check, and counts the interval from the end of the last one. So a check
 # of a starting server waits for it, and that of a healthy server rests first. A restart of the container removes the file.
-paced() {
+paced() { # CHECK
     passed=/dev/shm/trivet-healthy
     if [ -e $passed ]; then
         sleep 20
         rm -f $passed
     fi
     for _ in 1 2 3 4 5; do
-        if is_healthy; then
+        if "$1"; then
             true >$passed
             return
         fi
@@ -85,6 +90,7 @@ paced() {
 
 case ${1:-} in
 '') is_healthy ;;
---paced) paced ;;
+--paced) paced is_healthy ;;
+--spare) paced is_healthy_or_alone ;;
 *) node_serves "$1" ;;
 esac

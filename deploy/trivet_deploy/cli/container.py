@@ -272,7 +272,7 @@ def _own_data() -> None:
 def _is_writable(directory: Path) -> bool:
     """A file that is mounted on its own, such as a configuration, does not count."""
     paths = {os.path.join(parent, name) for parent, *names in os.walk(directory) for each in names for name in each}
-    return all(os.access(path, os.W_OK, follow_symlinks=False) for path in (directory, *paths - _mount_points()))
+    return all(os.access(path, os.W_OK, follow_symlinks=False) for path in {str(directory), *paths - _mount_points()})
 
 
 def _mount_points() -> set[str]:
