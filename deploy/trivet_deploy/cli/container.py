@@ -25,6 +25,7 @@ from trivet_deploy import cli
 from trivet_deploy.model import container
 from trivet_deploy.model.container import SettingsError, Start, as_options, further_options, name_of
 from trivet_wire.config_text import config_line, file_text, lines_of, option_lines, to_bytes, words_of
+from trivet_wire.process import linux
 from trivet_wire.process.files import DISK
 
 DATA: Final = Path("/data")
@@ -151,7 +152,7 @@ _SERVERS: Final = {"node": node_arguments, "sentinel": sentinel_arguments, "prox
 
 def _save(start: Start, path: Path) -> bool:
     """Write the files that differ. Return False if `path` is the user's own, and mounted so that it must stay."""
-    if str(path) in _mount_points() or (path.exists() and not os.access(path, os.W_OK)):
+    if str(path) in linux.mount_points() or (path.exists() and not os.access(path, os.W_OK)):
         return False
     # The users come first, because they may be moving out of the other file.
     try:
@@ -272,11 +273,9 @@ def _own_data() -> None:
 def _is_writable(directory: Path) -> bool:
     """A file that is mounted on its own, such as a configuration, does not count."""
     paths = {os.path.join(parent, name) for parent, *names in os.walk(directory) for each in names for name in each}
-    return all(os.access(path, os.W_OK, follow_symlinks=False) for path in {str(directory), *paths - _mount_points()})
-
-
-def _mount_points() -> set[str]:
-    return {line.split(" ")[4] for line in lines_of(_read(Path("/proc/self/mountinfo")) or "") if line}
+    return all(
+        os.access(path, os.W_OK, follow_symlinks=False) for path in {str(directory), *paths - linux.mount_points()}
+    )
 
 
 def _leave_root(sentinel_file: str | None) -> None:

@@ -94,6 +94,12 @@ def default_gateway() -> str:
     return ""
 
 
+def mount_points() -> set[str]:
+    """Return the directories and single files that are mounted in this process's view; none on other systems."""
+    lines = [] if IS_PORTABLE else Path("/proc/self/mountinfo").read_bytes().splitlines()
+    return {os.fsdecode(line.split(b" ")[4]) for line in lines}
+
+
 def sync_data(fd: int) -> None:
     """Write the contents of a file to disk. Raises OSError."""
     (os.fsync if IS_PORTABLE else os.fdatasync)(fd)
