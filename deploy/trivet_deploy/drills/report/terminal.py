@@ -117,7 +117,9 @@ def _check_lines(application: ApplicationRecord | None) -> Iterator[str]:
     for name, command in application.commands.items() if application else ():
         output = [each for each in command.output if each.text]
         if output and (name == "check" or (name == "load" and has_failed(command))):
-            error = likely_error(find_errors(output)) if has_failed(command) else None
+            errors = find_errors(output) if has_failed(command) else []
+            # Load tools end with a list of their errors.
+            error = likely_error(errors[-1:] if name == "load" else errors)
             yield f"the {name} printed: {(error or output[-1]).text}"
 
 
