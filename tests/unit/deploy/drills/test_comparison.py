@@ -126,12 +126,20 @@ class World:
 
 
 @pytest.fixture(params=SEEDS)
-async def world(request, nursery, monkeypatch):
+def seed(request, monkeypatch):
+    """The tasks of a world share its random numbers, so the seed must also decide the order in which trio runs them."""
+    monkeypatch.setattr("trio._core._run._ALLOW_DETERMINISTIC_SCHEDULING", True)
+    monkeypatch.setattr("trio._core._run._r", random.Random(request.param))
+    return request.param
+
+
+@pytest.fixture
+async def world(seed, nursery, monkeypatch):
     async def without_thread(function):
         return function()
 
     monkeypatch.setattr(trio.to_thread, "run_sync", without_thread)
-    world = World(nursery, request.param)
+    world = World(nursery, seed)
     world.thread("SET health 1")
     world.thread("GET health")
     return world
