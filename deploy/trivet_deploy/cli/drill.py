@@ -255,8 +255,9 @@ def drill(
         own.confirm(kind, [each.scenario for each in drills], console)
     elif is_standard:
         console.print(f"The faults: {', '.join(each.name for each in chosen)}", highlight=False, soft_wrap=True)
-    all_findings = []
+    all_findings, left_out = [], list(drills)
     for each, result, took_s in _results(drills, kind, console):
+        left_out.pop(0)
         if cases is not None:
             with _write_errors_shown(junit):
                 _add_case(cases, each.name, result, took_s)
@@ -269,7 +270,11 @@ def drill(
         elif is_standard or isinstance(result, NotRestored):
             # An application that cannot start would only keep the user waiting for each further fault.
             break
-    (_conclude_standard if is_standard else _conclude)(console, all_findings, len(drills))
+    with _write_errors_shown(junit):
+        _add_left_out(cases, left_out if is_standard else [])
+    impossible = [each.name for each in named if each not in chosen]
+    conclude = partial(_conclude_standard, impossible=impossible) if is_standard else _conclude
+    conclude(console, all_findings, len(drills))
     raise SystemExit(0 if sum(findings.passed for findings in all_findings) == len(drills) else 1)
 
 
@@ -408,6 +413,12 @@ def _add_case(cases: JUnitFile, name: str, result: Findings | Exception, duratio
         cases.add_error(name, str(result), duration_s)
 
 
+def _add_left_out(cases: JUnitFile | None, drills: Sequence[_Drill]) -> None:
+    if cases is not None:
+        for each in drills:
+            cases.add_skipped(each.name, "the drill has ended early, because an earlier fault has not passed")
+
+
 def _conclude(console: Console, all_findings: list[Findings], planned: int) -> None:
     failures = planned - len(all_findings)
     if len(all_findings) > 1:
@@ -423,12 +434,12 @@ def _conclude(console: Console, all_findings: list[Findings], planned: int) -> N
         )
 
 
-def _conclude_standard(console: Console, all_findings: list[Findings], planned: int) -> None:
-    """Show one table and one verdict."""
+def _conclude_standard(console: Console, all_findings: list[Findings], planned: int, impossible: Sequence[str]) -> None:
+    """Show one table and one verdict. `impossible` names the faults that these servers cannot have."""
     if all_findings:
         console.print()
         print_table(console, _standard_table(all_findings))
-    bad = [each for each in all_findings if not each.passed]
+    bad, color = [each for each in all_findings if not each.passed], "red"
     # A failure says more than a fault that has proved nothing.
     bad = [each for each in bad if each.application and each.application.result is Result.FAILED] or bad
     if bad:
@@ -436,10 +447,11 @@ def _conclude_standard(console: Console, all_findings: list[Findings], planned: 
         text = f"{verdict(bad[0])}: {', '.join(names)}"
     elif len(all_findings) < planned:
         text = f"no verdict: {len(all_findings)} of {planned} faults have a result"
+    elif impossible:
+        text, color = f"passed, but only partly tested: {', '.join(impossible)} could not run", "yellow"
     else:
-        console.print("\npassed", style="bold green")
-        return
-    console.print(f"\n{text}", style="bold red", highlight=False, soft_wrap=True)
+        text, color = "passed", "green"
+    console.print(f"\n{text}", style=f"bold {color}", highlight=False, soft_wrap=True)
 
 
 def _standard_table(all_findings: Sequence[Findings]) -> Table:

@@ -1,0 +1,28 @@
+"""What the standard drill says about the faults that it has not run."""
+
+from xml.etree import ElementTree
+
+from click.testing import CliRunner
+
+from trivet_deploy.cli import drill as command
+from trivet_deploy.drills.checkers.findings import evaluate
+from trivet_deploy.drills.recording import ApplicationRecord, Recording
+from trivet_deploy.errors import LocalServerError
+
+
+def test_a_pass_names_the_faults_that_the_servers_cannot_have(monkeypatch):
+    def run(scenario, *_, **__):
+        return evaluate(Recording(scenario.name, "test", 1, [(0, 16383)], application=ApplicationRecord()))
+
+    monkeypatch.setattr(command, "_try", run)
+    monkeypatch.setattr(command, "_chosen", lambda scenarios, *_: scenarios[2:])
+    result = CliRunner().invoke(command.drill, "--run true --skip endpoint-resets")
+    assert result.exit_code == 0
+    assert result.output.endswith("passed, but only partly tested: endpoint-refuses, endpoint-silent could not run\n")
+
+
+def test_junit_has_the_faults_that_were_left_out(monkeypatch, tmp_path):
+    monkeypatch.setattr(command, "_try", lambda *_, **__: LocalServerError("the application does not start"))
+    assert CliRunner().invoke(command.drill, ["--run", "true", "--junit", tmp_path / "drills.xml"]).exit_code == 1
+    cases = ElementTree.parse(tmp_path / "drills.xml").iter("testcase")
+    assert [case[0].tag for case in cases] == ["error", "skipped", "skipped", "skipped"]
