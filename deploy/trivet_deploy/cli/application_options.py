@@ -83,7 +83,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             "--may-end",
             metavar="PATTERN",
             multiple=True,
-            help="Work that ends on purpose: a command, a key or both, such as 'SET cache:*'. Can be repeated.",
+            help="Work that ends on purpose: a command, a key or both, such as 'SET cache:*'. Repeatable.",
         ),
         click.option(
             "--probe",
@@ -91,7 +91,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             multiple=True,
             callback=_urls,
             help="Page to request again and again. With only a path, the application gets a free port as $PORT. "
-            "Can be repeated.",
+            "Repeatable.",
         ),
         click.option(
             "--must-work",
@@ -114,7 +114,7 @@ def application_options(command: Callable[..., None]) -> Callable[..., None]:
             metavar="'NAME: VALUE'",
             multiple=True,
             callback=_headers,
-            help="Header of each probe. Can be repeated. Probes keep their cookies anyway.",
+            help="Header of each probe. Repeatable. Probes keep their cookies anyway.",
         ),
         click.option(
             "--load",

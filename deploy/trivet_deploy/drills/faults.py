@@ -350,11 +350,10 @@ class Faults:
         return self._application.watcher
 
     def _note_outage(self) -> None:
-        """Record from when to when the faults so far have stopped the servers. A failing endpoint can end later."""
+        """Record until when the faults so far have stopped the servers. A failing endpoint can end later."""
         recording = self._recorder.recording
         failovers = measure_failovers(recording, find_outages(recording))
         if ends_s := [each.fault.time_s + (each.recovered_s or 0) for each in failovers]:
-            recording.outage_started_s = recording.fault_s
             recording.outage_ended_s = max(*ends_s, recording.outage_ended_s or 0)
 
     def _has_successor(self, old: Process) -> bool:

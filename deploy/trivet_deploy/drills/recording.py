@@ -127,7 +127,7 @@ class Gap:
 
 
 @attrs.frozen
-class Sample:
+class RequestCounts:
     """How many requests of the application have succeeded and failed until this time."""
 
     time_s: float
@@ -179,7 +179,7 @@ class TrafficRecord:
     wait: Wait | None = None
     final: Summary = attrs.Factory(Summary)
     gaps: list[Gap] = attrs.Factory(list)
-    samples: list[Sample] = attrs.Factory(list)
+    samples: list[RequestCounts] = attrs.Factory(list)
     may_end: list[str] = attrs.Factory(list)
     waiters: dict[str, int] = attrs.Factory(dict)
     offset_s: float = 0.0
@@ -250,7 +250,7 @@ class Recording:
     uses_sync       whether replication was synchronous
     key_prefix      the beginning of all keys that the drill has written
     has_budget      it is part of the standard drill: a hang fails, and a quick error during the outage does not
-    outage_ended_s  when the application could reach working servers again; `outage_started_s` is the first fault
+    outage_ended_s  when the application could reach working servers again
     """
 
     scenario: str
@@ -270,7 +270,6 @@ class Recording:
     uses_sync: bool = False
     key_prefix: str = ""
     has_budget: bool = False
-    outage_started_s: float | None = None
     outage_ended_s: float | None = None
 
     @property

@@ -5,6 +5,7 @@ meet only one request, and no pool of the application would run empty.
 """
 
 import os
+import re
 import ssl
 import string
 from collections import defaultdict, deque
@@ -36,6 +37,9 @@ _BUSY_SHARE: Final = 0.5
 _WARM_UP_ROUNDS: Final = 3
 _TURN_PAUSE_S: Final = 0.05
 _BODY_BYTES_MAX: Final = 1024 * 1024
+_SECRET_HEADER: Final = re.compile(r"(?i)auth|token|key|secret|session|password")
+# Hiding a shorter value, such as that of the cookie `consent=true`, would garble the application's output.
+_SECRET_LENGTH_MIN: Final = 6
 
 
 @attrs.frozen
@@ -67,6 +71,17 @@ def parse_header(text: str) -> tuple[str, str]:
     if name.lower() in ("content-length", "transfer-encoding"):
         raise ValueError("a probe has no body; use --load for such requests")
     return name, value
+
+
+def secrets_in(headers: Sequence[tuple[str, str]]) -> set[str]:
+    """Return the tokens and the values of cookies, such as `abc` of `Authorization: Bearer abc`."""
+    found = set[str]()
+    for name, value in headers:
+        if name.lower() == "cookie":
+            found.update(each.partition("=")[2].strip() for each in value.split(";"))
+        elif _SECRET_HEADER.search(name):
+            found.update(value.split()[-1:])
+    return {each for each in found if len(each) >= _SECRET_LENGTH_MIN}
 
 
 class Browser:
@@ -102,7 +117,7 @@ class Browser:
         own = {"host": host, "accept-encoding": "identity", "connection": "close"}
         given = {name.lower(): value for name, value in self._headers}
         # The jar decides by the host and the path which cookies belong to a request.
-        place = Request(f"http://{host}{target}", headers={"Host": given.get("host", host)})
+        place = Request(f"http://{host}{target}")
         headers = [(name.title().encode(), value.encode()) for name, value in (own | given).items()]
         headers += self._cookies(place)
         request = http.send(h11.Request(method="GET", target=target, headers=headers))
@@ -183,6 +198,8 @@ class Prober:
         self._record = record
         # The statuses of each URL before the fault.
         self._usual: dict[str, set[int]] = defaultdict(set)
+        # At a low rate, a URL may get no probe before the fault. Its last status at the start counts then.
+        self._at_start: dict[str, set[int]] = defaultdict(set)
         # For each probe that is not in the record, a list that gets it at its end.
         self._pending: deque[list[Probe]] = deque()
         self._waiting = 0
@@ -193,8 +210,10 @@ class Prober:
     async def first_error(self) -> str:
         """Ask the URLs until one fails, and return its address and error, or an empty text."""
         for url in self._urls:
-            if error := (await self._browser.get(self.address(url))).error:
-                return f"{self.address(url)}: {error}"
+            response = await self._browser.get(self.address(url))
+            if response.error:
+                return f"{self.address(url)}: {response.error}"
+            self._at_start[url] = {response.status}
         return ""
 
     async def bearable_rate(self) -> float:
@@ -239,11 +258,9 @@ class Prober:
 
     def _unusual(self, url: str, status: int) -> str:
         """Return an error if a page has turned into a redirect, as to the login when its session is gone."""
-        usual = self._usual[url]
-        if status in usual:
-            return ""
         if self._recorder.now_s() < self._recorder.recording.baseline_s:
-            usual.add(status)
-        elif usual and max(usual) < HTTPStatus.MULTIPLE_CHOICES <= status != HTTPStatus.NOT_MODIFIED:
+            self._usual[url].add(status)
+        usual = self._usual[url] or self._at_start[url]
+        if usual and max(usual) < HTTPStatus.MULTIPLE_CHOICES <= status != HTTPStatus.NOT_MODIFIED:
             return f"HTTP {status}, a redirect instead of {min(usual)}"
         return ""

@@ -7,6 +7,7 @@ settle()    looks at it once more, when all servers are back
 finish()    stops the command and runs the check
 """
 
+import math
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -18,7 +19,7 @@ import attrs
 import trio
 
 from trivet_deploy.admin.queries.connection import ServerConnection
-from trivet_deploy.drills.application.probe import Browser, Prober
+from trivet_deploy.drills.application.probe import Browser, Prober, secrets_in
 from trivet_deploy.drills.application.shell import ShellCommand, run_in_shell
 from trivet_deploy.drills.application.watcher import BRIEF_LEARN_S, OWN_NAME, Watcher
 from trivet_deploy.drills.checkers.application import ending, has_failed
@@ -102,6 +103,7 @@ class ApplicationRunner:
         self._load_exited = trio.Event()
         self._awaits_ready_text = bool(application.ready)
         self._passwords = {password for each in target.processes if (password := target.options_of(each).password)}
+        self._passwords |= secrets_in(application.probe_headers)
         self.watcher: Watcher | None = None
         if target.has_relay and (application.run or needs_watcher):
             layout = _layout(target, OWN_NAME if application.run else "")
@@ -162,7 +164,7 @@ class ApplicationRunner:
                 nursery.start_soon(self._prober.run, stop)
             yield
             since_s = self._recorder.now_s() - self._calm_s
-            with trio.move_on_after(self._application.recovery_limit_s):
+            with trio.move_on_after(self._application.recovery_limit_s + round(2 * self._probe_pause_s)):
                 while self.can_recover and self._failing(since_s) and not self._is_hopeless():  # noqa: ASYNC110
                     await trio.sleep(_INTERVAL_S)
             if (failing := self._failing(since_s)) and self.can_recover and self._has_budget:
@@ -174,9 +176,8 @@ class ApplicationRunner:
 
     async def recovered(self) -> None:
         """Wait until the application works again, has ended, or is out of time. Call it when the servers work."""
-        started_s, limit_s = self._recorder.now_s(), self._application.recovery_limit_s
-        if self.watcher is not None:
-            limit_s += round(2 * self.watcher.slowest_pause_s)
+        pause_s = max(self._probe_pause_s, self.watcher.slowest_pause_s if self.watcher else 0)
+        started_s, limit_s = self._recorder.now_s(), self._application.recovery_limit_s + round(2 * pause_s)
         has_noted = False
         while self.can_recover:
             is_over = self._is_hopeless() or self._recorder.now_s() > started_s + limit_s
@@ -214,6 +215,11 @@ class ApplicationRunner:
         if self._application.check:
             self._record.check = await self._run_to_end(self._application.check)
         await self._stop()
+
+    @property
+    def _probe_pause_s(self) -> float:
+        """The time between two probes of one URL."""
+        return len(self._application.urls) / (self._record.probe_rate or math.inf)
 
     def _has_run_out(self) -> bool:
         """Return whether the application has ended, or the load that has given it work."""

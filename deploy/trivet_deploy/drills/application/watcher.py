@@ -26,7 +26,7 @@ from trivet_deploy.drills.checkers.application import REDIRECTIONS, needs_faulty
 from trivet_deploy.drills.checkers.availability import OUTAGE_MIN_S
 from trivet_deploy.drills.checkers.comparison import Comparison, is_due, is_refused, is_steady, is_waiting, may_end
 from trivet_deploy.drills.recorder import Recorder
-from trivet_deploy.drills.recording import NOTE, Gap, Sample, TrafficRecord, Wait
+from trivet_deploy.drills.recording import NOTE, Gap, RequestCounts, TrafficRecord, Wait
 from trivet_deploy.faults.activities import Activity, ActivityId, Work
 from trivet_deploy.faults.links import Links
 from trivet_deploy.faults.traffic import Summary, WatchedServers
@@ -248,7 +248,7 @@ class Watcher:
         samples, now_s = self.record.samples, self._drill_time_s(summary.time_s)
         if not samples or now_s - samples[-1].time_s >= OUTAGE_MIN_S:
             errors = sum(count for code, count in summary.errors.items() if code not in REDIRECTIONS)
-            samples.append(Sample(now_s, summary.successes, errors + summary.unanswered))
+            samples.append(RequestCounts(now_s, summary.successes, errors + summary.unanswered))
 
     def _drill_time_s(self, relay_s: float) -> float:
         return round(relay_s + self._offset_s + self._recorder.now_s() - trio.current_time(), 3)

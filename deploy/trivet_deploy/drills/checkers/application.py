@@ -217,7 +217,7 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
     if slower_rate:
         remedy = f"Raise the limit for the drill, or add --probe-rate {slower_rate:g}."
     notes = [f"Note: {each}." for each in responses.unrelated() if each not in failures]
-    outage_s = ended_s - (recording.outage_started_s or recording.fault_s or ended_s)
+    outage_s = ended_s - (recording.fault_s or ended_s)
     notes += _notes(application, 0.0 if failures or recording.has_budget else outage_s)
     remedy = _REMEDIES.get((recording.scenario, cause or ""), remedy)
     judgement = Judgement(
@@ -226,6 +226,7 @@ def judge(recording: Recording, outages: list[Outage]) -> Judgement | None:
         cause,
         explanation,
         remedy,
+        remarks=list(responses.untested()) if recording.has_budget else [],
         urls=responses.urls,
         notes=notes,
         slower_rate=slower_rate,
@@ -244,8 +245,8 @@ def _decide(
     wait = traffic.wait if traffic is not None and traffic.expected else None
     has_load_ended = load is not None and not load.was_stopped and (load.ended_s or math.inf) < recording.ended_s
     is_load_short = has_load_ended and load is not None and (has_losses or (load.ended_s or 0) < ended_s)
-    # Work that gets no requests is silent for a good reason.
-    if has_load_ended:
+    # Work that gets no requests is silent for a good reason, and so is work that the drill has not waited for.
+    if has_load_ended or responses.was_cut_short:
         missing = []
     elif responses.is_limited and traffic and wait:
         missing = [each for each in missing if _cause_of(each, wait, traffic.final) not in _SILENT]
@@ -261,7 +262,7 @@ def _decide(
         return Result.NOT_JUDGED, ["the load ended too early"], "short-load"
     if traffic is not None and wait is None:
         return Result.NOT_REACHED, [f"the fault has not reached the application: {_why_spared(traffic)}"], None
-    if application.is_unobserved and not (application.probes or load or application.check):
+    if application.is_unobserved and not (application.probes or application.check or (load and load.status == 0)):
         reason = "the drill cannot see the application's traffic on these servers; add --probe or --check"
         return Result.NOT_JUDGED, [reason], None
     return Result.PASSED, [], None
@@ -326,7 +327,7 @@ def _with_traffic(
     remarks, notes = ([], spared) if recording.has_budget else (spared, [])
     return attrs.evolve(
         judgement,
-        remarks=[*_remarks(traffic, wait), *remarks],
+        remarks=[*judgement.remarks, *_remarks(traffic, wait), *remarks],
         notes=[*judgement.notes, *notes],
         has_recovered=not missing,
         outage_s=sum(end_s - start_s for start_s, end_s in outage_periods(traffic)),

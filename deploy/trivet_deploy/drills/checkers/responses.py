@@ -27,6 +27,8 @@ _LIMIT_WINDOW_S: Final = 60
 _LIMIT_SHARE: Final = 0.8
 # One or two slow responses can be a stall of the machine. More show that the client has a timeout.
 _TIMEOUTS_MIN: Final = 3
+# If an outage is only this much longer than --probe-timeout, frequent probes can miss a hang, too.
+_OPENING_MIN_S: Final = 1.0
 
 
 @attrs.frozen
@@ -83,13 +85,17 @@ def _is_limited(probe: Probe) -> bool:
 
 
 class Responses:
-    """The probes of one drill, whose outage has ended at `ended_s`."""
+    """The probes of one drill, whose outage has ended at `ended_s`.
+
+    If the drill `was_cut_short` by a rate limit, the application has not had its time to recover.
+    """
 
     def __init__(self, recording: Recording, application: ApplicationRecord, ended_s: float) -> None:
         self._application = application
         self._has_budget = recording.has_budget
         self._began_s, self._ended_s = recording.baseline_s, ended_s
         self._by_url = application.probes_by_url()
+        self.was_cut_short = recording.has_budget and has_outrun_limit(application)
         self.urls = [self._result(url, probes) for url, probes in self._by_url.items()]
         self._unrelated = {each.url: each.unrelated_errors for each in self.urls}
         self._limited = [each for each in application.probes if _is_limited(each) and self._is_unrelated(each)]
@@ -118,10 +124,12 @@ class Responses:
                 yield f"{url} hangs: {len(hung)} probes got {hung[0].error} (--probe-timeout)"
             if url in application.must_work and own:
                 yield f"{url} must work, but {len(own)} of {len(probes)} probes failed: {_usual_error(own)}"
-            late = [each for each in own if each.ended_s > self._ended_s]
+            if self.was_cut_short:
+                continue
+            late = [each for each in probes if each.error and each.ended_s > self._ended_s]
             if own and own[-1] is probes[-1]:
                 yield f"{url or 'the application'} did not recover: {own[-1].error}"
-            elif self._has_timed_out(url) and (late or not self._unrelated[url]):
+            elif self._has_timed_out(url) and (with_unrelated or _usual_error(late) not in self._unrelated[url]):
                 error = f": {_usual_error(late)}" if late else ""
                 yield f"{url or 'the application'} did not work again in time after the servers' recovery{error}"
         if application.allowed_errors is not None and len(failed) > application.allowed_errors:
@@ -133,6 +141,14 @@ class Responses:
         for url, probes in self._by_url.items():
             if failed := [each for each in probes if self._is_unrelated(each)]:
                 yield f"the fault has not caused {len(failed)} errors of {url}: {_usual_error(failed)}"
+
+    def untested(self) -> Iterator[str]:
+        """Yield a sentence for each URL whose probes were too rare to show a hang in an outage that was long enough."""
+        # A probe that leaves later gets its response in time, because the outage ends.
+        latest_s = self._ended_s - self._application.probe_timeout_s
+        for url, probes in self._by_url.items() if latest_s > self._began_s + _OPENING_MIN_S else ():
+            if not any(self._began_s <= each.started_s <= latest_s for each in probes):
+                yield f"No probe of {url} has left early enough in the outage to show a hang. Raise --probe-rate."
 
     def cause_of_lasting_errors(self) -> str | None:
         """Return a key of CAUSES if the last probe of a URL that has not recovered shows the reason."""
@@ -200,4 +216,4 @@ def _phase(probes: Sequence[Probe]) -> Phase:
 
 
 def _usual_error(failed: Sequence[Probe]) -> str:
-    return Counter(each.error for each in failed).most_common(1)[0][0]
+    return Counter(each.error for each in failed).most_common(1)[0][0] if failed else ""

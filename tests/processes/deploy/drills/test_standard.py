@@ -75,8 +75,9 @@ def test_a_bug_fails_its_fault(bug, fault, options, tmp_path):
 )
 def test_a_sound_service_passes_outages_of_a_real_length(options, faults, tmp_path):
     assert drill("sound", options, tmp_path) == (0, dict.fromkeys(faults, "passed"), "passed")
-    recordings = [json.loads(path.read_text())["recording"] for path in tmp_path.glob("*.json")]
-    assert [each["outage_ended_s"] - each["outage_started_s"] > 14 for each in recordings] == [True] * len(faults)
+    reports = tmp_path.glob("*.json")
+    recordings = [Recording.from_json(json.dumps(json.loads(each.read_text())["recording"])) for each in reports]
+    assert [each.outage_ended_s - each.fault_s > 14 for each in recordings] == [True] * len(faults)
 
 
 @pytest.mark.parametrize(

@@ -2,12 +2,15 @@
 
 import io
 import json
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
 import trio
 
-from trivet_deploy.drills.application.probe import RATE, WAITING_MAX, Prober, Response
+from trivet_deploy.drills.application.probe import RATE, WAITING_MAX, Browser, Prober, Response, parse_header
+from trivet_deploy.drills.application.runner import Application, ApplicationRunner
 from trivet_deploy.drills.checkers.findings import evaluate
 from trivet_deploy.drills.checkers.responses import CALM_S, works_again
 from trivet_deploy.drills.recorder import Recorder
@@ -72,6 +75,8 @@ def drill(sent, has_budget=True, ended_s=20, rate=10, **fields):
         ({1: ERROR, 2: OK}, {"has_budget": False}, "not judged", "unrelated-errors"),
         ({1: ERROR}, {}, "not judged", "unrelated-errors"),
         ({1: ERROR, 2: OK, 5: HANG, 10: OK}, {}, "failed", "hangs"),
+        ({1: ERROR, 2: OK}, {"has_probe_timed_out": True}, "failed", None),
+        ({5: ERROR, 21: LIMITED}, {"rate": 1, "has_probe_timed_out": True}, "not judged", "rate-limit"),
         # The load.
         ({}, {"load": CommandRecord("locust", 0, 41, was_stopped=True)}, "passed", None),
         ({}, {"load": CommandRecord("locust", 1, 41, was_stopped=True)}, "failed", None),
@@ -90,6 +95,17 @@ def test_a_rate_limit_gets_a_rate_that_it_permits():
     assert findings.application_failures == ["the fault has not caused 340 errors of /: HTTP 429"]
     assert findings.advice[1].endswith("add --probe-rate 0.7.")
     assert drill({1: LIMITED}).application.slower_rate == 0.1
+
+
+@pytest.mark.parametrize(("status", "result"), [(0, "passed"), (143, "not judged"), (137, "not judged")])
+def test_without_traffic_and_probes_only_a_status_of_the_load_is_evidence(status, result):
+    load = CommandRecord("locust", status, 41, was_stopped=True)
+    assert drill([], load=load, is_unobserved=True).application.result == result
+
+
+@pytest.mark.parametrize(("rate", "is_tested"), [(0.125, True), (0.09, False)])
+def test_a_pass_says_if_no_probe_could_have_shown_a_hang(rate, is_tested):
+    assert verdict(drill({}, rate=rate)) == ("passed" if is_tested else "passed, but only partly tested")
 
 
 def test_each_url_has_its_own_figures():
@@ -198,3 +214,72 @@ async def test_the_default_rate_does_not_overload_a_slow_application(autojump_cl
 async def test_a_page_that_turns_into_a_redirect_fails(autojump_clock, before, after, fails):
     site = Site(lambda now_s: (0.01, before if now_s < 1 else after))
     assert {each.error for each in await site.probe(2)} == {"", "HTTP 302, a redirect instead of 200" * fails}
+
+
+async def test_a_redirect_fails_even_if_no_probe_has_come_before_the_fault(autojump_clock):
+    site = Site(lambda now_s: (0.01, 200 if now_s < 1 else 302), ["/a", "/b"], rate=0.5)
+    await site.prober.first_error()
+    assert [bool(each.error) for each in await site.probe(3)] == [False, True]
+
+
+TARGET = SimpleNamespace(processes=[], has_relay=False, environment=dict)
+
+
+async def run(monkeypatch, status_of, **options):
+    """Return the findings of the real runner. `status_of` gets the path and the time of a probe."""
+    recording = Recording("fault", "processes", 1, [(0, 16383)], has_budget=True, outage_ended_s=20)
+    recorder = Recorder(recording)
+
+    async def get(_, url):
+        await trio.sleep(0.01)
+        status = status_of(url, recorder.now_s())
+        return Response(status, f"HTTP {status}" * (status != 200))
+
+    monkeypatch.setattr(Browser, "get", get)
+    application = Application(probe=["/a", "/b"], recovery_timeout_s=20, **options)
+    runner = ApplicationRunner(application, TARGET, recorder, False)
+    async with runner.started(), runner.probing():
+        await trio.sleep(5)
+        recorder.add_event("node", FAULT, "killed")
+        await trio.sleep(15)
+        await runner.recovered()
+        recording.ended_s = recorder.now_s()
+        await runner.settle(has_waited=True)
+    return evaluate(recording).application
+
+
+@pytest.mark.parametrize("recovers_s", [20, 25])
+async def test_the_rate_limit_of_one_page_does_not_fail_another(autojump_clock, monkeypatch, recovers_s):
+    def status_of(url, now_s):
+        return 429 if url == "/a" and now_s > 4 else 500 if 5 < now_s < recovers_s else 200
+
+    judgement = await run(monkeypatch, status_of)
+    assert (judgement.result, judgement.cause) == ("not judged", "rate-limit"), judgement.failures
+
+
+@pytest.mark.parametrize(("status", "result"), [(200, "passed"), (500, "failed")])
+async def test_slow_probes_get_the_time_to_show_a_recovery(autojump_clock, monkeypatch, status, result):
+    judgement = await run(monkeypatch, lambda _, now_s: status if now_s > 5 else 200, probe_rate=0.1)
+    assert judgement.result == result
+
+
+async def test_the_secrets_of_headers_stay_out_of_the_recording(monkeypatch):
+    lines = [
+        "Authorization: Bearer abc.def==",
+        "Cookie: sid=s3cr3t-id; dark=1",
+        "X-Api-Key: k3y-k3y",
+        "Accept: text/html",
+    ]
+    text = "echo abc.def== s3cr3t-id k3y-k3y 1 text/html"
+
+    @asynccontextmanager
+    async def run_in_shell(command, _, add_line):
+        add_line(command.removeprefix("echo "))
+        yield SimpleNamespace(wait=trio.lowlevel.checkpoint)
+
+    monkeypatch.setattr("trivet_deploy.drills.application.runner.run_in_shell", run_in_shell)
+    application = Application(check=text, probe_headers=[*map(parse_header, lines)])
+    recording = Recording("fault", "processes", 1, [])
+    await ApplicationRunner(application, TARGET, Recorder(recording), False).finish()
+    check = recording.application.check
+    assert (check.command, check.output[0].text) == ("echo *** *** *** 1 text/html", "*** *** *** 1 text/html")
