@@ -23,11 +23,15 @@ RUN cd /source \
 
 FROM ${BASE}
 # Any user may create files in a new volume, for `--user`. A mounted directory is first given to the user trivet, who may
-# run this one command as root. The official base has no bytecode, which would double the CPU time of each start.
+# run this one command as root, and also has the names of the users in the images of Redis and Valkey.
+# The official base has no bytecode, which would double the CPU time of each start.
 RUN useradd --system --user-group --home-dir /data --create-home trivet && chmod 1777 /data \
     && missing=$(command -v redis-cli >/dev/null || echo redis-tools; command -v doas >/dev/null || echo opendoas) \
     && ([ -z "$missing" ] \
         || (apt-get update -qq && apt-get install -qq --no-install-recommends $missing && rm -rf /var/lib/apt/lists/*)) \
+    && for name in redis valkey; do \
+        userdel $name 2>/dev/null; groupadd -f -o -g "$(id -g trivet)" $name \
+        && useradd --system -o -u "$(id -u trivet)" -g $name --home-dir /data $name || exit; done \
     && echo 'permit nopass nolog trivet as root cmd /usr/bin/chown args -fhR trivet: /data' >/etc/doas.conf \
     && python3 -m compileall -q -j 0 -x '/(tests?|lib2to3|idlelib|tkinter|turtledemo|site-packages)/' \
         "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"

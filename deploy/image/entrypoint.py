@@ -3,6 +3,10 @@
 
 import sys
 
-from trivet_deploy.cli.container import main
+from trivet_deploy.cli import end_on_sigterm
+
+end_on_sigterm()
+
+from trivet_deploy.cli.container import main  # noqa: E402 (a signal can arrive during this import)
 
 sys.exit(main(sys.argv))

@@ -44,6 +44,8 @@ def healthy(*arguments):
         (["--volume={missing}:/data", "--entrypoint=redis-server"], "--appendonly yes"),
         (["--volume={owned}:/data", "--user=1000:1000", *LOCKED], "redis-server"),
         (LOCKED, "redis-server"),
+        (["--volume={missing}:/data", "--user=root"], "redis-server"),
+        (["--volume={missing}:/data", "--user=valkey:valkey"], "redis-server"),
         (["--env=TRIVET_COMMAND=redis-server", "--init"], ""),
     ],
 )
@@ -69,13 +71,12 @@ def test_a_whole_cluster_runs_with_these_flags(tmp_path, flags):
 
 
 @pytest.mark.release
-def test_root_leaves_a_sentinel_with_a_mounted_file_to_the_user_of_the_image(tmp_path):
-    (tmp_path / "s.conf").write_text("port 5000\nsentinel monitor mymaster 127.0.0.1 6379 2\n")
+def test_root_runs_a_sentinel_with_a_mounted_file(tmp_path):
+    (tmp_path / "s.conf").write_text("port 5000\nlogfile /var/log/s.log\nsentinel monitor mymaster 127.0.0.1 6379 2\n")
     with healthy(
         "--user=root", f"--volume={tmp_path}/s.conf:/etc/s.conf", IMAGE, "redis-sentinel", "/etc/s.conf"
     ) as name:
         assert docker("exec", name, "redis-cli", "-p", "5000", "sentinel", "flushconfig") == "OK"
-        assert docker("exec", name, "grep", "^Uid:", "/proc/1/status").split()[1] != "0"
 
 
 @pytest.mark.release
@@ -89,6 +90,24 @@ def test_a_server_that_does_not_listen_is_not_healthy():
     """It waits for its configuration file, which is a pipe."""
     start = "mkfifo pipe; redis-server pipe & until grep -qx redis-server /proc/$!/comm; do sleep 0.1; done"
     assert docker("run", "--rm", IMAGE, "sh", "-c", f"{start}; trivet-health || echo unhealthy") == "unhealthy"
+
+
+@pytest.mark.release
+def test_a_server_that_is_stopped_during_its_start_ends():
+    """It waits for its configuration on standard input."""
+    name = docker("run", "--detach", "--interactive", IMAGE, "redis-server", "-")
+    try:
+        wait_until(lambda: docker("exec", name, "cat", "/proc/1/comm") == "redis-server", 120.0, "it has started")
+        docker("stop", "--time=60", name)
+        assert docker("wait", name) == "143"
+    finally:
+        docker("rm", "--force", "--volumes", name)
+
+
+@pytest.mark.release
+def test_root_without_capabilities_still_serves():
+    with healthy("--user=root", "--cap-drop=ALL", IMAGE, "redis-server") as name:
+        assert docker("exec", name, "redis-cli", "save") == "OK"
 
 
 def test_other_programs_run_as_commands():

@@ -4,8 +4,16 @@
 other commands (click, rich, docker), which would cost the server start-up time and memory.
 """
 
+import os
+import signal
 import sys
 from collections.abc import Sequence
+
+
+def end_on_sigterm() -> None:
+    """Linux drops a signal for a container's first process unless it has a handler, and a server gets its own late."""
+    if os.getpid() == 1:
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -13,6 +21,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if sys.platform == "win32":
         sys.stderr.write("trivet: Trivet needs Linux or macOS. On Windows, use WSL or its container image.\n")
         return 1
+    end_on_sigterm()
     arguments = list(sys.argv[1:] if argv is None else argv)
     if arguments[:1] == ["node"]:
         from trivet_node.__main__ import main as node  # noqa: PLC0415 (see above)

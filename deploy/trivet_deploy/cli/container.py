@@ -66,7 +66,9 @@ def _command(words: list[str]) -> list[str]:
 
 def _run(command: str, *arguments: str) -> int:
     if (name := Path(command).name) in _OFFICIAL_SERVERS:
-        _leave_root(arguments[0] if arguments and _is_sentinel(name, arguments) else None)
+        # As in those images, a sentinel stays root: its file and its log are often mounted, and belong to others.
+        if not _is_sentinel(name, arguments):
+            _leave_root()
         return _run_official(name, list(arguments))
     if command in ("node", "sentinel", "up"):
         _own_data()
@@ -180,10 +182,11 @@ def official_arguments(name: str, arguments: list[str]) -> list[str]:
         return ["node", *arguments]
     file, options = _split(arguments)
     options = _with_variables(file, options) + further_options(os.environ, "VALKEY_EXTRA_FLAGS")
+    names = set(map(name_of, [*_lines_in(file), *option_lines(options)]))
+    if _variable("REDIS_PASSWORD") and names.isdisjoint(("requirepass", "aclfile", "user default")):
+        _warn("this server has no password. It ignores REDIS_PASSWORD: set TRIVET_PASSWORD.")
     # Those images change this default, because each client of a container comes from outside.
-    is_decided = "-" in options or any(
-        name_of(line) == "protected-mode" for line in [*_lines_in(file), *option_lines(options)]
-    )
+    is_decided = "-" in options or "protected-mode" in names
     return ["node", *file, *options, *([] if is_decided else ["--protected-mode no"])]
 
 
@@ -278,17 +281,18 @@ def _is_writable(directory: Path) -> bool:
     )
 
 
-def _leave_root(sentinel_file: str | None) -> None:
-    """With `--user root`, the official servers continue as the image's user. A sentinel must write its file."""
-    if os.getuid() == 0:
-        user = pwd.getpwnam(_USER)
-        subprocess.run(_CHOWN, check=False)
-        if sentinel_file:
-            with contextlib.suppress(OSError):
-                os.chown(sentinel_file, user.pw_uid, -1)
+def _leave_root() -> None:
+    """With `--user root`, continue as the image's user."""
+    if os.getuid() != 0:
+        return
+    user = pwd.getpwnam(_USER)
+    try:
         os.setgroups([])
         os.setgid(user.pw_gid)
+        subprocess.run(_CHOWN, check=False)
         os.setuid(user.pw_uid)
+    except PermissionError:
+        _warn("the server stays root, because the container lacks the capabilities SETUID and SETGID.")
 
 
 def _read(path: Path) -> str | None:

@@ -15,6 +15,7 @@ Redis. Some directives are Trivet's own:
 """
 
 import errno
+import re
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -101,7 +102,9 @@ def _restore_monitor(sentinel: Sentinel, arguments: list[str]) -> None:
     name, host, port, quorum = arguments
     check_new_name(sentinel, name)
     check_host(sentinel, host)
-    groups.add_group(sentinel, name, Address(host, port_number(port)), Settings(positive_quorum(quorum)))
+    # Redis ignores text after the digits, and scripts rely on that: `echo` of bash leaves the characters \n there.
+    digits = re.sub(r"(?<=\d)\D.*", "", quorum)
+    groups.add_group(sentinel, name, Address(host, port_number(port)), Settings(positive_quorum(digits)))
 
 
 def _restore_cluster(sentinel: Sentinel, arguments: list[str]) -> None:

@@ -292,3 +292,8 @@ def test_users_come_from_the_acl_file_or_from_sentinel_conf(tmp_path: Path) -> N
 def test_a_wrong_rule_is_named(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"line 2: .* Error in user declaration '\+foo': Unknown command"):
         load_users(load(DISK, write(tmp_path, "port 1\nuser x +foo\n")), CATALOG)
+
+
+def test_text_after_the_digits_of_a_quorum_is_ignored_as_in_redis(tmp_path: Path) -> None:
+    _, sentinel = restored(write(tmp_path, "sentinel monitor m 10.0.0.1 6379 2\\n\n"))
+    assert sentinel.groups["m"].settings.quorum == 2
