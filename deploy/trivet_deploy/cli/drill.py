@@ -68,6 +68,8 @@ _OUTAGE_RANGE_S = (1, 600)
 # Clients that double their pauses need up to as long again as the outage.
 _RECOVERY_BEYOND_OUTAGE_S = 5
 _STANDARD_LIMIT_S = 240
+# With this many runnable processes for each processor, an application gets a small part of the time that it needs.
+_OVERLOAD = 8
 # The sections of the help, each by its first option.
 _HEADINGS = {
     "--run": "Your application",
@@ -436,6 +438,10 @@ def _conclude(console: Console, all_findings: list[Findings], planned: int) -> N
 
 def _conclude_standard(console: Console, all_findings: list[Findings], planned: int, impossible: Sequence[str]) -> None:
     """Show one table and one verdict. `impossible` names the faults that these servers cannot have."""
+    load, processors = os.getloadavg()[0], os.cpu_count() or 1
+    if sum(each.passed for each in all_findings) < planned and load > _OVERLOAD * processors:
+        warning = f"This machine has a load of {load:.0f} on {processors} processors, which alone can cause hangs."
+        console.print(f"\n{warning}", style="yellow", highlight=False, soft_wrap=True)
     if all_findings:
         console.print()
         print_table(console, _standard_table(all_findings))
@@ -450,7 +456,9 @@ def _conclude_standard(console: Console, all_findings: list[Findings], planned: 
     elif impossible:
         text, color = f"passed, but only partly tested: {', '.join(impossible)} could not run", "yellow"
     else:
-        text, color = "passed", "green"
+        doubtful = [each for each in all_findings if verdict(each) != "passed"]
+        names = dict.fromkeys(each.recording.scenario for each in doubtful)
+        text, color = (f"{verdict(doubtful[0])}: {', '.join(names)}", "yellow") if doubtful else ("passed", "green")
     console.print(f"\n{text}", style=f"bold {color}", highlight=False, soft_wrap=True)
 
 

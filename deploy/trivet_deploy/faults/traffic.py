@@ -251,6 +251,9 @@ class Watch:
             traffic.broken += bool(self._works and is_broken)
             # In a session, the client asks for the receipts, and repeats only what has not run.
             writes = [] if self._has_session else [each.digest for each in unanswered if each.digest is not None]
+            # A replica would have refused these writes like the last one.
+            if any(each.activity is not None and _meets_replica(each.activity) for each in unanswered):
+                writes = []
             if writes and has_received():
                 traffic.unanswered_writes.update(writes[: _UNANSWERED_MAX - len(traffic.unanswered_writes)])
         self._ignore()
@@ -522,6 +525,10 @@ def _first_key(words: Sequence[bytes], place: KeyPlace | None) -> bytes | None:
     if index + first >= len(words) or (count_index is not None and words[index + count_index] == b"0"):
         return None
     return words[index + first]
+
+
+def _meets_replica(activity: Activity) -> bool:
+    return activity.refusal == "READONLY" and activity.refused_s > activity.worked_s
 
 
 def _is_blocked(activity: Activity, waited_s: float) -> bool:

@@ -32,8 +32,8 @@ CAUSES: Final = {
         "Catch errors of the connection, wait a moment, and try again. If it has run out of work, give it more.",
     ),
     "dead-node": (
-        "it still connects to the dead node",
-        "After an error, ask sentinels or other nodes for the primary. If production has one address, use --endpoint.",
+        "it still connects to the node that has failed",
+        "After an error, ask the sentinels, or read the slots of a cluster again. For one address, use --endpoint.",
     ),
     "old-primary": (
         "it still writes to the former primary, which is a replica now",
@@ -45,7 +45,7 @@ CAUSES: Final = {
     ),
     "no-timeout": (
         "it still waits on a connection that will never answer",
-        "Set a read timeout. Let commands block for less than that, and let subscribers send PING.",
+        "Set a read timeout, and look for the primary after it. Let commands block for less, and subscribers PING.",
     ),
     "not-resubscribed": (
         "it has not subscribed again",
@@ -122,10 +122,13 @@ CAUSES: Final = {
     ),
 }
 # Where the usual remedy does not fit, by scenario and cause.
+# A few stalls of the machine cost less than a fifth of the probes.
+_RATE_SHARE: Final = 0.8
 _REMEDIES: Final = {
     ("endpoint-read-only", "old-primary"): "Close a connection that answers READONLY, or limit the age of connections. "
     "If your address closes connections at a failover, add --skip endpoint-read-only.",
-    ("kill-seed-node", "dead-node"): "Give the client all nodes: $REDIS_CLUSTER_NODES lists them.",
+    ("kill-seed-node", "dead-node"): "Give the client all nodes, which $REDIS_CLUSTER_NODES lists, and let it read "
+    "the slots again after an error.",
 }
 # These causes rest on silence alone. The first that applies says most: work also falls silent if the work fails that it
 # depends on, and a subscription is not to blame if other work has ended with it, as in a process that has crashed.
@@ -275,6 +278,10 @@ def _notes(application: ApplicationRecord, outage_s: float) -> Iterator[str]:
         yield f"The outage of {outage_s:.1f} s was too short to show a hang.{remedy}"
     if application.unsent_probes:
         yield f"{application.unsent_probes} probes were not sent, because too many were waiting for their responses."
+    if application.probe_rate and len(probes := application.probes) > 1:
+        rate = (len(probes) + application.unsent_probes - 1) / (probes[-1].started_s - probes[0].started_s or 1)
+        if rate < _RATE_SHARE * application.probe_rate:
+            yield f"This machine could send only {rate:.3g} of {application.probe_rate:g} probes a second."
     if load is not None and load.status in _STOPPED and not has_failed(load):
         yield "The load was stopped, and gave no status of its own. --until-exit waits for its end."
 

@@ -234,7 +234,8 @@ def traffic_rows(traffic: TrafficRecord, judgement: Judgement) -> Iterator[Row]:
     yield Row(("errors", _counts_text(errors) or "none on its connections"))
     yield Row(("reconnections", str(judgement.reconnections)))
     resent = _counts_text(judgement.resent_writes or {})
-    yield Row(("writes sent again", f"{resent}, after a lost reply. They may have run twice." if resent else "none"))
+    doubt = "equaled a write that had got no reply. If they were retries, they may have run twice."
+    yield Row(("writes sent again", f"{resent} {doubt}" if resent else "none"))
     yield Row(("tested", printable(activities_text(traffic.expected))))
     yield from (Row(("", printable(remark))) for remark in judgement.remarks)
 

@@ -106,7 +106,8 @@ def _url_line(result: UrlResult) -> str:
     """Return, for example, "/cart: before 0 of 55 failed, up to 9 ms; during 150 of 150 failed (HTTP 500), ..."."""
     parts = []
     for name, phase in result.phases.items():
-        usual = f" ({next(iter(phase.errors))})" if phase.errors and name == "during" else ""
+        mostly = "mostly " if len(phase.errors) > 1 else ""
+        usual = f" ({mostly}{next(iter(phase.errors))})" if phase.errors and name == "during" else ""
         if phase.probes:
             parts.append(f"{name} {phase.failed} of {phase.probes} failed{usual}, up to {delay_text(phase.slowest_ms)}")
     return f"{result.url or 'probes'}: {'; '.join(parts)}; {recovery_text(result)}"

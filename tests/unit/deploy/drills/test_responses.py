@@ -283,3 +283,9 @@ async def test_the_secrets_of_headers_stay_out_of_the_recording(monkeypatch):
     await ApplicationRunner(application, TARGET, Recorder(recording), False).finish()
     check = recording.application.check
     assert (check.command, check.output[0].text) == ("echo *** *** *** 1 text/html", "*** *** *** 1 text/html")
+
+
+@pytest.mark.parametrize(("sent_rate", "is_noted"), [(7, True), (9, False)])
+def test_a_rate_that_the_machine_has_missed_is_noted(sent_rate, is_noted):
+    notes = drill(probes({}, rate=sent_rate)).application.notes
+    assert any(f"only {sent_rate} of 10 probes a second" in note for note in notes) == is_noted

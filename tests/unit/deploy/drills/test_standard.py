@@ -2,6 +2,7 @@
 
 from xml.etree import ElementTree
 
+import pytest
 from click.testing import CliRunner
 
 from trivet_deploy.cli import drill as command
@@ -10,11 +11,12 @@ from trivet_deploy.drills.recording import ApplicationRecord, Recording
 from trivet_deploy.errors import LocalServerError
 
 
-def test_a_pass_names_the_faults_that_the_servers_cannot_have(monkeypatch):
-    def run(scenario, *_, **__):
-        return evaluate(Recording(scenario.name, "test", 1, [(0, 16383)], application=ApplicationRecord()))
+def passing(scenario, *_, **__):
+    return evaluate(Recording(scenario.name, "test", 1, [(0, 16383)], application=ApplicationRecord()))
 
-    monkeypatch.setattr(command, "_try", run)
+
+def test_a_pass_names_the_faults_that_the_servers_cannot_have(monkeypatch):
+    monkeypatch.setattr(command, "_try", passing)
     monkeypatch.setattr(command, "_chosen", lambda scenarios, *_: scenarios[2:])
     result = CliRunner().invoke(command.drill, "--run true --skip endpoint-resets")
     assert result.exit_code == 0
@@ -26,3 +28,17 @@ def test_junit_has_the_faults_that_were_left_out(monkeypatch, tmp_path):
     assert CliRunner().invoke(command.drill, ["--run", "true", "--junit", tmp_path / "drills.xml"]).exit_code == 1
     cases = ElementTree.parse(tmp_path / "drills.xml").iter("testcase")
     assert [case[0].tag for case in cases] == ["error", "skipped", "skipped", "skipped"]
+
+
+@pytest.mark.parametrize(("load_per_processor", "is_named"), [(9, True), (7, False)])
+def test_a_drill_that_has_not_passed_names_an_overloaded_machine(monkeypatch, load_per_processor, is_named):
+    monkeypatch.setattr(command, "_try", lambda *_, **__: LocalServerError("the workers cannot connect"))
+    monkeypatch.setattr(command.os, "getloadavg", lambda: [load_per_processor * command.os.cpu_count()])
+    assert ("alone can cause hangs" in CliRunner().invoke(command.drill, ["--run", "true"]).output) == is_named
+
+
+def test_the_last_line_repeats_the_doubt_of_a_fault(monkeypatch):
+    monkeypatch.setattr(command, "_try", passing)
+    monkeypatch.setattr(command, "verdict", lambda _: "passed, but only partly tested")
+    output = CliRunner().invoke(command.drill, ["--run", "true"]).output
+    assert output.splitlines()[-1].startswith("passed, but only partly tested: ")

@@ -228,6 +228,13 @@ def test_only_writes_without_receipts_count_as_sent_again(drill, words, resent):
     assert (drill.summary().unanswered, drill.summary().resent) == (1, resent)
 
 
+@pytest.mark.parametrize(("reply", "resent"), [("-READONLY no", {}), (":1", {"INCR b": 1})])
+def test_writes_that_a_replica_would_refuse_do_not_count_as_sent_again(drill, reply, resent):
+    drill.connect(OLD, ("INCR b", reply), ("INCR b", None)).ended(by_client=True)
+    drill.connect(NEW, ("INCR b", ":2"))
+    assert drill.summary().resent == resent
+
+
 def test_only_the_application_counts(drill):
     drill.connect(OLD, (f"HELLO 3 SETNAME {OWN_NAME}", "%0"), SET)
     drill.connect(SENTINEL, SUBSCRIBE)
