@@ -28,7 +28,7 @@ x-server: &server
   restart: unless-stopped
   # Time for a primary to hand over, to wait for its replicas, and to save a large snapshot. Docker cannot see progress.
   stop_grace_period: 10m
-  # It passes as soon as the server is ready, and then runs only three times a minute.
+  # It passes as soon as the server is ready, and then runs only twice a minute.
   healthcheck: &healthcheck
     test: [CMD, trivet-health, --paced]
     interval: 1s

@@ -75,9 +75,14 @@ is_healthy_or_alone() {
 paced() { # CHECK
     passed=/dev/shm/trivet-healthy
     if [ -e $passed ]; then
-        sleep 20
+        sleep 30
         rm -f $passed
     fi
+    # A server sets its title when Python has loaded it. Questions before that would only take processor time from it.
+    for _ in $(seq 20); do
+        read -r title </proc/1/cmdline || true
+        case $title in /opt/*trivet-entrypoint*) sleep 1 ;; *) break ;; esac
+    done
     for _ in 1 2 3 4 5; do
         if "$1"; then
             true >$passed

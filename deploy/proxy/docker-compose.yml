@@ -19,7 +19,7 @@ x-server: &server
   # Time for a node to wait for its replicas, and to save a large snapshot. Docker cannot see progress.
   stop_grace_period: 10m
   environment: *environment
-  # It passes as soon as the server is ready, and then runs only three times a minute.
+  # It passes as soon as the server is ready, and then runs only twice a minute.
   healthcheck:
     test: [CMD, trivet-health, --paced]
     interval: 1s

@@ -18,7 +18,7 @@ from trivet_deploy.servers.backends.compose import compose_command
 
 SETTLE_S = 10
 # Two rounds of the health checks.
-IDLE_S = 43
+IDLE_S = 63
 
 
 def busy_cores(seconds):

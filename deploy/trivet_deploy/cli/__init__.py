@@ -4,16 +4,28 @@
 other commands (click, rich, docker), which would cost the server start-up time and memory.
 """
 
+import gc
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 
 def end_on_sigterm() -> None:
     """Linux drops a signal for a container's first process unless it has a handler, and a server gets its own late."""
     if os.getpid() == 1:
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
+
+
+@contextmanager
+def _without_collections() -> Iterator[None]:
+    """Imports make hardly any garbage, but the search for it would take a sixth of a server's start."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -24,15 +36,18 @@ def main(argv: Sequence[str] | None = None) -> int:
     end_on_sigterm()
     arguments = list(sys.argv[1:] if argv is None else argv)
     if arguments[:1] == ["node"]:
-        from trivet_node.__main__ import main as node  # noqa: PLC0415 (see above)
+        with _without_collections():
+            from trivet_node.__main__ import main as node  # noqa: PLC0415 (see above)
 
         return node(arguments[1:])
     if arguments[:1] == ["sentinel"]:
-        from trivet_sentinel.system.process import main as sentinel  # noqa: PLC0415
+        with _without_collections():
+            from trivet_sentinel.system.process import main as sentinel  # noqa: PLC0415
 
         return sentinel(arguments[1:])
     if arguments[:1] == ["proxy"]:
-        from trivet_proxy.system.process import main as proxy  # noqa: PLC0415
+        with _without_collections():
+            from trivet_proxy.system.process import main as proxy  # noqa: PLC0415
 
         return proxy(arguments[1:])
     from trivet_wire.process.title import hide_password  # noqa: PLC0415

@@ -318,7 +318,7 @@ class _Steps:
                     deadline.relative_deadline = self.timeout_s
                 report()
                 # A server that has been missing for seconds is asked less often.
-                interval_s = min(max(_POLL_INTERVAL_S, (self.runtime.now_s() - started_s) / 50), _POLL_INTERVAL_MAX_S)
+                interval_s = min(max(_POLL_INTERVAL_S, (self.runtime.now_s() - started_s) / 15), _POLL_INTERVAL_MAX_S)
                 await self.runtime.sleep(max(interval_s, _POLL_INTERVAL_PER_SERVER_S * len(problems)))
             problems.pop(server.name, None)
             deadline.relative_deadline = self.timeout_s
