@@ -14,15 +14,16 @@ OFFICIAL, PYTHON, DEBIAN = re.search(
 ).groups()
 _MINIMAL = f"trivet-base:{DEBIAN}"
 _STAND_IN = f"trivet-test-python:{PYTHON}-{DEBIAN}"
-# Like the official image, it has Python with headers and pip in /usr/local, and no compiler, Redis or Debian's Python.
-# It trusts the certificates of this machine, which may reach PyPI only through a mirror.
+# Like the official image, it has Python with headers and pip in /usr/local, and no bytecode, compiler, Redis or Debian's
+# Python. It trusts the certificates of this machine, which may reach PyPI only through a mirror.
 _DOCKERFILE = f"""
 FROM {_MINIMAL}
 COPY python /usr/local
 COPY trusted.crt /etc/
 ENV PIP_CERT=/etc/trusted.crt
 RUN dpkg --purge $(dpkg-query -Wf '${{Package}}\\n' | grep -E 'python|redis|jemalloc|liblzf|libatomic') \\
-    && ldconfig && ln -s python{PYTHON} /usr/local/bin/python3 && python3 -m ensurepip
+    && ldconfig && ln -s python{PYTHON} /usr/local/bin/python3 && python3 -m ensurepip \\
+    && find /usr/local -name "*.pyc" -delete
 """
 
 

@@ -7,6 +7,7 @@ work counts. Run nothing else meanwhile.
 """
 
 import argparse
+import math
 import os
 import statistics
 import subprocess
@@ -17,8 +18,6 @@ from pathlib import Path
 from trivet_deploy.servers.backends.compose import compose_command
 
 SETTLE_S = 10
-# Two rounds of the health checks.
-IDLE_S = 63
 
 
 def busy_cores(seconds):
@@ -31,7 +30,7 @@ def busy_cores(seconds):
     return (busy_s() - before) / seconds
 
 
-def measure(clone, image):
+def measure(clone, image, idle_s):
     """Return the seconds until the cluster is ready, and the cores that it uses afterwards."""
 
     def compose(*words):
@@ -46,8 +45,10 @@ def measure(clone, image):
         if "\n  ready:" not in Path(clone, "docker-compose.yml").read_text():
             compose("up", "form")
         ready_s = time.monotonic() - started
+        if not idle_s:
+            return ready_s, math.nan
         time.sleep(SETTLE_S)
-        return ready_s, busy_cores(IDLE_S) - without
+        return ready_s, busy_cores(idle_s) - without
     finally:
         compose("down", "--volumes", "--timeout", "0")
 
@@ -55,9 +56,12 @@ def measure(clone, image):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--idle-seconds", type=float, default=63, help="two rounds of the health checks; 0 for none")
     parser.add_argument("clones", nargs="+", metavar="CLONE=IMAGE")
     options = parser.parse_args()
-    rounds = [[measure(*each.split("=")) for each in options.clones] for _ in range(options.rounds)]
+    rounds = [
+        [measure(*each.split("="), options.idle_seconds) for each in options.clones] for _ in range(options.rounds)
+    ]
     for name, results in zip(options.clones, zip(*rounds, strict=True), strict=True):
         ready_s, cores = map(statistics.median, zip(*results, strict=True))
         each = ", ".join(f"{one_s:.1f} s {one:.0%}" for one_s, one in results)

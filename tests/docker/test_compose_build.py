@@ -130,6 +130,8 @@ def test_a_clone_from_windows_builds_and_starts(clone, origin, branch):
     assert "(interpreted)" in clone.ask("trivet --version")
     assert clone.ask("redis-cli config get replication-mode").split() == ["replication-mode", "sync"]
     assert clone.ask("trivet-health") == ""
+    # The base has no bytecode. Without that of the build, each start would compile a hundred modules.
+    assert clone.ask("python -c 'import decimal, os; print(os.path.exists(decimal.__cached__))'") == "True"
     assert clone.accepts("NODE_1", PASSWORD)
     assert not clone.accepts("NODE_1", None)
     assert "To compile it: TRIVET_IMAGE=trivet:latest" in clone.run("docker-compose logs node-1")
