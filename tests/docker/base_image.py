@@ -14,8 +14,8 @@ OFFICIAL, PYTHON, DEBIAN = re.search(
 ).groups()
 _MINIMAL = f"trivet-base:{DEBIAN}"
 _STAND_IN = f"trivet-test-python:{PYTHON}-{DEBIAN}"
-# Like the official image, it has Python with headers and pip in /usr/local, and no bytecode, compiler, Redis or Debian's
-# Python. It trusts the certificates of this machine, which may reach PyPI only through a mirror.
+# Like the official image, it has Python with headers and pip in /usr/local, and no bytecode, compiler, Redis or
+# Debian's Python. It trusts the certificates of this machine, which may reach PyPI only through a mirror.
 _DOCKERFILE = f"""
 FROM {_MINIMAL}
 COPY python /usr/local
