@@ -439,8 +439,9 @@ def _conclude(console: Console, all_findings: list[Findings], planned: int) -> N
 def _conclude_standard(console: Console, all_findings: list[Findings], planned: int, impossible: Sequence[str]) -> None:
     """Show one table and one verdict. `impossible` names the faults that these servers cannot have."""
     load, processors = os.getloadavg()[0], os.cpu_count() or 1
-    if sum(each.passed for each in all_findings) < planned and load > _OVERLOAD * processors:
-        warning = f"This machine has a load of {load:.0f} on {processors} processors, which alone can cause hangs."
+    # Timeouts can also hide a fault, because they make a client replace its connections.
+    if load > _OVERLOAD * processors:
+        warning = f"This machine has a load of {load:.0f} on {processors} processors, which can change any verdict."
         console.print(f"\n{warning}", style="yellow", highlight=False, soft_wrap=True)
     if all_findings:
         console.print()

@@ -31,10 +31,10 @@ def test_junit_has_the_faults_that_were_left_out(monkeypatch, tmp_path):
 
 
 @pytest.mark.parametrize(("load_per_processor", "is_named"), [(9, True), (7, False)])
-def test_a_drill_that_has_not_passed_names_an_overloaded_machine(monkeypatch, load_per_processor, is_named):
-    monkeypatch.setattr(command, "_try", lambda *_, **__: LocalServerError("the workers cannot connect"))
+def test_a_drill_names_an_overloaded_machine(monkeypatch, load_per_processor, is_named):
+    monkeypatch.setattr(command, "_try", passing)
     monkeypatch.setattr(command.os, "getloadavg", lambda: [load_per_processor * command.os.cpu_count()])
-    assert ("alone can cause hangs" in CliRunner().invoke(command.drill, ["--run", "true"]).output) == is_named
+    assert ("can change any verdict" in CliRunner().invoke(command.drill, ["--run", "true"]).output) == is_named
 
 
 def test_the_last_line_repeats_the_doubt_of_a_fault(monkeypatch):
