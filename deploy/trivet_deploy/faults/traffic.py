@@ -68,6 +68,7 @@ class Summary:
     connected_s    when the application last connected to each server, by the port as text
     resent         writes that have succeeded after a server had read an equal one without replying, by command and key
     has_struck     whether the last lose_reply() or hang() has met the application
+    refused        the open connections whose last request a server has refused, as with READONLY
     lost_replies   the commands whose replies lose_reply() has dropped
     """
 
@@ -81,6 +82,7 @@ class Summary:
     resent: dict[str, int] = attrs.Factory(dict)
     has_struck: bool = False
     lost_replies: list[str] = attrs.Factory(list)
+    refused: int = 0
 
     @classmethod
     def from_fields(cls, fields: dict[str, Any]) -> Self:
@@ -176,6 +178,7 @@ class Traffic:
         now_s = self.clock()
         for activity in self._activities.values():
             activity.waits_at, activity.stuck_at, activity.waiters, activity.taken_s = [], [], [], []
+        self.totals.refused = 0
         for watch in self.watches:
             watch.count_in(now_s)
         return attrs.evolve(self.totals, time_s=now_s, activities=list(self._activities.values()))
@@ -277,6 +280,7 @@ class Watch:
 
     def count_in(self, now_s: float) -> None:
         """Add this connection to the activities that it serves now."""
+        self._traffic.totals.refused += self._was_refused
         served = {}
         for activity, key, sent_s in self.awaited():
             is_waiting = not self.hangs and (sent_s is None or _is_blocked(activity, now_s - sent_s))

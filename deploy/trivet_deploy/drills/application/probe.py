@@ -9,7 +9,7 @@ import re
 import ssl
 import string
 from collections import defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from email.message import Message
 from functools import cache
 from http import HTTPStatus
@@ -34,6 +34,8 @@ WAITING_MAX: Final = 150
 # By default, probes keep an application that serves one request at a time busy for at most this share of the time.
 _BUSY_SHARE: Final = 0.5
 # The first request can begin a session, and the second can fill a cache.
+# At RATE, a group leaves twice a second, so several fall into the time that shows a recovery.
+_GROUP: Final = 5
 _WARM_UP_ROUNDS: Final = 3
 _TURN_PAUSE_S: Final = 0.05
 _BODY_BYTES_MAX: Final = 1024 * 1024
@@ -227,11 +229,15 @@ class Prober:
                 return RATE
         return float(f"{_BUSY_SHARE * len(self._urls) / min(rounds_s):.2g}")
 
-    async def run(self, stop: trio.Event) -> None:
-        """Send probes at the rate of the record until `stop`, and wait for their responses."""
+    async def run(self, stop: trio.Event, may_hide_errors: Callable[[], bool] = lambda: False) -> None:
+        """Send probes at the rate of the record until `stop`, and wait for their responses.
+
+        While a pool `may_hide_errors`, the probes leave in groups. Most pools lend the connection that was used last,
+        so one good connection serves all single requests, and the bad ones below it fail only under load.
+        """
         rate, due_s = self._record.probe_rate, trio.current_time()
         async with trio.open_nursery() as nursery:
-            for url in cycle(self._urls):
+            for number, url in enumerate(cycle(self._urls), 1):
                 if rate is None:
                     await self._probe(url)
                 elif self._waiting < WAITING_MAX:
@@ -240,6 +246,8 @@ class Prober:
                     self._record.unsent_probes += 1
                 # After a stall of the machine, the probes that were due do not leave all at once.
                 due_s = max(due_s + 1 / rate, trio.current_time()) if rate else trio.current_time() + _TURN_PAUSE_S
+                if rate and rate >= RATE and number % _GROUP and may_hide_errors():
+                    continue
                 with trio.move_on_at(due_s):
                     await stop.wait()
                 if stop.is_set():

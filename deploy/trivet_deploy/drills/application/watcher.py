@@ -244,6 +244,10 @@ class Watcher:
             self._add_sample(summary)
         return summary
 
+    def holds_refused_connections(self) -> bool:
+        """Return whether the application has kept a connection on which its last request was refused."""
+        return self._summary.refused > 0
+
     def _add_sample(self, summary: Summary) -> None:
         samples, now_s = self.record.samples, self._drill_time_s(summary.time_s)
         if not samples or now_s - samples[-1].time_s >= OUTAGE_MIN_S:

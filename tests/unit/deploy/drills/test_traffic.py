@@ -235,6 +235,14 @@ def test_writes_that_a_replica_would_refuse_do_not_count_as_sent_again(drill, re
     assert drill.summary().resent == resent
 
 
+def test_a_connection_counts_as_refused_until_it_works_or_ends(drill):
+    first, second = (drill.connect(OLD, ("INCR b", "-READONLY no")) for _ in range(2))
+    assert drill.summary().refused == 2
+    drill.talk(first, ("INCR b", ":1"))
+    second.ended(by_client=True)
+    assert drill.summary().refused == 0
+
+
 def test_only_the_application_counts(drill):
     drill.connect(OLD, (f"HELLO 3 SETNAME {OWN_NAME}", "%0"), SET)
     drill.connect(SENTINEL, SUBSCRIBE)
