@@ -251,6 +251,9 @@ class _Connection:
 
     def _has_received(self) -> bool:
         """Return whether the server has read all requests. For a paused server, only the system has taken them."""
+        # The old primary behind the endpoint holds writes back during its handover, and refuses them afterwards.
+        if self._is_left_behind():
+            return False
         return not self.near.has_undelivered and _status(self._relay.servers[self._port]) != psutil.STATUS_STOPPED
 
     @cached_property
