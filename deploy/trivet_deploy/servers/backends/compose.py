@@ -115,7 +115,8 @@ class DockerBackend(Backend):
         # After `up` was killed, the engine can still be creating containers, which the first `down` misses.
         supervisor().set_cleanup(self._project, ["sh", "-c", '"$@"; "$@"', "sh", *self._command, *_DOWN])
         ports = {f"{server.name.upper().replace('-', '_')}_PORT": str(server.port) for server in servers}
-        self._compose(("up", "--detach"), ports)
+        # With the service `ready`, a server that does not start would fail `up` after minutes, and without its log.
+        self._compose(("up", "--detach", "form", *(server.name for server in servers)), ports)
         self._containers = {server.port: self._find(server.name) for server in servers}
 
     def _find(self, service: str) -> Container:
