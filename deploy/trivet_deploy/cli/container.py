@@ -107,12 +107,12 @@ def node_arguments(*arguments: str) -> list[str]:
     is_from_image = file == [str(template)] or (file == [str(saved)] and not saved.exists())
     if is_from_image and container.bus_secret(os.environ) and not (DATA / "nodes.conf").exists():
         marker.touch()
-    if file == [str(saved)] and not container.is_foreign_cluster_file(_read(saved) or ""):
+    if file == [str(saved)] and not container.is_foreign_cluster_file((text := _read(saved)) or ""):
         from trivet_node.config.settings import SETTINGS  # noqa: PLC0415 (a sentinel does without the node)
 
         files = container.NodeFiles(
             template=_read(template) or "",
-            saved=_read(saved),
+            saved=text,
             users=_read(Path(container.USERS_FILE)),
             expand=_expanded,
             main_name=lambda name: SETTINGS[name].name if name in SETTINGS else name,

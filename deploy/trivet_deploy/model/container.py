@@ -118,7 +118,8 @@ def node_start(variables: Variables, options: Sequence[str], files: NodeFiles, *
         # Only the spaces of ASCII separate the words of an ACL file.
         users = [to_bytes(line).split() for line in _lines(files.users or "")]
         known = [config_line(*map(to_text, words)) for words in users if words[:1] == [b"user"]]
-        saved += [line for line in known if name_of(line) not in map(name_of, saved)]
+        in_file = set(map(name_of, saved))
+        saved += [line for line in known if name_of(line) not in in_file]
     saved, given = _merged(saved, template, given, lambda line: files.main_name(name_of(line)), files.expand)
     if not keeps_users:
         return Start(as_options(given), _text(saved))
