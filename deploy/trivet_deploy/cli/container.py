@@ -172,7 +172,7 @@ def official_arguments(name: str, arguments: list[str]) -> list[str]:
     """Return the arguments of `trivet` for a command of the images of Redis and Valkey."""
     if _is_sentinel(name, arguments):
         # The option has a value only in Trivet's own `--sentinel announce-ip NAME`.
-        followed = zip(arguments, [*arguments[1:], "--"], strict=True)
+        followed = zip(arguments, [*arguments, "--"][1:], strict=True)
         kept = [word for word, after in followed if word != "--sentinel" or not after.startswith("--")]
         if kept[:1] == ["--sentinel"]:
             del kept[0]
@@ -186,7 +186,8 @@ def official_arguments(name: str, arguments: list[str]) -> list[str]:
     if _variable("REDIS_PASSWORD") and names.isdisjoint(("requirepass", "aclfile", "user default")):
         _warn("this server has no password. It ignores REDIS_PASSWORD: set TRIVET_PASSWORD.")
     # Those images change this default, because each client of a container comes from outside.
-    is_decided = "-" in options or "protected-mode" in names
+    is_unread = "-" in options or not all(map(os.path.isfile, file))
+    is_decided = is_unread or "protected-mode" in names
     return ["node", *file, *options, *([] if is_decided else ["--protected-mode no"])]
 
 
@@ -224,7 +225,8 @@ def _expanded(lines: list[str], depth: int = 0) -> list[str]:
             found.append(line)
             continue
         with contextlib.suppress(OSError):
-            for path in DISK.included((words_of(line) or [""])[-1]):
+            # A pipe can be read only once, and that is for the server.
+            for path in filter(Path.is_file, DISK.included((words_of(line) or [""])[-1])):
                 found += _expanded(lines_of(file_text(DISK.read(path))), depth + 1)
     return found
 

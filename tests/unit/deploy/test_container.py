@@ -1,5 +1,6 @@
 """What a server in a container gets from its variables, the image and its volume. The servers' own code reads it."""
 
+import os
 import random
 from pathlib import Path
 
@@ -321,3 +322,20 @@ def test_a_server_warns_that_it_ignores_the_password_of_bitnami(tmp_path, capsys
     with Volume(tmp_path).mounted(REDIS_PASSWORD="word"):
         entry_point.official_arguments("redis-server", options)
     assert ("TRIVET_PASSWORD" in capsys.readouterr().err) == warns
+
+
+def test_a_configuration_in_a_pipe_is_left_for_the_server(tmp_path):
+    """As in `redis-server <(echo ...)`. A pipe can be read only once."""
+    reading, writing = os.pipe()
+    with open(reading, "rb"):
+        with open(writing, "w") as pipe:
+            pipe.write("requirepass word\nprotected-mode yes\n")
+        with Volume(tmp_path).mounted():
+            _, *arguments = entry_point.official_arguments("redis-server", [f"/dev/fd/{reading}"])
+        config = load_config(arguments, read_config_files)
+    assert (config.requirepass, config.protected_mode) == ("word", True)
+
+
+def test_a_sentinel_without_arguments_is_left_to_explain_its_usage(tmp_path):
+    with Volume(tmp_path).mounted():
+        assert entry_point.official_arguments("redis-sentinel", []) == ["sentinel"]
